@@ -45,8 +45,9 @@ function listToolPaths() {
 /** Returns a path that an installation has yet to provide, or undefined. All versions in package.json are exact. */
 function findMissing() {
   const { dependencies, devDependencies } = readJson('package.json');
-  for (const [name, version] of Object.entries({ ...dependencies, ...devDependencies }))
+  for (const [name, version] of Object.entries({ ...dependencies, ...devDependencies })) {
     if (readJson('node_modules', name, 'package.json').version !== version) return `node_modules/${name}`;
+  }
   // A current build runs on every system without the tools, but npm's scripts go on to use them.
   const needsTools = basename(process.argv[1] ?? '') === 'setup.mjs' || !isBuilt();
   // npm writes its hidden lock file when an installation is complete.
@@ -128,6 +129,7 @@ if (findMissing() !== undefined || needsBuild()) {
   await acquireLock();
   if (findMissing() !== undefined) await install();
   if (needsBuild()) await run('Building Oxide-KV', 'npm run --silent build');
-  for (const name of readdirSync(LOCKS))
+  for (const name of readdirSync(LOCKS)) {
     if (name === `${process.pid}` || !isRunning(Number(name))) await removeLock(name);
+  }
 }

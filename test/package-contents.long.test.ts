@@ -72,8 +72,9 @@ describe('the published package', () => {
       'dist/src/index.d.ts',
       'dist/threads/node.js',
       'src/demo/lessons/HANDOUT.md',
-    ])
+    ]) {
       expect(packedFiles).toContain(name);
+    }
   });
 
   test('has the licences of the packages that it bundles, and imports only its own dependencies', () => {

@@ -58,8 +58,9 @@ test('Jest passes the Vitest examples, once the Vitest import is removed and the
 }, 300_000);
 
 test('Vitest passes the examples, some of which share one cluster', async () => {
-  for (const [index, code] of findCodeBlocks('vitest').entries())
+  for (const [index, code] of findCodeBlocks('vitest').entries()) {
     writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
+  }
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
   const report = join(folder, 'report.json');
@@ -125,8 +126,9 @@ test('three terminals form a cluster, which answers the documented requests', re
   expect(await runShell(localize('npx oxide-kv status --wait 60s')).finished).toMatchObject({ exitStatus: 0 });
   const [requests = ''] = findCodeBlocks('first-requests');
   let transcript = '';
-  for (const [prompt, command = ''] of requests.matchAll(/^\$ (.*)\n/gm))
+  for (const [prompt, command = ''] of requests.matchAll(/^\$ (.*)\n/gm)) {
     transcript += prompt + (await runShell(localize(command)).finished).out;
+  }
   expect(transcript).toContain('hello');
   expect(transcript).toBe(requests);
 });

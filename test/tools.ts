@@ -23,4 +23,6 @@ const runTool = TOOLS.get(name);
 if (runTool === undefined) {
   process.stderr.write(`Usage: npm run tool -- NAME [options]\n\nNames: ${[...TOOLS.keys()].join(', ')}\n`);
   if (name !== '--help') process.exitCode = 64;
-} else await runTool();
+} else {
+  await runTool();
+}

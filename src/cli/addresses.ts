@@ -117,8 +117,9 @@ export async function waitUntilResolvable(host: string, err: CliOutput, stopped:
     const code = await lookup(host).then(() => undefined, getErrorCode);
     // The node reports any other error when it starts to listen.
     if (code !== 'ENOTFOUND' && code !== 'EAI_AGAIN') return true;
-    if (attempt === 0)
+    if (attempt === 0) {
       err.line(`Waiting until the name "${host}" can be resolved; to avoid the wait, listen on 0.0.0.0`);
+    }
     const pause = new Promise<boolean>((resolve) => void setTimeout(resolve, RESOLVE_INTERVAL_MS, true));
     if (!(await Promise.race([pause, stopped.then(() => false)]))) return false;
   }
@@ -159,11 +160,12 @@ export function assignIds(
   }
   const earlierPeers = otherPeers.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
   const id = ownId ?? earlierPeers.length + 1;
-  if (id > otherPeers.length + 1)
+  if (id > otherPeers.length + 1) {
     throw new UsageError(
       `Option --id is ${id}, but the addresses name only ${formatCount(otherPeers.length + 1, 'node')}`,
       'Write the peers as ID=HOST:PORT',
     );
+  }
   return { self: { id, addr: normalizedOwnAddr }, peers: numberPeers(otherPeers, id) };
 }
 
@@ -187,8 +189,9 @@ export function assignJoinIds(
   // The initial member of a single-node cluster has no peers.
   const hasInitialId = !hasIds && (ownId ?? 1) <= Math.max(1, listedPeers.length);
   if (isListed || hasInitialId) return { ...assignIds(ownAddr, peers, ownId), wasInitialMember: true };
-  if (listedPeers.length === 0)
+  if (listedPeers.length === 0) {
     throw new UsageError('Option --join needs --peers', 'List nodes of the cluster to join');
+  }
   const otherPeers = checkDistinct(listedPeers);
   if (hasIds || ownId === undefined) return useExplicitIds(normalizedOwnAddr, otherPeers, ownId);
   return { self: { id: ownId, addr: normalizedOwnAddr }, peers: numberPeers(otherPeers, ownId) };
@@ -233,8 +236,9 @@ function useExplicitIds(
   const usedIds = new Set([ownId]);
   const peers = otherPeers.map((peer) => {
     const addr = formatAddress(peer.address);
-    if (peer.id === undefined)
+    if (peer.id === undefined) {
       throw new UsageError(`Peer ${addr} has no id, but others have one`, 'Write ID=HOST:PORT');
+    }
     if (peer.id < 1) throw new UsageError(`Peer ${addr} has id ${peer.id}, expected 1 or more`);
     if (usedIds.has(peer.id)) throw new UsageError(`Id ${peer.id} is given twice`);
     usedIds.add(peer.id);

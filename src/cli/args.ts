@@ -152,16 +152,18 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
     }
   }
   checkPositionalCount(syntax, positionals);
-  for (const [i, name] of syntax.positionals.entries())
+  for (const [i, name] of syntax.positionals.entries()) {
     if (/FILE|TEXT/.test(name)) rejectDirectory(positionals[i], syntax.getFileHint?.(positionals[i] ?? ''));
+  }
   for (const { name, placeholder } of specs) if (placeholder === 'FILE') rejectDirectory(values.get(name)?.at(-1));
   return new Args(positionals, values);
 }
 
 /** Throws a {@link UsageError} if `path` is a directory. The system's error would come late, and often without the path. */
 export function rejectDirectory(path: string | undefined, hint = ''): void {
-  if (path !== undefined && path !== '-' && existsSync(path) && statSync(path).isDirectory())
+  if (path !== undefined && path !== '-' && existsSync(path) && statSync(path).isDirectory()) {
     throw new UsageError(`"${path}" is a directory, not a file`, hint);
+  }
 }
 
 interface OptionToken {
@@ -176,8 +178,9 @@ function readOptionValue(spec: OptionSpec, token: OptionToken): string {
     throw new UsageError(`Option ${token.rawName} takes no value, got "${token.value}"`);
   }
   // An unset shell variable expands to an empty string. Only a prefix may be empty, in which case it selects all keys.
-  if (token.value === '' && spec.placeholder !== 'PREFIX')
+  if (token.value === '' && spec.placeholder !== 'PREFIX') {
     throw new UsageError(`Option ${token.rawName} is empty, expected ${spec.placeholder}`);
+  }
   const looksLikeOption = token.inlineValue !== true && /^-./.test(token.value ?? '');
   // Node.js parses -eVALUE, but some people write -e=VALUE.
   const isInlineShortOption = token.inlineValue === true && !token.rawName.startsWith('--');

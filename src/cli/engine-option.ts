@@ -29,8 +29,9 @@ export function parseElectionMs(args: Args): number {
 export function parseEngine(args: Args): { readonly engine?: 'memory' | 'lsm' } {
   const engine = args.text('engine');
   if (engine === undefined) return {};
-  if (engine !== 'memory' && engine !== 'lsm')
+  if (engine !== 'memory' && engine !== 'lsm') {
     throw new UsageError(`Option --engine is "${engine}", expected memory or lsm`);
+  }
   return { engine };
 }
 

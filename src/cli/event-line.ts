@@ -46,7 +46,8 @@ export function printJsonEvents(source: ClusterEventSource, out: CliOutput): voi
 export function printEvents(source: ClusterEventSource, startedMs: number, args: Args, context: Context): () => void {
   const out = args.has('json') ? context.err : context.out;
   return source.onEvent((event) => {
-    if (event.level <= 1 && !WARNING_KINDS.has(event.kind) && shouldPrintEvent(event))
+    if (event.level <= 1 && !WARNING_KINDS.has(event.kind) && shouldPrintEvent(event)) {
       out.line(formatEventLine(event, startedMs));
+    }
   });
 }

@@ -58,12 +58,14 @@ export function explainError(error: unknown): ErrorReport {
     const { exitCode, code, message } = error;
     return { exitCode, code, message };
   }
-  if (error instanceof OxideError)
+  if (error instanceof OxideError) {
     return { exitCode: EXIT.failed, code: error.code, message: formatErrorMessage(error) };
+  }
   if (error instanceof CorruptionError) return { exitCode: EXIT.failed, code: 'corrupt', message: error.message };
   // An error of the operating system, such as a deleted directory or a full disk, is not a bug.
-  if (error instanceof StorageError || (error instanceof Error && 'syscall' in error))
+  if (error instanceof StorageError || (error instanceof Error && 'syscall' in error)) {
     return { exitCode: EXIT.failed, code: 'storage_failed', message: error.message };
+  }
   const message = `Internal error: ${getErrorMessage(error)} (OXIDE_KV_DEBUG=1 shows where)`;
   return { exitCode: EXIT.internal, code: 'internal', message };
 }

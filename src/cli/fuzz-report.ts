@@ -55,13 +55,16 @@ export function describeTotals(
   const prefixes = { 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH, adversity: ADVERSITY_PATH };
   for (const [label, prefix] of Object.entries(prefixes)) {
     const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
-    for (const [path, count] of paths)
+    for (const [path, count] of paths) {
       lines.push(`  ${label}   ${formatCount(count, 'seed')}: ${path.slice(prefix.length)}`);
+    }
   }
   const failedSeeds = totals.failures.slice(0, LISTED_SEEDS_MAX).map(({ seed }) => seed);
-  if (failedSeeds.length > 0)
+  if (failedSeeds.length > 0) {
     lines.push(`  ${formatCount(totals.failures.length, 'seed')} found a violation: ${failedSeeds.join(' ')}`);
-  else if (totals.vacuous < totals.seeds) lines.push('  every invariant held');
+  } else if (totals.vacuous < totals.seeds) {
+    lines.push('  every invariant held');
+  }
   return lines;
 }
 

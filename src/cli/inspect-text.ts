@@ -13,12 +13,15 @@ export function formatInspection(report: NodeReport, lockHolder: LockHolder | un
     ['owner', formatOwner(report)],
     ['format', `${report.format ?? 'unknown'}, engine ${report.engine ?? 'unknown'}`],
   ];
-  if (lockHolder !== undefined)
+  if (lockHolder !== undefined) {
     rows.push(['in use', `by ${formatHolder(lockHolder)}; this shows the data that were durable a moment ago`]);
-  if (report.initialMembers !== undefined)
+  }
+  if (report.initialMembers !== undefined) {
     rows.push(['initially', report.initialMembers.map((id) => `n${id}`).join(' ')]);
-  if (report.members !== undefined)
+  }
+  if (report.members !== undefined) {
     rows.push(['members', `${report.members.text} (as of index ${report.members.index})`]);
+  }
   const { log } = report;
   if (log?.hardState !== undefined) {
     const { term, vote, commit } = log.hardState;
@@ -78,8 +81,9 @@ function formatSegment(segment: SegmentReport, isRunning: boolean): readonly str
   const { name, bytes, records, entries, firstIndex, lastIndex, firstTerm, lastTerm, tornBytes } = segment;
   const lines = [`    wal/${name}  ${formatBytes(bytes)}, ${formatCount(records, 'record')}`];
   const terms = formatTerms(firstTerm, lastTerm);
-  if (entries > 0)
+  if (entries > 0) {
     lines.push(`      ${formatCount(entries, 'entry', 'entries')}, ${firstIndex} to ${lastIndex}, ${terms}`);
+  }
   const tornText = isRunning ? 'still being written' : 'never durable, removed at the next start';
   if (tornBytes > 0) lines.push(`      ${formatCount(tornBytes, 'byte')} at the end: ${tornText}`);
   return lines;

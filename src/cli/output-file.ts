@@ -149,17 +149,19 @@ export function removeOnExit(path: string): () => void {
 function openStandardOutput({ out, err }: Context): OutputFile {
   const throwIfFailed = (): void => {
     const reason = out.isClosed ? 'the reader has closed the pipe' : out.failure && getErrorMessage(out.failure);
-    if (reason !== undefined)
+    if (reason !== undefined) {
       throw new CommandError('storage_failed', `Cannot write to standard output: ${reason}`, {
         cause: out.failure,
       });
+    }
   };
   return {
     messageOutput: err,
     async write(chunk) {
       const hasBufferSpace = out.write(chunk);
-      if (!hasBufferSpace && !out.isClosed)
+      if (!hasBufferSpace && !out.isClosed) {
         await Promise.race([out.closed, new Promise<void>((resolve) => out.once('drain', () => resolve()))]);
+      }
       throwIfFailed();
     },
     async commit() {

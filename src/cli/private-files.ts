@@ -21,8 +21,9 @@ export function warnAboutExposedSecrets(options: Options, args: Args, { env, err
       '--key FILE' in options ? (args.text('key') ?? (isClient ? env['OXIDE_KV_KEY'] : undefined)) : undefined,
   };
   for (const [label, path] of Object.entries(files)) {
-    if (path !== undefined && isAccessibleToOthers(path))
+    if (path !== undefined && isAccessibleToOthers(path)) {
       err.line(`Warning: other users can read or change the ${label} in "${path}". Run: chmod 600 ${path}`);
+    }
   }
 }
 

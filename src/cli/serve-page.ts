@@ -43,8 +43,9 @@ export async function servePage(args: Args, context: Context, fragment?: string)
     } else {
       if (out.isTty && isForClassroom) out.write(drawQrCode(studentUrl));
       out.line(`${isForClassroom ? 'Students open' : 'Open'} ${link}`);
-      for (const url of urls)
+      for (const url of urls) {
         if (url !== studentUrl && !isLoopbackUrl(url)) out.line(`Another address of this machine: ${url}`);
+      }
       if (isForClassroom) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
       if (name !== undefined) out.line(`The same view at the students' address: ${studentUrl}${teacherFragment}`);
       out.line('Press Ctrl-C to stop the server.');

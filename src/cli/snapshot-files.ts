@@ -76,8 +76,9 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
 /** Runs `snapshot restore FILE --data DIR`. */
 export async function restoreBackup(args: Args, context: Context): Promise<number> {
   const dataOption = args.text('data');
-  if (dataOption === undefined)
+  if (dataOption === undefined) {
     throw new UsageError('"snapshot restore" needs --data DIR', 'DIR is the directory to create');
+  }
   const directory = resolveLinks(resolve(dataOption));
   const nodes = args.integer('nodes', { min: 1, max: 9 }, DEFAULT_NODE_COUNT);
   const { engine = 'memory' } = parseEngine(args);
@@ -116,9 +117,11 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     });
 
     progress.clear();
-    if (args.has('json'))
+    if (args.has('json')) {
       context.out.json({ ok: true, data: directory, cluster: clusterName, nodes, engine, ...summary });
-    else printRestoreSummary(context, { directory, cluster: clusterName, nodes, engine, ...summary });
+    } else {
+      printRestoreSummary(context, { directory, cluster: clusterName, nodes, engine, ...summary });
+    }
     if (summary.hadUsers) context.err.line(ETCD_AUTH_WARNING);
     if (summary.lacksChecksum) context.err.line(NO_CHECKSUM_WARNING);
     return EXIT.ok;

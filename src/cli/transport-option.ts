@@ -11,7 +11,8 @@ export const TRANSPORT_OPTION: Options = {
 export function parseTransport(args: Args): Pick<ClusterOptions, 'transport'> {
   const transport = args.text('transport');
   if (transport === undefined) return {};
-  if (transport !== 'channel' && transport !== 'tcp')
+  if (transport !== 'channel' && transport !== 'tcp') {
     throw new UsageError(`Option --transport is "${transport}", expected channel or tcp`);
+  }
   return { transport };
 }

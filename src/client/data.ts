@@ -69,11 +69,13 @@ function describeInvalidData(data: unknown): string {
   const tag = Object.prototype.toString.call(data).slice('[object '.length, -1);
   if (data === undefined) return 'missing: text or a Uint8Array is expected';
   if (data === null) return 'null: text or a Uint8Array is expected, and delete() removes a key';
-  if (typeof data === 'number' || typeof data === 'bigint' || typeof data === 'boolean')
+  if (typeof data === 'number' || typeof data === 'bigint' || typeof data === 'boolean') {
     return `a ${typeof data}: pass String(${data}) instead; reads will return that string`;
+  }
   const typeText = typeof data === 'object' ? `${/^[AEIO]/.test(tag) ? 'an' : 'a'} ${tag}` : `a ${typeof data}`;
-  if (ArrayBuffer.isView(data))
+  if (ArrayBuffer.isView(data)) {
     return `${typeText}: pass new Uint8Array(value.buffer, value.byteOffset, value.byteLength) instead`;
+  }
   return `${typeText}: ${CONVERSION_HINTS.get(tag) ?? 'text or a Uint8Array is expected'}`;
 }
 

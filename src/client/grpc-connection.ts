@@ -111,8 +111,9 @@ export class GrpcConnection implements NodeConnection {
   #handleHeaders(fields: readonly HeaderField[]): void {
     const grpcStatus = parseGrpcStatus(fields);
     const httpStatus = fields.find(({ name }) => name === ':status')?.value ?? '200';
-    if (httpStatus !== '200')
+    if (httpStatus !== '200') {
       return this.#socket.close(new WrongProtocolError(`${OTHER_PROGRAM_PREFIX} answers HTTP ${httpStatus}`));
+    }
     if (grpcStatus === undefined || grpcStatus.code === 0) return;
     const rejection = parseRejection(fields);
     if (rejection !== undefined) this.#socket.close(this.#recordRejection(rejection));

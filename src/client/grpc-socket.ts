@@ -123,8 +123,9 @@ export class GrpcSocket {
       receivedBytes[0] === TLS_ALERT ||
       receivedBytes.includes(LINE_END) ||
       receivedBytes.length > FIRST_BYTES_MAX
-    )
+    ) {
       this.#closeForWrongProtocol(receivedBytes);
+    }
   };
 
   #closeForWrongProtocol(receivedBytes: Buffer): void {

@@ -79,8 +79,9 @@ async function* interleave<T>(
     if (readyResults.length === 0) await new Promise<void>((resolve) => (wake = resolve));
     const { resultPromise, source } = at(readyResults.splice(0, 1), 0);
     const result = await resultPromise.catch(rethrow);
-    if (result.done === true) openCount -= 1;
-    else {
+    if (result.done === true) {
+      openCount -= 1;
+    } else {
       if (isWanted(result.value)) yield result.value;
       pull(source);
     }

@@ -59,8 +59,9 @@ export class StreamMultiplexer {
   /** Abandons a request. @returns whether it was sent */
   forget(id: number): boolean {
     if (this.#sentRequests.delete(id)) return true;
-    if (this.#queuedItems.length > 0)
+    if (this.#queuedItems.length > 0) {
       this.#queuedItems = this.#queuedItems.filter((item) => item.kind !== 'request' || item.id !== id);
+    }
     return false;
   }
 
@@ -81,9 +82,11 @@ export class StreamMultiplexer {
 
   receive(items: readonly NodeItem<NodeResponse>[]): void {
     for (const item of items) {
-      if (item.kind === 'event') this.#dispatch(item.id, item.event);
-      else if (this.#sentRequests.delete(item.id))
+      if (item.kind === 'event') {
+        this.#dispatch(item.id, item.event);
+      } else if (this.#sentRequests.delete(item.id)) {
         this.#onOutcome(item.id, { kind: 'responded', response: item.reply });
+      }
     }
   }
 

@@ -58,9 +58,11 @@ export class PortTransport implements ClientTransport {
     // it. So writes wait in the client. One request still goes out, which wakes a quiesced node, or learns why the node cannot serve.
     for (const attempt of attempts) {
       const { id, request } = attempt;
-      if (nodePort.multiplexer.inFlightCount > 0 && request.kind === 'write' && isRetryable(request))
+      if (nodePort.multiplexer.inFlightCount > 0 && request.kind === 'write' && isRetryable(request)) {
         this.#listener?.onAttemptEnded(id, { kind: 'unsent', cause: NO_LEADER_ERROR });
-      else nodePort.multiplexer.send([attempt]);
+      } else {
+        nodePort.multiplexer.send([attempt]);
+      }
     }
   }
 
@@ -100,8 +102,9 @@ export class PortTransport implements ClientTransport {
 
   /** Handles the removal of a node from the cluster. A client that is pinned to that node fails from then on. */
   remove(node: NodeId): void {
-    if (node === this.#pinnedNode)
+    if (node === this.#pinnedNode) {
       this.#closedError = createErrorReply('closed', `Node ${node} was removed from the cluster`);
+    }
     this.detach(node);
   }
 

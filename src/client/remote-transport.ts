@@ -135,12 +135,13 @@ export class RemoteTransport implements ClientTransport {
       const chosenProbe = leaderProbe ?? (isLastAttempt ? probes.find(isNodeReachable) : undefined);
       if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe);
       const cause = failures.at(-1);
-      if (isLastAttempt)
+      if (isLastAttempt) {
         throw new OxideError(
           'unavailable',
           `Cannot reach ${this.#initialEndpoints.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
           { cause },
         );
+      }
       await sleepFor(SYSTEM_CLOCK, OPEN_RETRY_DELAY_MS);
     }
   }
@@ -155,8 +156,9 @@ export class RemoteTransport implements ClientTransport {
     this.#setTarget(endpoint, status);
     // The other connections were opened before the cluster's name was known, so they accept a node of any cluster. The
     // connections that replace them send the name in their handshake.
-    for (const [other, connection] of this.#connections)
+    for (const [other, connection] of this.#connections) {
       if (other !== endpoint) connection.close(new Error('another node was chosen'));
+    }
     this.#scheduleRefresh(REFRESH_MS_MIN);
   }
 
@@ -196,8 +198,9 @@ export class RemoteTransport implements ClientTransport {
     if (outcome.kind !== 'responded') return { endpoint, failure: outcome.cause };
     const { response } = outcome;
     // A node responds to a status request with `bad_request` only if it requires TLS and the client has not used it.
-    if (response.kind === 'error' && response.code === 'bad_request')
+    if (response.kind === 'error' && response.code === 'bad_request') {
       return { endpoint, failure: new TlsError(response.message) };
+    }
     if (response.kind !== 'document') return { endpoint, status: {} };
     const status = response.document;
     return getClusterName(status) === this.#cluster?.name
@@ -236,8 +239,9 @@ export class RemoteTransport implements ClientTransport {
   }
 
   #askOtherMembers(): void {
-    for (const endpoint of this.#endpoints.slice(0, CONNECTIONS_MAX))
+    for (const endpoint of this.#endpoints.slice(0, CONNECTIONS_MAX)) {
       if (endpoint !== this.target) this.#requestStatus(endpoint);
+    }
   }
 
   /** Moves to another node if it knows a newer leader than the target does, or if it is the leader and the target has stalled. */
@@ -284,8 +288,9 @@ export class RemoteTransport implements ClientTransport {
     this.#refreshIntervalMs = ms;
     this.#refreshTimer = setTimeout(() => {
       // A watch may have no events for a long time, so only the response to another request shows that its node is alive.
-      for (const [endpoint, { watchCount }] of Array.from(this.#connections))
+      for (const [endpoint, { watchCount }] of Array.from(this.#connections)) {
         if (watchCount > 0 && endpoint !== this.target) this.#requestStatus(endpoint);
+      }
       this.#requestStatus(this.target);
       this.#scheduleRefresh(Math.min(2 * ms, REFRESH_MS_MAX));
     }, ms).unref();
@@ -308,8 +313,9 @@ export class RemoteTransport implements ClientTransport {
     // A node without a leader may have restarted, and then knows only the members that it has heard from since.
     const hasLeader = document['leader'] !== null;
     const keptEndpoints = hasLeader ? [] : this.#endpoints.slice(0, CONNECTIONS_MAX);
-    if (members.length > 0 && !this.#isPinned)
+    if (members.length > 0 && !this.#isPinned) {
       this.#endpoints = [...new Set([...members, ...keptEndpoints, ...this.#initialEndpoints])];
+    }
     // Until `open` has chosen a node, it evaluates the statuses itself.
     if (this.#refreshTimer === undefined) return;
     // A watch stays at its node when the target changes, and gets no more events there once that node is cut off.
@@ -373,8 +379,9 @@ export class RemoteTransport implements ClientTransport {
       responseTimeoutMs: Math.min(this.#responseTimeoutMs, this.#timeoutMs),
       onOutcome: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
       onClosed: (reason) => {
-        if (reason instanceof ResponseTimeoutError)
+        if (reason instanceof ResponseTimeoutError) {
           this.#responseTimeoutMs = Math.min(2 * this.#responseTimeoutMs, RESPONSE_TIMEOUT_MS_MAX);
+        }
         if (this.#connections.get(endpoint) === connection) this.#connections.delete(endpoint);
       },
     });

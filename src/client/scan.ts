@@ -110,8 +110,9 @@ export class PagedScan implements Scan {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<KeyValue, void> {
-    for await (const { keyValues } of this.#startScan())
+    for await (const { keyValues } of this.#startScan()) {
       for (const keyValue of keyValues) yield toPublicKeyValue(keyValue);
+    }
   }
 
   // oxlint-disable-next-line no-thenable -- a scan can be awaited like a promise

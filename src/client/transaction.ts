@@ -105,8 +105,9 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
         createModRevisionCompare(key, readRevision),
       );
       // The compares above cover the keys that existed. The following compares detect keys that were created since the scan.
-      for (const [prefix, readRevision] of prefixes)
+      for (const [prefix, readRevision] of prefixes) {
         compares.push(createUnchangedSinceCompare(createPrefixRange(prefix), readRevision));
+      }
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
         const message = `The transaction reads ${compares.length} keys and writes ${success.length}, but may read and write at most ${TXN_OPERATIONS_MAX} of each`;
@@ -203,8 +204,9 @@ export class TransactionAttempt implements Transaction {
 
   /** Validates a key or prefix, and checks that the attempt has not ended. */
   #parseKey(data: Data, argumentName: 'key' | 'prefix'): string {
-    if (this.#isEnded)
+    if (this.#isEnded) {
       throw new OxideError('bad_request', 'The transaction has ended: its function must await all its calls');
+    }
     const start = parseData(data, argumentName);
     this.#view.checkRange?.(argumentName === 'key' ? createSingleKeyRange(start) : createPrefixRange(start));
     return start;
@@ -295,11 +297,12 @@ export class TransactionAttempt implements Transaction {
     const value = await this.#readValue(key);
     const text = value && decodeTextValue(value);
     const sum = Number(text ?? 0) + delta;
-    if (!INTEGER_PATTERN.test(text ?? '0') || !Number.isSafeInteger(sum))
+    if (!INTEGER_PATTERN.test(text ?? '0') || !Number.isSafeInteger(sum)) {
       throw new OxideError(
         'bad_request',
         `Cannot add ${delta} to ${describeValue(text ?? '0')}: both operands and the sum must be whole numbers below 2^53`,
       );
+    }
     this.put({ ...createPut(key, String(sum)), ignoreLease: text !== undefined });
     return sum;
   }
@@ -444,11 +447,12 @@ async function runAttempt<T>(transaction: TransactionAttempt, run: () => T | Pro
   const [outcome] = await Promise.allSettled([(async () => run())()]);
   const unawaitedKey = transaction.end();
   const hasFailed = outcome.status === 'rejected';
-  if (unawaitedKey !== undefined && !hasFailed)
+  if (unawaitedKey !== undefined && !hasFailed) {
     throw new OxideError(
       'bad_request',
       `The transaction ended without awaiting its read of ${unawaitedKey}: its function must await all its calls`,
     );
+  }
   // If the function threw, its error is rethrown only if the reads that led to the error form a consistent snapshot. Otherwise
   // `commit` throws a ConflictError, and the transaction is retried.
   const revision = await transaction.commit(hasFailed);

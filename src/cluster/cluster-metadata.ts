@@ -75,13 +75,15 @@ export class ClusterMetadata {
     fs.makeDirectory(dataDir);
     const path = `${dataDir}/${FILE_NAME}`;
     if (!fs.exists(path)) {
-      if (isNodeDirectory(fs, dataDir))
+      if (isNodeDirectory(fs, dataDir)) {
         throw new StorageError(
           `Cannot open "${dataDir}": it is the directory of a single node, not of a cluster; start it with "oxide-kv node"`,
         );
+      }
       const nodeDirectory = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
-      if (nodeDirectory !== undefined)
+      if (nodeDirectory !== undefined) {
         throw new CorruptionError(`Cannot open "${dataDir}": it contains ${nodeDirectory} but no ${FILE_NAME}`);
+      }
       const nodes = nodeCount ?? NODES_DEFAULT;
       const record: ClusterRecord = {
         cluster: name,
@@ -166,11 +168,12 @@ export class ClusterMetadata {
       return nextId;
     }
     const id = removed.find((each) => !this.#fs.exists(this.getNodeDirectory(each)));
-    if (id === undefined)
+    if (id === undefined) {
       throw new OxideError(
         'too_many_members',
         `Cannot add a node: all ids up to ${idMax} are used; to free one, delete the directory of a removed node`,
       );
+    }
     this.#write({ ...this.#record, removed: removed.filter((each) => each !== id) });
     return id;
   }
@@ -243,10 +246,12 @@ function isNodeDirectory(fs: FileSystem, path: string): boolean {
 
 function parseRecord(json: string, dataDir: string): ClusterRecord {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
-  if (typeof format === 'number' && format !== JSON_FILE_FORMAT)
+  if (typeof format === 'number' && format !== JSON_FILE_FORMAT) {
     throw new OtherFormatError(`${dataDir}/${FILE_NAME}`, format, JSON_FILE_FORMAT);
+  }
   const contents = format === JSON_FILE_FORMAT ? tryValidate(validateRecord, fields) : undefined;
-  if (contents === undefined || contents.nextId <= contents.nodes)
+  if (contents === undefined || contents.nextId <= contents.nodes) {
     throw new CorruptionError(`Cannot read "${dataDir}/${FILE_NAME}": it does not describe a cluster`);
+  }
   return contents;
 }

@@ -106,8 +106,9 @@ export class Cluster implements ClusterHandle {
 
   private constructor(dataDir: string, options: ClusterOptions, entryPoint: EntryPoint) {
     // In JavaScript the constructor is not private.
-    if (typeof dataDir !== 'string')
+    if (typeof dataDir !== 'string') {
       throw new OxideError('bad_request', 'Do not call new Cluster(): use await Cluster.start(options)');
+    }
     this.dataDir = dataDir;
     this.#options = options;
     this.#entryPoint = entryPoint;
@@ -401,8 +402,9 @@ export class Cluster implements ClusterHandle {
       onUp: () => this.#connect(node),
       onDown: () => {
         // Only the nodes of `serve` learn that a thread has ended. Others wait for their timeouts, as in the paper.
-        if (this.#entryPoint === 'server' && this.#stopPromise === undefined)
+        if (this.#entryPoint === 'server' && this.#stopPromise === undefined) {
           for (const other of this.#nodes) other.reportCrash(id);
+        }
         if (this.#options.transport === 'tcp') this.#announcePeers();
         for (const transport of this.#clients.values()) transport.detach(id);
       },

@@ -209,8 +209,9 @@ async function contendInDirectory(directory: string, deadlineMs: number): Promis
         return claim;
       }
       const holder = contenders.find(({ probeResult }) => probeResult !== 'unconfirmed');
-      if (holder !== undefined || performance.now() > deadlineMs)
+      if (holder !== undefined || performance.now() > deadlineMs) {
         throw createInUseError(directory, holder ?? firstContender);
+      }
       if (claim !== undefined && firstContender !== undefined && firstContender.name < ownName) {
         withdrawClaim(directory, claim);
         claim = undefined;
@@ -310,10 +311,11 @@ function removeTemporarySockets(directory: string): void {
  */
 async function contendForPipe(directory: string, deadlineMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);
-  if (path.startsWith('\\\\'))
+  if (path.startsWith('\\\\')) {
     throw new StorageError(
       `Cannot lock data directory "${directory}": it is on a network share, where other machines could use it unnoticed; choose a directory on a local disk`,
     );
+  }
   const state = { isHeld: false };
   const pipe = `\\\\.\\pipe\\oxide-kv-${crc32(encodeUtf8(path.toLowerCase())).toString(16)}`;
   for (;;) {
@@ -330,14 +332,16 @@ async function contendForPipe(directory: string, deadlineMs: number): Promise<Cl
 /** Creates the error for a directory that is in use. `contender` is undefined if the other process is unknown. */
 function createInUseError(directory: string, contender: Contender | undefined): StorageError {
   const prefix = `Cannot open data directory "${directory}": `;
-  if (contender === undefined)
+  if (contender === undefined) {
     return new StorageError(`${prefix}it is in use by another process; stop that process first`);
+  }
   const { probeResult } = contender;
   const holderText = formatHolder(contender);
-  if (probeResult === 'held' || probeResult === 'unconfirmed')
+  if (probeResult === 'held' || probeResult === 'unconfirmed') {
     return new StorageError(
       `${prefix}it is in use by ${holderText}; stop that process first, or choose another directory`,
     );
+  }
   return new StorageError(
     `${prefix}it was in use by ${holderText}, and this machine cannot tell whether that process is still running; if you are sure that it is not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
   );

@@ -46,8 +46,9 @@ class FaultyFile implements File {
 
   write(bytes: Uint8Array, offset: number): void {
     const end = offset + bytes.length;
-    if (end > this.#allocatedBytes && this.#hardware.disk === 'full')
+    if (end > this.#allocatedBytes && this.#hardware.disk === 'full') {
       this.#fail('write', 'ENOSPC', 'no space left on device');
+    }
     this.#file.write(bytes, offset);
     this.#allocatedBytes = Math.max(this.#allocatedBytes, end);
   }

@@ -52,8 +52,9 @@ export class MembershipManager {
       const kind = learner ? 'addLearner' : 'add';
       try {
         await change.commit([{ kind, node: id, address: '' }], (status) => findMemberRole(status, id) !== undefined);
-        if (!learner)
+        if (!learner) {
           await change.waitUntil(`node ${id} became a voter`, (status) => findMemberRole(status, id) === 'voter');
+        }
       } catch (error) {
         await this.#undoAdd(id);
         throw error;
@@ -152,8 +153,9 @@ export class MembershipManager {
         // The view that the caller reads next must show the change.
         const { configIndex } = (await change.fetchStatus()).raft;
         const isShown = (): boolean => this.#host.getViewCommitIndex() >= configIndex;
-        for (let waitedMs = 0; !isShown() && waitedMs < VIEW_WAIT_MS; waitedMs += POLL_INTERVAL_MS)
+        for (let waitedMs = 0; !isShown() && waitedMs < VIEW_WAIT_MS; waitedMs += POLL_INTERVAL_MS) {
           await sleepFor(this.#host.clock, POLL_INTERVAL_MS);
+        }
         return result;
       } finally {
         await client.close();

@@ -60,8 +60,9 @@ export class NetworkFaults {
 
   /** See `ClusterHandle.partition`. */
   partition(groups: readonly (readonly number[])[]): void {
-    if (!Array.isArray(groups) || !groups.every((group) => Array.isArray(group)))
+    if (!Array.isArray(groups) || !groups.every((group) => Array.isArray(group))) {
       throw new OxideError('bad_request', 'partition() takes groups of nodes: [[1, 2], [3]]');
+    }
     const groupByNode = new Map<number, number>();
     for (const [group, ids] of groups.entries()) {
       for (const id of ids) {

@@ -43,8 +43,9 @@ export class ClientPorts {
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
     const { basePort = 0, host = DEFAULT_HOST, strict = false, forward = true } = options;
-    if (basePort + nodeCount - 1 > PORT_MAX)
+    if (basePort + nodeCount - 1 > PORT_MAX) {
       throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
+    }
     for (let rangeIndex = 0; ; rangeIndex++) {
       const lastPort = basePort + (rangeIndex + 1) * nodeCount - 1;
       const firstPort = rangeIndex < PORT_RANGES_MAX && lastPort <= PORT_MAX ? lastPort - nodeCount + 1 : 0;
@@ -54,13 +55,15 @@ export class ClientPorts {
       let failure: ListenError | undefined;
       // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first port
       // therefore gets the others too.
-      for (let id = 1; id <= nodeCount && failure === undefined; id++)
+      for (let id = 1; id <= nodeCount && failure === undefined; id++) {
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
+      }
       if (failure === undefined) return ports;
       ports.close();
       const needsPrivileges = failure.code === 'EACCES' && firstPort < UNPRIVILEGED_PORT_MIN;
-      if (strict || firstPort === 0 || needsPrivileges || !(await canListenOn(host)))
+      if (strict || firstPort === 0 || needsPrivileges || !(await canListenOn(host))) {
         throw new OxideError('unavailable', failure.message);
+      }
     }
   }
 

@@ -24,8 +24,9 @@ export async function awaitLeader(
   for (;;) {
     const leaderId = findLeaderId();
     if (leaderId !== 0) return cluster.node(leaderId);
-    if (clock.nowMs() > deadlineMs)
+    if (clock.nowMs() > deadlineMs) {
       throw new OxideError('unavailable', `No leader within ${timeoutMs} ms${describeSlowDisk(cluster.view())}`);
+    }
     await sleepFor(clock, LEADER_POLL_MS);
   }
 }

@@ -152,8 +152,9 @@ function createReachabilityReporter(ownId: number, events: EventStream): (report
   const monitor = new ReachabilityMonitor(ownId);
   return ({ reachability: peers, status }) => {
     const nowMs = performance.now();
-    for (const { node, text } of monitor.update(peers, status.raft.leader !== 0, nowMs))
+    for (const { node, text } of monitor.update(peers, status.raft.leader !== 0, nowMs)) {
       events.add(node, { epochMs: performance.timeOrigin + nowMs, level: 1, kind: 'reach', text });
+    }
   };
 }
 

@@ -88,8 +88,9 @@ export class WorkerHandle {
         const reason =
           this.#exitReason !== '' ? this.#exitReason : `thread ended with code ${code} ${stderrTail}`.trim();
         resolve(reason);
-        for (const rejectCall of this.#pendingCalls)
+        for (const rejectCall of this.#pendingCalls) {
           rejectCall(new OxideError('closed', `Node has stopped: ${reason}`));
+        }
       });
     });
     this.#ports = [controlChannel.port1, reportChannel.port1];

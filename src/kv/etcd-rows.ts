@@ -91,16 +91,19 @@ export function encodeBigEndian(integer: bigint | number): Uint8Array {
 /** The inverse of {@link encodeVersionRow}. @throws OxideError `bad_request` */
 export function decodeVersionRow({ key, value }: EtcdRow): Version {
   const isTombstone = key[17] === TOMBSTONE_MARKER;
-  if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17))
+  if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17)) {
     throwBadRequest('Cannot read row: its key is not a revision');
+  }
   const view = new DataView(key.buffer, key.byteOffset);
   const revision = Number(view.getBigUint64(0));
   const subRevision = Number(view.getBigUint64(9));
   const keyValue = KEY_VALUE.decode(value);
-  if ((keyValue.version === 0) !== isTombstone)
+  if ((keyValue.version === 0) !== isTombstone) {
     throwBadRequest(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);
-  if (!isTombstone && keyValue.revision !== revision)
+  }
+  if (!isTombstone && keyValue.revision !== revision) {
     throwBadRequest(`Cannot read row ${revision}: its value has the revision ${keyValue.revision}`);
+  }
   return { ...keyValue, revision, subRevision };
 }
 

@@ -178,10 +178,12 @@ function dropResponse(session: Session, seq: number): void {
 }
 
 function estimateResultBytes(result: OperationResult | TxnStepResult): number {
-  if (result.kind === 'txn')
+  if (result.kind === 'txn') {
     return result.responses.reduce((sum, response) => sum + estimateResultBytes(response), RESULT_OVERHEAD_BYTES);
-  if (result.kind === 'put' && result.previous !== undefined)
+  }
+  if (result.kind === 'put' && result.previous !== undefined) {
     return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes([result.previous]);
+  }
   if (result.kind === 'deleteRange') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.previous);
   return result.kind === 'range'
     ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.keyValues)

@@ -35,8 +35,9 @@ export class InFlightMap<T> {
     if (this.#longLivedItems.has(key)) return void this.#longLivedItems.set(key, item);
     const slot = key & (this.#keys.length - 1);
     const occupant = this.#keys[slot] ?? FREE_SLOT;
-    if (occupant === FREE_SLOT) this.#usedSlots += 1;
-    else if (occupant !== key) {
+    if (occupant === FREE_SLOT) {
+      this.#usedSlots += 1;
+    } else if (occupant !== key) {
       if (this.#usedSlots * 2 > this.#keys.length) {
         this.#grow();
         return this.set(key, item);

@@ -46,8 +46,9 @@ export function runArgumentChecks<T>(check: () => T): T {
 
 /** @throws OxideError `bad_request` if `run` is not a function */
 export function checkFunction(callName: string, run: unknown): void {
-  if (typeof run !== 'function')
+  if (typeof run !== 'function') {
     throw new OxideError('bad_request', `${callName} takes a function, and got ${describeValue(run)}`);
+  }
 }
 
 /**
@@ -61,11 +62,12 @@ export function checkOptions(
   options: object,
   validators: Readonly<Record<string, Validator<unknown>>>,
 ): object {
-  if (typeof options !== 'object' || options === null || Array.isArray(options))
+  if (typeof options !== 'object' || options === null || Array.isArray(options)) {
     throw new OxideError(
       'bad_request',
       `${callName} takes its options as an object, and got ${describeValue(options)}`,
     );
+  }
   const knownNames = Object.keys(validators);
   const checkedOptions: Record<string, unknown> = {};
   // Inherited properties are checked too, because the options may be an instance of a class.

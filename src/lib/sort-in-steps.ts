@@ -14,8 +14,9 @@ export function* sortInSteps<T>(items: T[], compare: (a: T, b: T) => number): Ge
     yield undefined;
   }
   for (let length = ITEMS_PER_STEP; length < items.length; length *= 2) {
-    for (let start = 0; start < items.length; start += 2 * length)
+    for (let start = 0; start < items.length; start += 2 * length) {
       yield* mergeRuns(source, target, { start, middle: start + length, end: start + 2 * length }, compare);
+    }
     [source, target] = [target, source];
   }
   return source;

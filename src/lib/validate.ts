@@ -66,8 +66,9 @@ export function expectList<T>(
   max: number = Number.MAX_SAFE_INTEGER,
 ): Validator<readonly T[]> {
   return (value, name) => {
-    if (!Array.isArray(value) || value.length > max)
+    if (!Array.isArray(value) || value.length > max) {
       return throwValidationError(value, name, max === Number.MAX_SAFE_INTEGER ? 'a list' : `a list of at most ${max}`);
+    }
     return value.map((each: unknown, i) => itemValidator(each, `${name}[${i}]`));
   };
 }
@@ -158,8 +159,9 @@ export function throwValidationError(value: unknown, name: string, expected: str
 
 /** Describes any value briefly, for use in error messages. */
 export function describeValue(value: unknown): string {
-  if (typeof value === 'string')
+  if (typeof value === 'string') {
     return JSON.stringify(sanitize(value.length > SHOWN_CHARS_MAX ? `${value.slice(0, SHOWN_CHARS_MAX)}…` : value));
+  }
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'function') return 'a function';

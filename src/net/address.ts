@@ -50,8 +50,9 @@ export function resolveReportedAddress(dialledEndpoint: string, reportedText: st
   const { isEtcd, address } = splitEndpoint(dialledEndpoint);
   if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(address, reportedText);
   const [dialledAddress, reportedAddress] = [tryParseAddress(dialledEndpoint), tryParseAddress(reportedText)];
-  if (dialledAddress === undefined || reportedAddress === undefined || !isWildcardHost(reportedAddress.host))
+  if (dialledAddress === undefined || reportedAddress === undefined || !isWildcardHost(reportedAddress.host)) {
     return reportedText;
+  }
   return formatAddress({ host: dialledAddress.host, port: reportedAddress.port });
 }
 

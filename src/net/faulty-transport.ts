@@ -76,8 +76,9 @@ export class FaultyTransport implements Transport {
     this.#delayedCount += 1;
     setTimer(delayMs, () => {
       this.#delayedCount -= 1;
-      if (peer.connectionCount === connectionCount && !links.isBlocked(self, to))
+      if (peer.connectionCount === connectionCount && !links.isBlocked(self, to)) {
         inner.send(to, ENVELOPES_CODEC.decode(frame));
+      }
     });
   }
 }

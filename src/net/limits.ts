@@ -26,15 +26,17 @@ function findExceededLimit(request: Request): string | undefined {
       if (sizeProblem !== undefined) return sizeProblem;
       const command = decodeCommand(request.command, 0, request.command.length, LIMITS.messageItemsMax);
       if (command.kind === 'openSession') return undefined;
-      if (command.budget !== undefined)
+      if (command.budget !== undefined) {
         throw new CorruptionError('Only the leader may set the work budget of a log entry');
+      }
       if (command.operation.kind === 'leaseClock') throw new CorruptionError('Only the leader may log the lease time');
       if (command.operation.kind === 'evictSessions') throw new CorruptionError('Only the leader may evict sessions');
       return checkOperationLimits(command.operation);
     }
     case 'changeMembers':
-      if (request.changes.length > memberChangesMax)
+      if (request.changes.length > memberChangesMax) {
         return `Request has ${request.changes.length} changes, the limit is ${memberChangesMax}`;
+      }
       return request.changes
         .map((change) => checkNodeId(change.node) ?? checkAddressLength('address' in change ? change.address : ''))
         .find((problem) => problem !== undefined);
@@ -62,10 +64,11 @@ export function checkCommandSize(command: Uint8Array): string | undefined {
 /** Describes the limit that an operation exceeds, if any. */
 export function checkOperationLimits(operation: Operation | TxnStep): string | undefined {
   if (operation.kind === 'put') return checkPutLimits(operation);
-  if (operation.kind === 'txn')
+  if (operation.kind === 'txn') {
     return [...operation.success, ...operation.failure]
       .map(checkOperationLimits)
       .find((problem) => problem !== undefined);
+  }
   return 'range' in operation ? checkRangeLimits(operation.range) : undefined;
 }
 

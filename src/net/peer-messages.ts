@@ -51,8 +51,9 @@ export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
   const checksum = crc32(bytes, payloadStart);
   writePrefix(bytes, bytes.length - PREFIX_BYTES);
   bytes[PREFIX_BYTES] = CHECKSUM_TAG;
-  for (let i = 1; i < CHECKSUM_BYTES; i++)
+  for (let i = 1; i < CHECKSUM_BYTES; i++) {
     bytes[PREFIX_BYTES + i] = ((checksum >>> (7 * (i - 1))) & 0x7f) | (i === CHECKSUM_BYTES - 1 ? 0 : 0x80);
+  }
   return bytes;
 }
 
@@ -65,9 +66,10 @@ export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
 export function decodeBatch(bytes: Uint8Array): readonly Envelope[] | undefined {
   // Skip the checksum's tag and varint. An absent checksum field means 0, as for every number in Protobuf.
   let payloadStart = 0;
-  if (bytes[0] === CHECKSUM_TAG)
+  if (bytes[0] === CHECKSUM_TAG) {
     do payloadStart += 1;
     while ((bytes[payloadStart] ?? 0) >= 0x80);
+  }
   if (payloadStart > 0) payloadStart += 1;
   const checksum = crc32(bytes, payloadStart);
   try {

@@ -198,8 +198,9 @@ export class PeerCall {
     // whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
     if (envelopes === undefined) return void this.socket.destroy();
-    if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello))
+    if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello)) {
       this.#splitter.bytesMax = MESSAGE_BYTES_MAX;
+    }
     this.#listener.onReceive(envelopes, message.length);
   }
 }

@@ -18,8 +18,9 @@ const CODE_BY_REASON: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
 
 /** Creates the error for a rejection, or for a result of the wrong kind. `action` names what failed, such as "write". */
 export function createRejectionError(result: QueryResult | OperationResult, action = 'read keys'): OxideError {
-  if (result.kind !== 'rejected')
+  if (result.kind !== 'rejected') {
     return new OxideError('unknown', `Cannot ${action}: the response is of kind "${result.kind}"`);
+  }
   return new OxideError(
     CODE_BY_REASON.get(result.reason) ?? 'bad_request',
     `Cannot ${action}: ${describeRejection(result)}`,

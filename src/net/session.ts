@@ -71,7 +71,8 @@ export class Session {
       'A sequence number must be released only once',
     );
     this.#isPending[seq % WINDOW_SIZE] = false;
-    while (this.#ackedBelow < this.#nextSeq && this.#isPending[this.#ackedBelow % WINDOW_SIZE] === false)
+    while (this.#ackedBelow < this.#nextSeq && this.#isPending[this.#ackedBelow % WINDOW_SIZE] === false) {
       this.#ackedBelow += 1;
+    }
   }
 }

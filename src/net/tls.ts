@@ -21,8 +21,9 @@ export interface Certificates {
  * @throws OxideError `bad_request` if a PEM text is invalid, or if the key does not belong to the first certificate of the chain
  */
 export function checkCertificates({ ca, cert, key }: Certificates): void {
-  if ((cert === undefined) !== (key === undefined))
+  if ((cert === undefined) !== (key === undefined)) {
     throw new OxideError('bad_request', 'A certificate and its private key must be given together');
+  }
   checkPem('certificate authority', { ca });
   checkPem('certificate', { cert });
   checkPem('private key', { key });
@@ -53,8 +54,9 @@ function checkPem(
   const texts = [ca, cert].filter((text) => text !== undefined);
   try {
     // OpenSSL would treat text without a certificate as an empty list of authorities.
-    if (!texts.every((text) => text.includes('-----BEGIN CERTIFICATE-----')))
+    if (!texts.every((text) => text.includes('-----BEGIN CERTIFICATE-----'))) {
       throw new Error('none found in PEM format');
+    }
     createSecureContext(omitUndefined({ ca, cert, key }));
   } catch (cause) {
     const reason = FAILURE_REASONS.get(getErrorCode(cause)) ?? getErrorMessage(cause);
@@ -121,10 +123,11 @@ export function dial(
 
 function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
   const reason = FAILURE_REASONS.get(getErrorCode(error));
-  if (reason !== undefined)
+  if (reason !== undefined) {
     return new TlsError(reason === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : reason, {
       cause: error,
     });
+  }
   // A Go server without TLS closes the connection during the handshake. But so does a server that is stopping, so another attempt
   // may succeed, and this is not a TlsError.
   const wasClosedInHandshake = error.message.includes('before secure TLS connection was established');

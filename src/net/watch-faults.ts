@@ -100,7 +100,9 @@ export class WatchFaults {
         previous !== undefined && change.modRevision > compactedRevision ? { ...change, previous } : change,
       );
       this.#deliver(watch, { ...heldEvent, changes });
-    } else if (heldEvent !== undefined) this.#deliver(watch, heldEvent);
+    } else if (heldEvent !== undefined) {
+      this.#deliver(watch, heldEvent);
+    }
   }
 
   #deliver(watch: OpenWatch, event: WatchEvent): void {

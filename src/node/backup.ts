@@ -59,8 +59,9 @@ export class Backups {
   open(): Backup {
     const backup = new OpenBackup(this.#node, () => this.#openBackups.delete(backup));
     const rejection = this.#findRejection();
-    if (rejection !== undefined) backup.fail(rejection);
-    else {
+    if (rejection !== undefined) {
+      backup.fail(rejection);
+    } else {
       this.#openBackups.add(backup);
       backup.begin();
     }
@@ -129,10 +130,13 @@ class OpenBackup implements Backup {
       assert(done !== true, 'The backup was read past its last part');
       return value ?? undefined;
     } catch (error) {
-      if (error instanceof OxideError) this.fail(createErrorReply(error.code, error.message));
-      else if (error instanceof StorageError && error.isResourceExhausted)
+      if (error instanceof OxideError) {
+        this.fail(createErrorReply(error.code, error.message));
+      } else if (error instanceof StorageError && error.isResourceExhausted) {
         this.fail(createErrorReply('unavailable', `${error.message}: try again`));
-      else this.#node.failStorage(error);
+      } else {
+        this.#node.failStorage(error);
+      }
       return undefined;
     }
   }

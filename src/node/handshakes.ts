@@ -145,8 +145,9 @@ export class Handshakes {
     }
     if (!isCommitted) return;
     this.#peerStore.keepOnly(members);
-    for (const [id, peer] of this.#peers)
+    for (const [id, peer] of this.#peers) {
       if (peer.addedAtIndex !== undefined && !members.includes(id)) this.#resetPeer(id, undefined);
+    }
   }
 
   /** All other members, including those whose removal is not committed yet. */
@@ -306,8 +307,9 @@ export class Handshakes {
   handleHello(from: NodeId, hello: Hello): HelloResult {
     const peer = this.#peers.get(from) ?? this.#resetPeer(from, undefined);
     // A late hello from an earlier boot of the peer is ignored.
-    if (peer.isAccepted && this.#isOutdated(from, peer, hello))
+    if (peer.isAccepted && this.#isOutdated(from, peer, hello)) {
       return { rejection: undefined, isAccepted: false, isNew: false };
+    }
     const rejectionReason = this.#checkHello(from, peer, hello);
     const isAccepted = rejectionReason === undefined;
     peer.isAccepted = isAccepted;
@@ -369,9 +371,11 @@ export class Handshakes {
 
   /** A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count. */
   get receivedRejectionText(): string | undefined {
-    for (const [id, { isAccepted, receivedRejection }] of this.#peers)
-      if (isAccepted && receivedRejection !== undefined && receivedRejection.configIndex >= this.#configIndex)
+    for (const [id, { isAccepted, receivedRejection }] of this.#peers) {
+      if (isAccepted && receivedRejection !== undefined && receivedRejection.configIndex >= this.#configIndex) {
         return formatRejection(id, receivedRejection);
+      }
+    }
     return undefined;
   }
 
@@ -389,8 +393,9 @@ export class Handshakes {
       initialMembers.length > 0 &&
       hello.initialMembers.length > 0 &&
       !areIdsEqual(initialMembers, hello.initialMembers);
-    if (hasOtherInitialMembers)
+    if (hasOtherInitialMembers) {
       return `n${from} was started with the initial members ${formatNodeNames(hello.initialMembers)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
+    }
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
     // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the peer's
@@ -418,11 +423,15 @@ export class Handshakes {
     const isFormerDirectory =
       hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
-    if (recordedDirectory === undefined) this.#peerStore.record(from, presentedDirectory);
-    else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.dataDirectoryId, dataDirectoryId))
+    if (recordedDirectory === undefined) {
+      this.#peerStore.record(from, presentedDirectory);
+    } else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.dataDirectoryId, dataDirectoryId)) {
       return this.#describeWiped(from);
-    else if (this.#isOutdated(from, peer, hello)) return this.#describeOutdated(from);
-    else if (hasChanged) this.#peerStore.update(from, presentedDirectory);
+    } else if (this.#isOutdated(from, peer, hello)) {
+      return this.#describeOutdated(from);
+    } else if (hasChanged) {
+      this.#peerStore.update(from, presentedDirectory);
+    }
     if (recordedDirectory?.runId !== bootId.runId) peer.failureReason = '';
     return undefined;
   }
@@ -473,8 +482,9 @@ export class Handshakes {
       peer.addedAtIndex !== undefined ||
       !wasMember ||
       hello.addedAtIndex > this.#configIndex
-    )
+    ) {
       return undefined;
+    }
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;
   }
 

@@ -84,16 +84,18 @@ export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, canRestoreFromPeers, segmentBytesMax } = options;
   const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax };
   let lossRecord = readLossFile(fs, directory);
-  if (lossRecord?.truncationPoint !== undefined)
+  if (lossRecord?.truncationPoint !== undefined) {
     lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncationPoint);
+  }
   try {
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
     const walDamage = findDamage(fs, walOptions.directory);
     const loss = walDamage === undefined ? undefined : computeLoss(walDamage, lossRecord);
-    if (walDamage === undefined || loss === undefined || !canRestoreFromPeers(findConfigBeforeDamage(walDamage)))
+    if (walDamage === undefined || loss === undefined || !canRestoreFromPeers(findConfigBeforeDamage(walDamage))) {
       throw error;
+    }
     writeLossFile(fs, directory, { ...loss, truncationPoint: walDamage.truncationPoint });
     lossRecord = truncateLog(fs, directory, loss, walDamage.truncationPoint);
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: getErrorMessage(error) };

@@ -86,8 +86,9 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
   const { after, hasAppend } = header;
   if (!hasAppend) return { kind: 'write', hardState: header.hardState, after, entries: undefined };
   const entries = decodeEntries(payload.subarray(WRITE_HEADER_BYTES));
-  if (entries === undefined || (entries[0]?.index ?? after + 1) !== after + 1)
+  if (entries === undefined || (entries[0]?.index ?? after + 1) !== after + 1) {
     return `a record has no valid entries after ${after}`;
+  }
   return { kind: 'write', hardState: header.hardState, after, entries };
 }
 
@@ -148,8 +149,9 @@ export function replayAll(
   for (const { type, segment, payload } of records) {
     const record = decodeLogRecord(type, payload);
     const problem = typeof record === 'string' ? record : replayRecord(replay, record, computeLogEnd);
-    if (problem !== undefined)
+    if (problem !== undefined) {
       throw new CorruptionError(`Cannot read write-ahead log of "${directory}", segment ${segment}: ${problem}`);
+    }
     lastIndexBySegment.set(segment, Math.max(lastIndexBySegment.get(segment) ?? 0, getLastIndex(replay)));
   }
   return { replay, lastIndexBySegment };

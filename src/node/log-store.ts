@@ -151,14 +151,16 @@ export class LogStore {
    */
   write(write: Partial<Write>, segmentBytesMax: number = Infinity): void {
     this.#hardState = write.hardState ?? this.#hardState;
-    if (write.lostLog !== undefined)
+    if (write.lostLog !== undefined) {
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
+    }
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // Every segment but the first must begin with a base record. The current segment may have no record yet, because it is
     // new, or because a write failed or the node crashed right after the segment's header was written.
     const { currentSegment, firstSegment } = this.#wal;
-    if (currentSegment > firstSegment && !this.#lastIndexBySegment.has(currentSegment))
+    if (currentSegment > firstSegment && !this.#lastIndexBySegment.has(currentSegment)) {
       this.#appendBaseRecord(write.snapshot?.position ?? this.#checkpoints.position, true);
+    }
     if (write.snapshot !== undefined) this.#appendBaseRecord(write.snapshot.position, write.snapshot.keepLog);
     this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
   }
@@ -177,10 +179,12 @@ export class LogStore {
     // The newest segment that has a record is always kept, because its last record holds the current term and vote. That is the
     // previous segment if the current one is still empty.
     this.#firstKeptSegment = Math.max(0, ...this.#lastIndexBySegment.keys());
-    for (const [segment, lastIndex] of this.#lastIndexBySegment)
+    for (const [segment, lastIndex] of this.#lastIndexBySegment) {
       if (lastIndex > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
-    for (const segment of this.#lastIndexBySegment.keys())
+    }
+    for (const segment of this.#lastIndexBySegment.keys()) {
       if (segment < this.#firstKeptSegment) this.#lastIndexBySegment.delete(segment);
+    }
     this.removeNextSegment();
   }
 
@@ -220,8 +224,9 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
   const logRange = lastIndex === base.index ? 'empty' : `${base.index + 1}–${lastIndex}`;
   const notes = [`starts with term ${hardState.term}, log ${logRange}, commit ${hardState.commit}`];
   if (tornWrite !== undefined) notes.push(`an unfinished write of ${tornWrite.bytes} bytes was cut`);
-  if (damageReason !== undefined)
+  if (damageReason !== undefined) {
     notes.push(`the log was cut before damage and the rest moved to "damaged": ${damageReason}`);
+  }
   if (lostLog !== undefined) {
     const end = Number.isFinite(lostLog.index)
       ? `entry ${lostLog.index}`

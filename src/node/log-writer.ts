@@ -74,8 +74,9 @@ export class LogWriter {
   get slowSyncProblem(): string | undefined {
     const { raft, options } = this.#node;
     const electionMs = options.raft?.electionMs ?? RAFT_CONFIG.electionMs;
-    if (raft.leader !== 0 || 2 * this.#lastSyncMs < electionMs || options.slowDiskRemedy === undefined)
+    if (raft.leader !== 0 || 2 * this.#lastSyncMs < electionMs || options.slowDiskRemedy === undefined) {
       return undefined;
+    }
     return `a disk sync took ${Math.round(this.#lastSyncMs)} ms, which is too slow for an election timeout of ${electionMs} ms; ${options.slowDiskRemedy}`;
   }
 
@@ -158,8 +159,9 @@ export class LogWriter {
     metrics.syncDurations.add(this.#lastSyncMs);
 
     const problem = this.slowSyncProblem;
-    if (problem !== undefined && !this.#hasLoggedSlowSync)
+    if (problem !== undefined && !this.#hasLoggedSlowSync) {
       this.#node.logEvent(1, 'disk', `knows no leader: ${problem}`);
+    }
     this.#hasLoggedSlowSync = problem !== undefined;
   }
 

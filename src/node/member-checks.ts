@@ -37,10 +37,12 @@ export function validateAdditions(node: AdditionContext, changes: readonly Membe
 
 function validateAddressFormat({ options }: AdditionContext, { address }: MemberAddition): string | undefined {
   const { memberAddressPolicy: policy = 'any' } = options;
-  if (policy === 'none' && address !== '')
+  if (policy === 'none' && address !== '') {
     return 'it must not have an address, because the nodes of this cluster are threads of one process';
-  if (policy === 'needed' && tryParseAddress(address) === undefined)
+  }
+  if (policy === 'needed' && tryParseAddress(address) === undefined) {
     return `its address is "${address}", expected host:port`;
+  }
   return undefined;
 }
 
@@ -56,8 +58,9 @@ function findAdditionConflict(
   if (rejection !== undefined) return rejection;
   const hello = handshakes.isAccepted(node) ? handshakes.getHello(node) : undefined;
   const { usedBytes } = memoryQuota.usage;
-  if (hello?.memoryBytesMax !== undefined && hello.memoryBytesMax < usedBytes)
+  if (hello?.memoryBytesMax !== undefined && hello.memoryBytesMax < usedBytes) {
     return `its memory quota is ${formatMebibytes(hello.memoryBytesMax)}, but the data take ${formatMebibytes(usedBytes)}; restart it with a higher --max-old-space-size in NODE_OPTIONS`;
+  }
   const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
   const announcedAddress = hello?.peerAddress ?? '';
   const remedy =

@@ -85,8 +85,9 @@ export class ProxySession {
 
   /** Fails the queued writes. They certainly had no effect. */
   failWaiting(rejection: ErrorReply): void {
-    for (let next = this.#waitingWrites.shift(); next !== undefined; next = this.#waitingWrites.shift())
+    for (let next = this.#waitingWrites.shift(); next !== undefined; next = this.#waitingWrites.shift()) {
       next.onReply(rejection);
+    }
   }
 
   #sendWaiting(): void {
@@ -111,7 +112,9 @@ export class ProxySession {
         // to retry the write in a new session.
         if (this.#session === session) this.#session = undefined;
         this.submit(write.request, write.options, write.onReply);
-      } else write.onReply(reply);
+      } else {
+        write.onReply(reply);
+      }
       this.#sendWaiting();
     });
   }

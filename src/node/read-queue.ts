@@ -135,9 +135,11 @@ export class ReadQueue<T extends { readonly kind: string }> {
       task.heldBytes = meter.heldBytes;
       this.#work += SLICE_OVERHEAD_WORK + meter.work - startWork;
     }
-    if (result !== undefined) task.read.onResult(result);
-    else if (isNextInLine && this.#pausedTasks.length < PAUSED_READS_MAX) this.#pausedTasks.push(task);
-    else {
+    if (result !== undefined) {
+      task.read.onResult(result);
+    } else if (isNextInLine && this.#pausedTasks.length < PAUSED_READS_MAX) {
+      this.#pausedTasks.push(task);
+    } else {
       closeSteps(task.steps);
       this.#waitingTasks.push({ ...task, steps: undefined });
     }

@@ -46,7 +46,9 @@ export function openDirectory(options: RecoveryOptions): OpenedDirectory {
       damage = getErrorMessage(error);
       if (!quarantineData(options, damage)) throw error;
     }
-  } else quarantineData(options, damage);
+  } else {
+    quarantineData(options, damage);
+  }
   const opened = recover(options);
   const summary = `${opened.summary}; its data were damaged and are set aside in "damaged-data": ${damage}`;
   return { ...opened, summary, hasLostData: true };

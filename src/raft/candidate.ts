@@ -106,11 +106,13 @@ export class Candidate implements RoleState {
       votes: this.grantingVoters,
       voterCounts: core.quorums.map((voters) => voters.length),
     };
-    if (result === 'won' && isPreVote)
+    if (result === 'won' && isPreVote) {
       return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...election });
+    }
     if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...election });
     // In the paper, a rejected candidate stays a candidate until it hears from a leader or times out (§5.2).
-    if (result === 'lost' && core.config.preVote)
+    if (result === 'lost' && core.config.preVote) {
       this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });
+    }
   }
 }

@@ -257,15 +257,17 @@ export class Follower implements RoleState {
     const { from, index, round, term } = message;
     this.recordLeaderContact(from, round);
     const { acceptedTerm, index: verifiedIndex } = core.log.verifiedMark;
-    if (acceptedTerm === term && verifiedIndex >= index)
+    if (acceptedTerm === term && verifiedIndex >= index) {
       return core.drop(message, 'the lost entries are already restored');
-    if (core.recordLoss({ index, term }))
+    }
+    if (core.recordLoss({ index, term })) {
       core.emitEvent({
         kind: 'logLoss',
         node: core.id,
         index,
         reason: `reported by n${from}, which will resend them; this node does not campaign until they are restored`,
       });
+    }
   }
 
   /**
@@ -276,8 +278,9 @@ export class Follower implements RoleState {
     let last = prev;
     for (const entry of entries) {
       if (entry.index !== last.index + 1 || entry.term < last.term) return NOT_CONSECUTIVE;
-      if (entry.kind === 'config' && decodeConfig(entry.payload) === undefined)
+      if (entry.kind === 'config' && decodeConfig(entry.payload) === undefined) {
         return 'it contains a malformed configuration';
+      }
       last = entry;
     }
     return last.term > term ? NOT_CONSECUTIVE : undefined;

@@ -92,8 +92,9 @@ function hasSameRecipientAndTerm(a: { readonly to: NodeId; readonly term: Term }
 /** Whether the later of two messages replaces the earlier one, when both would be sent at the same moment. */
 function canReplace(later: Message, earlier: Message): boolean {
   if (earlier.kind !== later.kind || !hasSameRecipientAndTerm(earlier, later)) return false;
-  if (earlier.kind === 'voteReply' && later.kind === 'voteReply')
+  if (earlier.kind === 'voteReply' && later.kind === 'voteReply') {
     return earlier.isPreVote === later.isPreVote && earlier.granted === later.granted;
+  }
   if (earlier.kind === 'vote' && later.kind === 'vote') return earlier.isPreVote === later.isPreVote;
   return true;
 }
@@ -107,7 +108,8 @@ function mergeMessages(earlier: Message, later: Message): Message {
     const match = Math.max(earlier.match, later.match);
     return { ...later, match, round: Math.max(earlier.round, later.round) };
   }
-  if (earlier.kind === 'heartbeatReply' && later.kind === 'heartbeatReply')
+  if (earlier.kind === 'heartbeatReply' && later.kind === 'heartbeatReply') {
     return { ...later, round: Math.max(earlier.round, later.round) };
+  }
   return later;
 }

@@ -61,9 +61,11 @@ export class ExhaustionTracker {
    */
   checkStalledProposal(oldestIndex: LogIndex | undefined): boolean {
     const { nowMs, config } = this.#core;
-    if (oldestIndex === undefined || !this.lacksWriteQuorum) this.#stalledProposal = undefined;
-    else if (this.#stalledProposal?.index !== oldestIndex)
+    if (oldestIndex === undefined || !this.lacksWriteQuorum) {
+      this.#stalledProposal = undefined;
+    } else if (this.#stalledProposal?.index !== oldestIndex) {
       this.#stalledProposal = { index: oldestIndex, sinceMs: nowMs };
+    }
     return this.#stalledProposal !== undefined && nowMs - this.#stalledProposal.sinceMs >= config.electionMs;
   }
 

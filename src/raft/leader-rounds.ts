@@ -98,8 +98,9 @@ export class LeaderRounds {
     stickiness.recordRound(term, this.newestRound);
     // Without check-quorum, an isolated leader begins rounds forever, so the oldest round is dropped. That is safe: reads do not
     // need old rounds, and leases are disabled without check-quorum.
-    if (!config.checkQuorum && this.#unconfirmedRounds.length >= UNCONFIRMED_ROUNDS_MAX)
+    if (!config.checkQuorum && this.#unconfirmedRounds.length >= UNCONFIRMED_ROUNDS_MAX) {
       this.#unconfirmedRounds.shift();
+    }
     this.#unconfirmedRounds.push({ round: this.newestRound, sentMs: nowMs });
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
     // A leader may be a majority by itself.
@@ -226,8 +227,9 @@ export class LeaderRounds {
     for (const { from, id, index, round } of this.#reads) {
       if (round > confirmedRound) break;
       completedCount += 1;
-      if (from === 0) this.#core.reportOutcome({ id, ok: true, kind: 'readable', index });
-      else {
+      if (from === 0) {
+        this.#core.reportOutcome({ id, ok: true, kind: 'readable', index });
+      } else {
         this.#requestKeys.delete(`${from}/${id}`);
         this.#core.send(from, { kind: 'readReply', id, index });
       }

@@ -48,8 +48,9 @@ export class LeaderTransfer {
     const problem = this.#validateTarget(target);
     if (problem !== undefined) return reject({ kind: 'invalidTarget', problem, node: target });
     // An election cannot succeed unless the target and a majority can persist their votes.
-    if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isOutOfResources === true)
+    if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isOutOfResources === true) {
       return reject({ kind: 'exhaustion', mayCommit: false });
+    }
     this.target = target;
     this.deadlineMs = nowMs + config.electionMs;
     assert(this.#core.pendingTransfer === undefined, 'Another transfer is pending');

@@ -37,9 +37,11 @@ export class Quiescence {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
     const { last } = log;
-    if (!this.#isCaughtUp(last.index)) this.#idlePeriod = undefined;
-    else if (this.#idlePeriod?.lastIndex !== last.index)
+    if (!this.#isCaughtUp(last.index)) {
+      this.#idlePeriod = undefined;
+    } else if (this.#idlePeriod?.lastIndex !== last.index) {
       this.#idlePeriod = { lastIndex: last.index, round: nextRound, sinceMs: nowMs };
+    }
     const idlePeriod = this.#idlePeriod;
     if (idlePeriod === undefined || nowMs - idlePeriod.sinceMs < config.quiesceAfterMs) return false;
     // Heartbeats carry the commit index, so a follower that has replied to a heartbeat of the idle period knows that the whole
@@ -50,13 +52,15 @@ export class Quiescence {
 
   #isCaughtUp(lastIndex: LogIndex): boolean {
     const { log } = this.#core;
-    if (log.commit < lastIndex || log.durable < lastIndex || isJoint(log.config) || log.config.promoting.length > 0)
+    if (log.commit < lastIndex || log.durable < lastIndex || isJoint(log.config) || log.config.promoting.length > 0) {
       return false;
+    }
     // A node that has run out of a resource reports its recovery only in replies to heartbeats, so heartbeats must continue while
     // any node cannot write.
     if (this.#core.isOutOfResources) return false;
-    for (const progress of this.#progress.values())
+    for (const progress of this.#progress.values()) {
       if (progress.match < lastIndex || progress.isOutOfResources) return false;
+    }
     return true;
   }
 }

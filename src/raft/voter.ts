@@ -42,10 +42,12 @@ function findRejection(
   leaderContactMs: number,
 ): { readonly kind: VoteRejection; readonly reason: string } | undefined {
   const { rules, config, log, lostLog, abstainReason = '' } = core;
-  if (lostLog !== undefined && !rules.canVoteAfterLoss(lostLog, message.last))
+  if (lostLog !== undefined && !rules.canVoteAfterLoss(lostLog, message.last)) {
     return { kind: 'lostEntries', reason: abstainReason };
-  if (message.isPreVote && message.term <= core.term)
+  }
+  if (message.isPreVote && message.term <= core.term) {
     return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
+  }
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that check already
   // ran when this node adopted the request's term. With lease reads the check runs again: this node may have adopted the term
   // from another message, while the old leader's lease is still valid.
@@ -53,8 +55,9 @@ function findRejection(
     const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
     if (reason !== undefined) return { kind: 'leaderAlive', reason };
   }
-  if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from))
+  if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from)) {
     return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };
+  }
   if (!rules.isUpToDate(message.last, log.last)) {
     const reason = `the candidate's log is older (${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term})`;
     return { kind: 'logBehind', reason };

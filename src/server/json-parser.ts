@@ -132,8 +132,9 @@ class Parser {
     const start = this.#position;
     NUMBER.lastIndex = start;
     const match = NUMBER.exec(this.#text);
-    if (match === null)
+    if (match === null) {
       return this.#fail(start === this.#text.length ? 'unexpected end of input' : 'a JSON value expected');
+    }
     const digits = match[0];
     this.#position += digits.length;
     const value = Number(digits);

@@ -60,19 +60,25 @@ export class JsonSplitter {
   }
 
   #scanByte(byte: number): void {
-    if (this.#isEscaped) this.#isEscaped = false;
-    else if (this.#isInString) {
+    if (this.#isEscaped) {
+      this.#isEscaped = false;
+    } else if (this.#isInString) {
       if (byte === QUOTE) this.#isInString = false;
       this.#isEscaped = byte === BACKSLASH;
-    } else if (byte === QUOTE) this.#isInString = true;
-    else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) this.#depth += 1;
-    else if (byte === CLOSE_BRACE || byte === CLOSE_BRACKET) this.#depth -= 1;
+    } else if (byte === QUOTE) {
+      this.#isInString = true;
+    } else if (byte === OPEN_BRACE || byte === OPEN_BRACKET) {
+      this.#depth += 1;
+    } else if (byte === CLOSE_BRACE || byte === CLOSE_BRACKET) {
+      this.#depth -= 1;
+    }
   }
 
   #bufferPart(part: Uint8Array): void {
     this.#parts.push(new Uint8Array(part));
     this.#bytes += part.length;
-    if (this.#bytes > this.#bytesMax)
+    if (this.#bytes > this.#bytesMax) {
       throw new OxideError('too_large', `Cannot read request: it is over ${this.#bytesMax} bytes`);
+    }
   }
 }

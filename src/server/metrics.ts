@@ -132,8 +132,9 @@ function formatCallMetrics(metrics: ServerMetrics): readonly string[] {
     const type = method.isStream ? 'bidi_stream' : 'unary';
     const labels = { grpc_type: type, grpc_service: service, grpc_method: name };
     startedSamples.push([labels, counters.startedCount]);
-    for (const [outcome, count] of counters.outcomeCounts)
+    for (const [outcome, count] of counters.outcomeCounts) {
       handledSamples.push([{ ...labels, grpc_code: formatGrpcCode(outcome) }, count]);
+    }
   }
   return [
     ...formatFamily('grpc_server_started_total', 'counter', "Calls of etcd's API", startedSamples),

@@ -82,8 +82,9 @@ export class NodeServer {
     const port = await retryWhilePortInUse(portWaitMs, () => listenOn(listener, options, { backlog: BACKLOG }));
     const server = new NodeServer(listener, port, options, handshaker);
     try {
-      for (const address of [probes].flat())
+      for (const address of [probes].flat()) {
         server.#probePorts.push(await retryWhilePortInUse(portWaitMs, () => ProbePort.listen(address, server.#host)));
+      }
       return server;
     } catch (error) {
       await server.close();
@@ -167,8 +168,9 @@ export class NodeServer {
    */
   #findOverload(): ErrorReply | undefined {
     const { budget, limits } = this.#host;
-    if (budget.isFull)
+    if (budget.isFull) {
       return createErrorReply('unavailable', 'The node is at its memory limit for the requests of all clients');
+    }
     const hasRoom = this.#connections.size < limits.connectionsMax || this.#findUnauthenticated() !== undefined;
     if (hasRoom) return undefined;
     return createErrorReply('unavailable', `The node is at its limit of ${limits.connectionsMax} connections`);

@@ -69,8 +69,9 @@ function rejectHttp2(socket: FairSocket): void {
     input = Buffer.concat([input, chunk]);
     const request = findFirstRequest(input);
     if (request === undefined && input.length < INPUT_BYTES_MAX) return;
-    if (request !== undefined)
+    if (request !== undefined) {
       writer.writeHeaders(Flag.endStream, request.id, request.isGrpc ? GRPC_REPLY : HTTP2_REPLY);
+    }
     writer.writeIntegers(FrameType.goAway, 0, 4, request?.id ?? 0, Http2Code.noError);
     writer.flush();
     socket.end();

@@ -151,8 +151,9 @@ export class FairSocket extends Duplex {
 
   override _writev(parts: { chunk: Uint8Array | string; encoding: BufferEncoding }[], done: WriteCallback): void {
     this.#socket.cork();
-    for (const [i, { chunk, encoding }] of parts.entries())
+    for (const [i, { chunk, encoding }] of parts.entries()) {
       this.#socket.write(chunk, encoding, i === parts.length - 1 ? done : undefined);
+    }
     this.#socket.uncork();
   }
 

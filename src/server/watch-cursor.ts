@@ -59,9 +59,11 @@ export class WatchCursor implements Watch {
     this.#listener = listener;
     this.#position = { after, skip };
     this.#watchBytes = WATCH_BYTES + range.start.length + (range.end?.length ?? 0);
-    if (admission.countWatch(this.#watchBytes))
+    if (admission.countWatch(this.#watchBytes)) {
       this.#source = service.watch(request, options, (event) => this.#onEvent(event));
-    else this.#onEvent(TOO_MANY_WATCHES);
+    } else {
+      this.#onEvent(TOO_MANY_WATCHES);
+    }
   }
 
   get revision(): number {

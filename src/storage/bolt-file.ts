@@ -252,8 +252,9 @@ function writeMeta(
   const meta = page.subarray(PAGE_HEADER_BYTES);
   const view = createView(meta);
   for (const [i, field] of [MAGIC, VERSION, PAGE_BYTES, 0].entries()) view.setUint32(4 * i, field, true);
-  for (const [i, field] of [root, 0, FREE_LIST_PAGE, pageCount, transaction].entries())
+  for (const [i, field] of [root, 0, FREE_LIST_PAGE, pageCount, transaction].entries()) {
     writeUint64(view, 16 + 8 * i, field);
+  }
   view.setBigUint64(META_BYTES, fnv64(meta.subarray(0, META_BYTES)), true);
 }
 

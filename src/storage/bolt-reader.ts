@@ -94,8 +94,9 @@ export class BoltReader {
   *#walkInOrder(root: Page): IterableIterator<LocatedKeyValue> {
     let previousKey: Uint8Array | undefined;
     for (const keyValue of this.#walk(root, 0)) {
-      if (previousKey !== undefined && Buffer.compare(previousKey, keyValue.key) >= 0)
+      if (previousKey !== undefined && Buffer.compare(previousKey, keyValue.key) >= 0) {
         throw this.#createError(keyValue.offset, 'the keys are out of order');
+      }
       previousKey = keyValue.key;
       yield keyValue;
     }
@@ -108,8 +109,9 @@ export class BoltReader {
     const count = view.getUint16(10, true);
     const isBranch = flags === PAGE_FLAGS.branch;
     const isValidPage = isBranch ? depth < DEPTH_MAX && count > 0 : flags === PAGE_FLAGS.leaf;
-    if (!isValidPage || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length)
+    if (!isValidPage || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length) {
       throw this.#createError(offset, 'this is not a valid branch or leaf page');
+    }
     let end = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
     for (
       let elementOffset = PAGE_HEADER_BYTES;
@@ -122,8 +124,9 @@ export class BoltReader {
       }
       const keyOffset = elementOffset + view.getUint32(elementOffset + 4, true);
       const valueOffset = keyOffset + view.getUint32(elementOffset + 8, true);
-      if (keyOffset !== end)
+      if (keyOffset !== end) {
         throw this.#createError(offset + elementOffset, 'a key does not start where the previous value ends');
+      }
       end = valueOffset + view.getUint32(elementOffset + 12, true);
       if (end > bytes.length) throw this.#createError(offset + elementOffset, 'a value extends past its page');
       yield {
@@ -138,16 +141,18 @@ export class BoltReader {
     const { pageBytes, pageCount } = this.#meta;
     const offset = pageNumber * pageBytes;
     this.#pagesLeft -= 1;
-    if (pageNumber < 2 || pageNumber >= pageCount || this.#pagesLeft < 0)
+    if (pageNumber < 2 || pageNumber >= pageCount || this.#pagesLeft < 0) {
       throw this.#createError(
         Math.min(offset, this.totalBytes),
         'a page number is out of range, or the pages form a cycle',
       );
+    }
     const header = this.#read(offset, PAGE_HEADER_BYTES);
     const pageSpan = 1 + createView(header).getUint32(12, true);
     this.#pagesLeft -= pageSpan - 1;
-    if (readUint64(createView(header), 0) !== pageNumber)
+    if (readUint64(createView(header), 0) !== pageNumber) {
       throw this.#createError(offset, 'a page header has the wrong page number');
+    }
     if (pageNumber + pageSpan > pageCount) throw this.#createError(offset, 'a page is longer than the file');
     return { bytes: this.#read(offset, pageSpan * pageBytes), offset };
   }
@@ -155,15 +160,17 @@ export class BoltReader {
   /** Returns the valid meta page with the newest transaction. The other meta page may have been torn by a crash. */
   #readNewestMeta(): Meta {
     let newestMeta: Meta | undefined;
-    for (let pageBytes = PAGE_BYTES / 4; pageBytes <= PAGE_BYTES_MAX; pageBytes *= 2)
+    for (let pageBytes = PAGE_BYTES / 4; pageBytes <= PAGE_BYTES_MAX; pageBytes *= 2) {
       for (const offset of [0, pageBytes]) {
         const meta = this.#readMeta(offset);
         if (meta?.pageBytes !== pageBytes) continue;
         if (newestMeta === undefined || meta.transaction > newestMeta.transaction) newestMeta = meta;
       }
+    }
     if (newestMeta === undefined) throw this.#createError(0, 'it is not an etcd database');
-    if (newestMeta.pageCount * newestMeta.pageBytes > this.#file.size())
+    if (newestMeta.pageCount * newestMeta.pageBytes > this.#file.size()) {
       throw this.#createError(this.#file.size(), 'the rest is missing: the file was truncated');
+    }
     return newestMeta;
   }
 

@@ -39,18 +39,21 @@ export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: V
   // The checksum is verified first, because the fields of a damaged file cannot be trusted.
   if (expectedChecksum !== undefined) {
     const actual = formatHex32(crc32(bytes.subarray(0, trailerOffset)));
-    if (actual !== expectedChecksum)
+    if (actual !== expectedChecksum) {
       throw createCorruptionError(path, `checksum is ${actual}, expected ${expectedChecksum}`);
+    }
   }
   const text = decodeUtf8(bytes);
   if (text === undefined) throw createCorruptionError(path, 'it is not UTF-8 text');
   const parsedObject = tryValidate(expectObject, parseJson(text));
   if (parsedObject === undefined) throw createCorruptionError(path, 'it is not a JSON object');
   const { format, crc32: _, ...fields } = parsedObject;
-  if (typeof format === 'number' && format !== JSON_FILE_FORMAT)
+  if (typeof format === 'number' && format !== JSON_FILE_FORMAT) {
     throw new OtherFormatError(path, format, JSON_FILE_FORMAT);
-  if (expectedChecksum === undefined || format !== JSON_FILE_FORMAT)
+  }
+  if (expectedChecksum === undefined || format !== JSON_FILE_FORMAT) {
     throw createCorruptionError(path, 'it does not end with its checksum');
+  }
   try {
     return validate(fields, 'it');
   } catch (error) {

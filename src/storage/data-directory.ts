@@ -131,10 +131,11 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have passed
   // that parent by mistake.
   const nodeDirectory = names.toSorted().find((name) => /^node-\d+$/.test(name));
-  if (nodeDirectory !== undefined)
+  if (nodeDirectory !== undefined) {
     throw new StorageError(
       `Cannot open data directory "${path}": it contains the directories of several nodes; choose one of them, such as "${path}/${nodeDirectory}"`,
     );
+  }
   throw new StorageError(
     `Cannot open data directory "${path}": it contains "${foreignName}" but no "${IDENTITY_NAME}", so it is not a data directory; choose an empty one`,
   );

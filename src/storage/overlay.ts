@@ -25,8 +25,9 @@ export class OverlayFileSystem implements FileSystem {
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     if (mode === 'create') {
       if (this.exists(path)) throw createSystemError('create', path, 'EEXIST', 'file already exists');
-      if (!this.#isDirectory(getParentPath(path)))
+      if (!this.#isDirectory(getParentPath(path))) {
         throw createSystemError('create', path, 'ENOENT', 'no such file or directory');
+      }
       return this.#openContent(path, { bytes: new Uint8Array(0) }, mode);
     }
     if (this.#directories.has(path)) throw createSystemError('open', path, 'EISDIR', 'it is not a regular file');
@@ -50,8 +51,9 @@ export class OverlayFileSystem implements FileSystem {
   }
 
   list(directory: string): readonly string[] {
-    if (this.#files.get(directory) !== undefined)
+    if (this.#files.get(directory) !== undefined) {
       throw createSystemError('list', directory, 'ENOTDIR', 'not a directory');
+    }
     const names = new Set(this.#directories.has(directory) ? [] : this.#base.list(directory));
     for (const path of this.#directories) {
       if (getParentPath(path) === directory) names.add(path.slice(directory.length + 1));
@@ -87,8 +89,9 @@ export class OverlayFileSystem implements FileSystem {
 
   /** Only checks that the directory exists. */
   syncDirectory(path: string): void {
-    if (!this.#isDirectory(path))
+    if (!this.#isDirectory(path)) {
       throw createSystemError('sync directory', path, 'ENOENT', 'no such file or directory');
+    }
   }
 
   /** `FileSystem` cannot report the type of a path, so a path counts as a directory if it can be listed. */

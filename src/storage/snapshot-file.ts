@@ -126,8 +126,9 @@ export class SnapshotFile {
 
   /** Verifies the next 1 MiB. Any result but `inProgress` is final. */
   verify(): VerifyResult {
-    for (let step = 0; step < SLICES_PER_STEP && this.#verifyResult.kind === 'inProgress'; step++)
+    for (let step = 0; step < SLICES_PER_STEP && this.#verifyResult.kind === 'inProgress'; step++) {
       this.#verifyResult = this.#verifySlice();
+    }
     return this.#verifyResult;
   }
 
@@ -139,8 +140,9 @@ export class SnapshotFile {
    */
   verifyNext(): boolean {
     const result = this.verify();
-    if (result.kind === 'damaged')
+    if (result.kind === 'damaged') {
       throw new (this.#isIntact ? CorruptionError : SnapshotDamageError)(`${this.#errorPrefix}: ${result.reason}`);
+    }
     if (result.kind === 'newerFormat') throw new StorageError(`${this.#errorPrefix}: ${result.reason}`);
     return result.kind === 'valid';
   }
@@ -179,10 +181,11 @@ export class SnapshotFile {
     const start = sliceIndex * SNAPSHOT_SLICE_BYTES;
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
     const checksum = crc32(bytes, 0, bytes.length, at(this.#checksums, sliceIndex));
-    if (checksum !== at(this.#checksums, sliceIndex + 1))
+    if (checksum !== at(this.#checksums, sliceIndex + 1)) {
       throw new SnapshotDamageError(
         `${this.#errorPrefix}: the bytes from ${start} on have changed since they were verified`,
       );
+    }
     return bytes.subarray(offset - start);
   }
 
@@ -255,26 +258,32 @@ export class SnapshotFile {
   /** Validates the header and the end line. The checksum comes first, because the fields of a damaged file cannot be trusted. */
   #validate(endLine: EndLine): VerifyResult {
     const checksum = formatHex32(this.#bodyChecksum);
-    if (endLine.fields['crc32'] !== checksum)
+    if (endLine.fields['crc32'] !== checksum) {
       return createDamagedResult(`checksum is ${checksum}, expected ${String(endLine.fields['crc32'])}`);
+    }
     const { format, stateLines } = this.#header ?? {};
     if (typeof format === 'number' && format > SNAPSHOT_FORMAT) {
       const reason = describeNewerFormat(format, SNAPSHOT_FORMAT);
       return { kind: 'newerFormat', reason };
     }
     const lineCount = this.#lineCount - 1;
-    if (endLine.fields['lines'] !== lineCount)
+    if (endLine.fields['lines'] !== lineCount) {
       return createDamagedResult(`it has ${lineCount} lines, expected ${String(endLine.fields['lines'])}`);
+    }
     this.#isIntact = true;
-    if (this.#header === undefined || !hasPosition(this.#header))
+    if (this.#header === undefined || !hasPosition(this.#header)) {
       return createDamagedResult('its header has no valid index and term');
-    if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount)
+    }
+    if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount) {
       return createDamagedResult('its header has an invalid format number or state line count');
+    }
     const { index, term } = this.#header;
-    if (index !== (this.#expectedPosition.index ?? index))
+    if (index !== (this.#expectedPosition.index ?? index)) {
       return createDamagedResult(`its header has the unexpected index ${index}`);
-    if (term !== (this.#expectedPosition.term ?? term))
+    }
+    if (term !== (this.#expectedPosition.term ?? term)) {
       return createDamagedResult(`its header has the unexpected term ${term}`);
+    }
     return { kind: 'valid' };
   }
 }

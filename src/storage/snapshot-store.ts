@@ -102,8 +102,9 @@ export class SnapshotStore {
   install(incoming: IncomingSnapshot): SnapshotFile {
     assert(incoming.verify().kind === 'valid', 'Only a verified snapshot can be installed');
     // An earlier attempt may have renamed the file already.
-    if (this.#fs.exists(incoming.path))
+    if (this.#fs.exists(incoming.path)) {
       this.#fs.rename(incoming.path, `${this.#directory}/${formatSnapshotName(incoming.identity.index)}`);
+    }
     // A failed sync must not be retried, because a second sync might report success without writing anything.
     syncDirectoryOrFail(this.#fs, this.#directory);
     this.#removeOldSnapshots();
@@ -113,8 +114,9 @@ export class SnapshotStore {
   /** Deletes all snapshots but the newest. If that fails, they are deleted when the next snapshot is complete. */
   #removeOldSnapshots(): void {
     try {
-      for (const index of this.listIndexes().slice(0, -1))
+      for (const index of this.listIndexes().slice(0, -1)) {
         this.#fs.remove(`${this.#directory}/${formatSnapshotName(index)}`);
+      }
       this.#removeObsoleteIncoming();
     } catch (error) {
       if (!(error instanceof StorageError)) throw error;

@@ -58,8 +58,9 @@ export function* readVersions(
       continue;
     }
     const version = parseVersion(line, lineNumber);
-    if (previous !== undefined && compareVersions(previous, version) >= 0)
+    if (previous !== undefined && compareVersions(previous, version) >= 0) {
       throw createCorruptionError(lineNumber, 'it is out of order');
+    }
     yield version;
     previous = version;
   }
@@ -106,8 +107,9 @@ function parseJsonLine(line: string, lineNumber: number): Version {
     isNatural(createRevision) &&
     isNatural(version) &&
     isLeaseId(lease);
-  if (key === undefined || value === undefined || !hasValidTypes)
+  if (key === undefined || value === undefined || !hasValidTypes) {
     throw createCorruptionError(lineNumber, 'it is not a version');
+  }
 
   const parsed = {
     key,

@@ -67,21 +67,23 @@ function isChosen(name: string, part: string): boolean {
 
 function main(): void {
   const crashScenarios = SCENARIOS.filter(({ name }) => isChosen(name, 'crashes'));
-  if (crashScenarios.length > 0)
+  if (crashScenarios.length > 0) {
     printTable(
       ['power cuts', 'calls', 'effects', 'images'],
       mapLazily(crashScenarios, (scenario): CrashResult => attackByCrashes(scenario, FULL_CRASH_LIMITS)),
       ({ scenario, callCount, effectCount, imageCount }) => [scenario, callCount, effectCount, imageCount],
     );
+  }
   const faultScenarios = SCENARIOS.filter(({ name }) => isChosen(name, 'faults'));
-  if (faultScenarios.length > 0)
+  if (faultScenarios.length > 0) {
     printTable(
       ['failing calls', 'calls', 'runs', 'completed'],
       mapLazily(faultScenarios, (scenario): FaultResult => attackByFaults(scenario, 1)),
       ({ scenario, callCount, runCount, completedCount }) => [scenario, callCount, runCount, completedCount],
     );
+  }
   const targets = createFlipTargets().filter(({ name }) => isChosen(name, 'flips'));
-  if (targets.length > 0)
+  if (targets.length > 0) {
     printTable(
       ['bit rot', 'bytes', 'flips', 'truncated', 'rejected', 'flip loss', 'trunc loss', 'unchanged'],
       mapLazily(targets, (target): FlipResult => attackByFlips(target, 1)),
@@ -105,6 +107,7 @@ function main(): void {
         unchangedCount,
       ],
     );
+  }
   if (totalViolations > 0) process.exitCode = 1;
 }
 

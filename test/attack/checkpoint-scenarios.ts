@@ -187,8 +187,9 @@ function install(
   oracle.runWithRetries(() =>
     receive(store, outgoing, (incoming) => {
       runUntilDone(() => incoming.verify().kind !== 'inProgress');
-      if (incoming.verify().kind !== 'valid')
+      if (incoming.verify().kind !== 'valid') {
         throw new Violation(`the received checkpoint is ${incoming.verify().kind}`);
+      }
       store.install(incoming);
     }),
   );

@@ -135,8 +135,9 @@ class CrashAttack {
         return;
       }
       this.#recoveredByHash.set(hash, contents);
-      if (!this.#isNested && this.#recoveredByHash.size >= this.#nextNestedRestart)
+      if (!this.#isNested && this.#recoveredByHash.size >= this.#nextNestedRestart) {
         this.#runNestedAttacks(image, contents);
+      }
     }
     const problem = checkContents(oracle, allowedCandidates, contents);
     if (problem !== undefined) this.#report(image, problem);

@@ -55,8 +55,9 @@ class BufferedDisk {
   syncDirectory(directory: string): void {
     const isSynced = (change: Change): boolean =>
       change.kind === 'directoryEntries' && change.changes.some(({ path }) => getParentDirectory(path) === directory);
-    for (const change of this.pendingChanges)
+    for (const change of this.pendingChanges) {
       if (isSynced(change)) applyToDirectoryEntries(this.#inodesByPath, this.#directories, change);
+    }
     this.pendingChanges = this.pendingChanges.filter((change) => !isSynced(change));
   }
 
@@ -73,8 +74,9 @@ class BufferedDisk {
     }
     const reachableDirectories = new Set([...directories].filter((path) => isReachable(path, directories)));
     const files = new Map<string, Uint8Array>();
-    for (const [path, inode] of inodesByPath)
+    for (const [path, inode] of inodesByPath) {
       if (isReachable(path, directories)) files.set(path, contents.get(inode) ?? EMPTY_BYTES);
+    }
     return { directories: reachableDirectories, files };
   }
 }
@@ -135,10 +137,13 @@ export function* generateCrashStates(
   let allowedCandidates: CandidateRange = { from: 0, to: 0 };
   for (const effect of effects) {
     let isNewChange = false;
-    if (effect.kind === 'allowedCandidates') ({ allowedCandidates } = effect);
-    else if (effect.kind === 'sync') disk.sync(effect.inode);
-    else if (effect.kind === 'syncDirectory') disk.syncDirectory(effect.directory);
-    else {
+    if (effect.kind === 'allowedCandidates') {
+      ({ allowedCandidates } = effect);
+    } else if (effect.kind === 'sync') {
+      disk.sync(effect.inode);
+    } else if (effect.kind === 'syncDirectory') {
+      disk.syncDirectory(effect.directory);
+    } else {
       disk.pendingChanges = [...disk.pendingChanges, effect];
       isNewChange = true;
     }
@@ -146,8 +151,9 @@ export function* generateCrashStates(
     const combinations = generateOutcomes(disk.pendingChanges, options.random).filter(
       (outcomes) => !isNewChange || outcomes.at(-1) !== 'lost',
     );
-    for (const outcomes of sample(combinations, options.imagesPerEffect, options.random))
+    for (const outcomes of sample(combinations, options.imagesPerEffect, options.random)) {
       yield { image: disk.buildImage(outcomes), allowedCandidates };
+    }
   }
 }
 
@@ -177,16 +183,18 @@ function generateOutcomes(pending: readonly Change[], random: Random): readonly 
   const fillWith = (outcome: Outcome): Outcome[] => pending.map(() => outcome);
   const combinations: Outcome[][] = [fillWith('kept'), fillWith('lost')];
   if (count <= EXHAUSTIVE_CHANGES_MAX) {
-    for (let bits = 1; bits < 2 ** count - 1; bits++)
+    for (let bits = 1; bits < 2 ** count - 1; bits++) {
       combinations.push(pending.map((_, i) => ((bits >> i) & 1 ? 'kept' : 'lost')));
+    }
   } else {
     for (let i = 0; i < count; i++) {
       combinations.push(pending.map((_, j) => (j < i ? 'kept' : 'lost')));
       combinations.push(pending.map((_, j) => (j === i ? 'lost' : 'kept')));
       combinations.push(pending.map((_, j) => (j === i ? 'kept' : 'lost')));
     }
-    for (let i = 0; i < RANDOM_COMBINATIONS; i++)
+    for (let i = 0; i < RANDOM_COMBINATIONS; i++) {
       combinations.push(pending.map(() => (random.chance(0.5) ? 'kept' : 'lost')));
+    }
   }
   const tearsByChange = pending.map((change) => (change.kind === 'write' ? generateTears(change.bytes, random) : []));
   for (const [i, tears] of tearsByChange.entries()) {
@@ -217,8 +225,9 @@ function generateTears(bytes: Uint8Array, random: Random): readonly Tear[] {
   for (const end of new Set(ends)) if (end > 0 && end < length) rangeLists.push([[0, end]]);
   for (const sectorBytes of SECTOR_BYTES) {
     const sectors: (readonly [number, number])[] = [];
-    for (let start = 0; start < length; start += sectorBytes)
+    for (let start = 0; start < length; start += sectorBytes) {
       sectors.push([start, Math.min(length, start + sectorBytes)]);
+    }
     if (sectors.length < 2) continue;
     const subsetCount = 2 ** sectors.length - 2;
     for (let i = 1; i <= Math.min(subsetCount, TEARS_MAX); i++) {

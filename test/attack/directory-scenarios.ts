@@ -29,8 +29,9 @@ function checkNoLeftoverFiles(fs: FileSystem): void {
 function recoverDirectory(fs: FileSystem): string {
   const storedDirectoryId = fs.exists(PATH) ? readIdentity(fs, PATH)?.dataDirectoryId : undefined;
   const { dataDirectoryId } = open(fs);
-  if (dataDirectoryId !== (storedDirectoryId ?? 'set by restart'))
+  if (dataDirectoryId !== (storedDirectoryId ?? 'set by restart')) {
     throw new Violation('the directory id is neither the stored one nor a new one');
+  }
   checkNoLeftoverFiles(fs);
   return dataDirectoryId;
 }
@@ -107,8 +108,9 @@ export const DIRECTORY_SCENARIOS: readonly Scenario[] = [
           peerStore.record(id, { addedAtIndex, dataDirectoryId, bootCount: 1, progressCounter: 0, runId: 7 }),
         );
         oracle.markDurable();
-        if (formatPeers(peerStore) !== `1,2,3 ${directoryIds.join()}`)
+        if (formatPeers(peerStore) !== `1,2,3 ${directoryIds.join()}`) {
           throw new Violation('the peer store lost a record');
+        }
       }
     },
   },

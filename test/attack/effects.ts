@@ -84,11 +84,13 @@ export class RecordingFileSystem implements FileSystem {
       let normalizedPath = normalizePath(path);
       normalizedPath !== '' && !this.#fs.exists(normalizedPath);
       normalizedPath = getParentDirectory(normalizedPath)
-    )
+    ) {
       missingDirectories.unshift(normalizedPath);
+    }
     this.#fs.makeDirectory(path);
-    for (const directory of missingDirectories)
+    for (const directory of missingDirectories) {
       this.effects.push({ kind: 'directoryEntries', changes: [{ path: directory, inode: 'directory' }] });
+    }
   }
 
   rename(from: string, to: string): void {

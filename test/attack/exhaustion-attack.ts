@@ -123,10 +123,11 @@ class ExhaustionAttack {
     const { raft, isAbstaining } = this.#follower.node.getInvariantState();
     const { term, vote, lastIndex } = this.#acknowledged;
     const isHardStateKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
-    if (!isHardStateKept || raft.last.index < lastIndex || isAbstaining)
+    if (!isHardStateKept || raft.last.index < lastIndex || isAbstaining) {
       throw new Violation(
         `the node acknowledged ${JSON.stringify(this.#acknowledged)}, but restarts with ${JSON.stringify(raft)}`,
       );
+    }
     this.#follower.completeHandshakes();
   }
 
@@ -193,8 +194,9 @@ class ExhaustionAttack {
   #runTurn(afterMs: number): void {
     for (const { to, envelope } of this.#follower?.runTurns(afterMs) ?? []) this.#handleMessage(to, envelope);
     if (this.#follower?.node.mustRestart === true) return this.#start();
-    if (this.#follower?.node.getInvariantState().storage === 'failed')
+    if (this.#follower?.node.getInvariantState().storage === 'failed') {
       throw new Violation('resource exhaustion stopped the node permanently');
+    }
   }
 
   #handleMessage(to: number, envelope: Envelope): void {
@@ -202,8 +204,9 @@ class ExhaustionAttack {
     const { message } = envelope;
     const { term, vote, lastIndex } = this.#acknowledged;
     if (message.kind === 'voteReply' && message.granted && !message.isPreVote) {
-      if (message.term < term || (message.term === term && vote !== 0 && vote !== to))
+      if (message.term < term || (message.term === term && vote !== 0 && vote !== to)) {
         throw new Violation(`the node votes for n${to} in term ${message.term}, after n${vote} in term ${term}`);
+      }
       this.#acknowledged = { term: message.term, vote: to, lastIndex };
     } else if (message.kind === 'appendReply') {
       this.#matchIndex = message.match;
@@ -212,7 +215,8 @@ class ExhaustionAttack {
         vote: message.term > term ? 0 : vote,
         lastIndex: Math.max(lastIndex, message.match),
       };
-    } else if (message.kind === 'appendReject')
+    } else if (message.kind === 'appendReject') {
       this.#matchIndex = Math.min(message.hint.index, message.rejectedIndex - 1);
+    }
   }
 }

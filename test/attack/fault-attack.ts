@@ -107,8 +107,9 @@ class FaultAttack {
       if (injector.firstFailedCall === undefined) return;
       this.#runCount += 1;
       if (hasFinished) this.#completedCount += 1;
-      if (!hasFinished && fs.openFileCount > 0 && this.#scenario.runsWholeNode !== true)
+      if (!hasFinished && fs.openFileCount > 0 && this.#scenario.runsWholeNode !== true) {
         throw new Violation(`the scenario leaves ${fs.openFileCount} files open`);
+      }
       const allowedCandidates = oracle.allowedCandidates;
       // Half of the runs also cut the power. In the others, the page cache still shows data that could not be written.
       const diskAtRestart = failingCallNumber % 2 === 0 ? fs.crash(new Random(failingCallNumber), 'loseAll') : fs;
@@ -128,8 +129,9 @@ class FaultAttack {
       return true;
     } catch (error) {
       if (!isExpectedError(error)) throw error;
-      if (error instanceof Error && error.name === 'CorruptionError')
+      if (error instanceof Error && error.name === 'CorruptionError') {
         throw new Violation(`a failed call is reported as corruption: ${error.message}`, { cause: error });
+      }
       return false;
     }
   }

@@ -115,11 +115,14 @@ class FlipAttack {
       else if (bytes.length < this.#bytes.length) this.#tailLostByTruncationCount += 1;
       else this.#tailLostByFlipCount += 1;
     } catch (error) {
-      if (isExpectedError(error)) this.#rejectedCount += 1;
-      else if (this.#violations.length < VIOLATIONS_MAX)
+      if (isExpectedError(error)) {
+        this.#rejectedCount += 1;
+      } else if (this.#violations.length < VIOLATIONS_MAX) {
         this.#violations.push(`${name}: ${describeDamage()}: ${formatError(error)}`);
+      }
     }
-    if (fs.openFileCount > 0 && this.#violations.length < VIOLATIONS_MAX)
+    if (fs.openFileCount > 0 && this.#violations.length < VIOLATIONS_MAX) {
       this.#violations.push(`${name}: ${describeDamage()}: ${fs.openFileCount} files are left open`);
+    }
   }
 }

@@ -169,7 +169,7 @@ function createPeersTarget(): FlipTarget {
   const fs = createDisk();
   const ids = Array.from({ length: 71 }, (_, i) => i + 1);
   const peerStore = new PeerStore(fs, DIRECTORY, [1, 2, 3]);
-  for (const id of ids)
+  for (const id of ids) {
     peerStore.record(id, {
       addedAtIndex: id > 3 ? id : 0,
       dataDirectoryId: `directory ${id}`.padEnd(20, '.'),
@@ -177,6 +177,7 @@ function createPeersTarget(): FlipTarget {
       progressCounter: 0,
       runId: 7,
     });
+  }
   const recover = (disk: FileSystem): string => {
     const reopenedStore = new PeerStore(disk, DIRECTORY, [9]);
     const directories = ids.map((id) => reopenedStore.getDirectory(id, id > 3 ? id : 0));

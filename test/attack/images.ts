@@ -41,8 +41,9 @@ export function captureImage(fs: CrashFileSystem): DiskImage {
     for (const name of fs.list(directory)) {
       const path = directory === '' ? name : `${directory}/${name}`;
       const bytes = peekFile(fs, path);
-      if (bytes !== undefined) files.set(path, bytes);
-      else {
+      if (bytes !== undefined) {
+        files.set(path, bytes);
+      } else {
         directories.add(path);
         walk(path);
       }

@@ -34,8 +34,9 @@ function recover(fs: FileSystem): string {
   const { firstSegment, currentSegment } = wal;
   wal.close();
   const fileCount = fs.list(DIRECTORY).length;
-  if (fileCount !== currentSegment - firstSegment + 1)
+  if (fileCount !== currentSegment - firstSegment + 1) {
     throw new Violation(`${fileCount} files found, expected only segments ${firstSegment} to ${currentSegment}`);
+  }
   return formatRecords(records);
 }
 

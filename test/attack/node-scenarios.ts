@@ -80,8 +80,9 @@ class SingleNode {
   /** Advances time until the node has elected itself leader. */
   becomeLeader(): void {
     for (let turns = 0; this.#solo.node.status().raft.role !== 'leader'; turns++) {
-      if (this.#solo.node.status().storage !== 'ok')
+      if (this.#solo.node.status().storage !== 'ok') {
         throw new OxideError('storage_failed', 'The node cannot become leader');
+      }
       if (turns > TURNS_MAX) throw new Violation('a single node never becomes leader');
       this.#solo.runTurns(WAIT_MS_MAX / 10);
     }
@@ -154,8 +155,9 @@ class Client {
     }
     this.#oracle.markDurable();
     const contents = this.#node.readContents();
-    if (contents !== formatKeyValues(this.#keyValues))
+    if (contents !== formatKeyValues(this.#keyValues)) {
       throw new Violation(`a read finds ${contents}, expected ${formatKeyValues(this.#keyValues)}`);
+    }
   }
 }
 
@@ -174,9 +176,11 @@ function prepareDataDirectory(kind: StoreKind, fs: CrashFileSystem, writesPerKey
   if (writesPerKey === 0) return;
   const node = new SingleNode(kind, fs);
   node.becomeLeader();
-  for (let writeIndex = 0; writeIndex < writesPerKey; writeIndex++)
-    for (const [key, value] of INITIAL_KEY_VALUES)
+  for (let writeIndex = 0; writeIndex < writesPerKey; writeIndex++) {
+    for (const [key, value] of INITIAL_KEY_VALUES) {
       node.send([createWriteRequest(createPut(key, writeIndex === writesPerKey - 1 ? value : 'older'))]);
+    }
+  }
   node.stop();
 }
 

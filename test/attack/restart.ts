@@ -42,14 +42,17 @@ export function restartAndVerify(scenario: Scenario, fs: CrashFileSystem): strin
   const contents = recoverOnce(scenario, fs, 'a restart');
   const crashedFs = fs.crash(new Random(0), 'loseAll');
   const secondContents = recoverOnce(scenario, crashedFs, 'a second restart, after a power cut,');
-  if (secondContents !== contents)
+  if (secondContents !== contents) {
     throw new Violation(`a power cut after a restart changes the contents: ${contents} to ${secondContents}`);
+  }
   const hashBefore = hashImage(captureImage(crashedFs));
   const thirdContents = recoverOnce(scenario, crashedFs, 'a third restart');
-  if (thirdContents !== contents)
+  if (thirdContents !== contents) {
     throw new Violation(`a third restart changes the contents: ${contents} to ${thirdContents}`);
-  if (scenario.runsWholeNode !== true && hashImage(captureImage(crashedFs)) !== hashBefore)
+  }
+  if (scenario.runsWholeNode !== true && hashImage(captureImage(crashedFs)) !== hashBefore) {
     throw new Violation('a third restart changes files');
+  }
   return contents;
 }
 

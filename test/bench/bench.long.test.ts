@@ -105,8 +105,9 @@ test('rejected requests do not count as throughput', requireLinux('h2load'), asy
   });
   cluster.start();
   const request = createRequest('KV/Put', PutRequest, { key: 'put', lease: 404n });
-  for (const load of [PUT, GET])
+  for (const load of [PUT, GET]) {
     await expect(measureLoad(cluster, { ...load, request }, { inFlight: 4, seconds: 1, directory })).rejects.toThrow(
       /^only 0 of \d+ requests succeeded/,
     );
+  }
 });

@@ -86,11 +86,12 @@ function listContestants(storeName: string): readonly Contestant[] {
   const contestant = { name: `Oxide-KV ${storeName}`, store, hasHeavyReads: true };
   if (args.text('baseline') === '') return [contestant];
   const checkout = resolve(args.text('baseline'));
-  if (!existsSync(findExecutable(checkout)))
+  if (!existsSync(findExecutable(checkout))) {
     exitWithError(
       64,
       `--baseline needs a clone in which "npm run build" has run: ${findExecutable(checkout)} is missing`,
     );
+  }
   const baseline = { name: `baseline ${storeName}`, store: { ...store, checkout }, hasHeavyReads: false };
   return [baseline, { ...contestant, baseline: baseline.name }];
 }
@@ -108,8 +109,9 @@ function requireProgram(program: string, debianPackage: string, alternative: str
 const contestants = [...new Set(args.text('stores').split(','))].flatMap(listContestants);
 if (settings.keys === 0 || settings.seconds === 0) exitWithError(64, '--keys and --seconds must be more than 0');
 if (!existsSync(args.text('data'))) exitWithError(64, '--data needs a directory that exists');
-if (process.platform !== 'linux')
+if (process.platform !== 'linux') {
   exitWithError(69, 'The benchmark needs Linux, because it reads CPU times from /proc.');
+}
 const hasEtcd = contestants.some(({ store }) => store.kind === 'etcd');
 const versions = {
   etcd: hasEtcd ? requireProgram('etcd', 'etcd-server', '--stores memory,lsm') : undefined,
@@ -218,12 +220,14 @@ async function compareEmptyStores(): Promise<void> {
 async function compareFailovers(): Promise<void> {
   for (const contestant of contestants) {
     const entry = start(contestant);
-    for (let round = 0; round < settings.rounds; round++)
+    for (let round = 0; round < settings.rounds; round++) {
       await measure(entry, [{ label: 'failover after kill -9, ms' }], () => measureFailover(entry.cluster));
-    for (let round = 0; round < settings.rounds; round++)
+    }
+    for (let round = 0; round < settings.rounds; round++) {
       await measure(entry, [{ label: 'failover from a frozen leader, ms' }], () =>
         measureFrozenFailover(entry.cluster),
       );
+    }
     await entry.cluster.kill();
   }
 }
@@ -270,8 +274,9 @@ async function measureFilledStore(entry: Entry): Promise<void> {
   await measureSilence('resumed watches', large.resumeWatches);
   await measureSilence('a sixteenth of the keys, sorted', large.readSorted);
   const listRow = { label: 'list of all keys under writes, CPU of the leader in s', isDetail: true };
-  if (entry.hasHeavyReads)
+  if (entry.hasHeavyReads) {
     await measure(entry, [listRow], async () => (await large.measureListCpuMs(cluster, keys)) / 1000);
+  }
   const missedKeys = Math.min(keys, MISSED_KEYS);
   const watchRow = { label: `resumed watch, ${formatNumber(missedKeys)} missed of ${size}, ms` };
   await measure(entry, [watchRow], () => large.measureResumedWatch(cluster, missedKeys));
@@ -317,21 +322,23 @@ process.on('exit', () => {
   for (const cluster of clusters) void cluster.kill();
   rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
 });
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   process.on(signal, () => {
     printResults();
     exitWithError(130, 'Interrupted, so the results are incomplete.');
   });
+}
 
 if (settings.rounds > 0) {
   await compareEmptyStores();
   await compareFailovers();
 }
-for (let round = 0; round < settings.fills; round++)
+for (let round = 0; round < settings.fills; round++) {
   for (const contestant of alternate(contestants, round)) {
     const entry = start(contestant);
     await measureFilledStore(entry);
     await entry.cluster.kill();
     await measureBusyKeys(contestant);
   }
+}
 printResults();

@@ -74,8 +74,9 @@ function replaceStaleEntries(): void {
   for (const { name } of MUTANTS) {
     if (keptEntries.some((entry) => entry.broken === name)) continue;
     const newEntry = findCatchingSeed(name);
-    if (newEntry !== undefined) addEntry(newEntry);
-    else {
+    if (newEntry !== undefined) {
+      addEntry(newEntry);
+    } else {
       print(`${name}: nothing found`);
       process.exitCode = 1;
     }
@@ -89,9 +90,11 @@ function parseSeedList(text: string): readonly number[] {
 
 function addSeedsForRarePaths(profile: ProfileName, seeds: readonly number[]): void {
   const seedsByPath = new Map<string, number[]>();
-  for (const seed of seeds)
-    for (const path of simulate(profile, { seed }).report.paths)
+  for (const seed of seeds) {
+    for (const path of simulate(profile, { seed }).report.paths) {
       seedsByPath.set(path, [...(seedsByPath.get(path) ?? []), seed]);
+    }
+  }
   const rarestPaths = [...seedsByPath].toSorted((a, b) => a[1].length - b[1].length).slice(0, RARE_PATHS_MAX);
   const pathsBySeed = new Map<number, string[]>();
   for (const [path, [seed = 0]] of rarestPaths) pathsBySeed.set(seed, [...(pathsBySeed.get(seed) ?? []), path]);
@@ -104,12 +107,16 @@ function parseProfile(name: string): ProfileName {
   return entry?.profile ?? 'core';
 }
 
-if (values.find) replaceStaleEntries();
-else if (values.rare !== undefined)
+if (values.find) {
+  replaceStaleEntries();
+} else if (values.rare !== undefined) {
   addSeedsForRarePaths(parseProfile(values.rare), parseSeedList(values.seeds ?? '1..400'));
-else if (values.add !== undefined) {
+} else if (values.add !== undefined) {
   const profile = parseProfile(values.add);
   const mutantField = values.broken === undefined ? {} : { broken: values.broken };
-  for (const seed of parseSeedList(values.seeds ?? ''))
+  for (const seed of parseSeedList(values.seeds ?? '')) {
     addEntry({ profile, seed, ...mutantField, finding: values.finding });
-} else print(HELP);
+  }
+} else {
+  print(HELP);
+}

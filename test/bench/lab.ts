@@ -95,8 +95,9 @@ async function measureBug(fixture: Fixture, isAsExpected: (result: LabResult) =>
 
 async function measureBugs(): Promise<void> {
   for (const bug of BUGS.filter(isChosen)) await measureBug(bug, (result) => isBugFound(bug, result));
-  for (const deviation of DEVIATIONS.filter(isChosen))
+  for (const deviation of DEVIATIONS.filter(isChosen)) {
     await measureBug(deviation, (result) => hasExpectedNote(deviation, result));
+  }
 }
 
 async function measureSolutions(): Promise<void> {
@@ -140,12 +141,14 @@ async function measureShapes(): Promise<void> {
       const cpuText = `${((user + system) / 1e6).toFixed(1)} s`;
       printRow(isAsExpected(result), fixture.name, `seed ${seed}`, cpuText, summarizeResult(result));
     };
-    for (const shape of SHAPES.filter(isChosen))
+    for (const shape of SHAPES.filter(isChosen)) {
       await measure(shape, ({ outcome, notes }) => outcome.kind === 'passed' && notes.length === 0);
-    for (const bug of seed <= bugSeedCount ? SHAPE_BUGS.filter(isChosen) : [])
+    }
+    for (const bug of seed <= bugSeedCount ? SHAPE_BUGS.filter(isChosen) : []) {
       await measure(bug, (result) =>
         HARMLESS_BUGS.has(bug.name) ? result.outcome.kind === 'passed' : isBugFound(bug, result),
       );
+    }
   }
 }
 
@@ -177,8 +180,9 @@ async function measureHour(): Promise<void> {
       await cluster.waitUntil(({ stepCount }) => stepCount >= minute * 60 * 20 * 9);
       const { stepCount, committedCount } = cluster.view;
       const seconds = ((performance.now() - startMs) / 1000).toFixed(1);
-      if (minute % 5 === 0)
+      if (minute % 5 === 0) {
         printRow(true, `minute ${minute}`, `${stepCount} steps, ${committedCount} commands`, `${seconds} s`);
+      }
     }
     await cluster.recover();
   });
@@ -193,8 +197,9 @@ const PARTS = new Map([
   ['hour', measureHour],
 ]);
 
-if (values.help) process.stdout.write(HELP);
-else if (positionals.some((name) => !PARTS.has(name))) {
+if (values.help) {
+  process.stdout.write(HELP);
+} else if (positionals.some((name) => !PARTS.has(name))) {
   process.stderr.write(HELP);
   process.exitCode = 64;
 } else {

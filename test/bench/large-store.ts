@@ -89,8 +89,9 @@ export async function readFirstPage(connection: Connection): Promise<TypeOf<type
 export async function measureWarmPage(cluster: StoreCluster, keys: number): Promise<number> {
   const connection = cluster.connect(await cluster.findLeader());
   const { kvs, count } = await readFirstPage(connection);
-  if (count !== keys || kvs.length !== Math.min(keys, PAGE_KEYS))
+  if (count !== keys || kvs.length !== Math.min(keys, PAGE_KEYS)) {
     throw new Error(`the page has ${kvs.length} of ${count} keys`);
+  }
   return measureMedianMs(connection, createRange({ limit: PAGE_KEYS }));
 }
 

@@ -30,8 +30,9 @@ const allNames = MUTANTS.map(({ name }) => name);
 const unknownName = selectedNames?.find((name) => !allNames.includes(name));
 const names = allNames.filter((name) => selectedNames === undefined || selectedNames.includes(name));
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-if (values.help) print(HELP);
-else if (unknownName !== undefined) {
+if (values.help) {
+  print(HELP);
+} else if (unknownName !== undefined) {
   process.stderr.write(
     `Unknown mutant "${unknownName}" in --only. Run "oxide-kv sim --broken list" to see the names\n`,
   );

@@ -18,11 +18,12 @@ const OUTPUT_BYTES_MAX = 10_000_000;
 
 /** Prints one line for each seed, with the hashes of two runs. */
 function printHashes(): void {
-  for (const { profile, count } of SEEDS)
+  for (const { profile, count } of SEEDS) {
     for (let seed = 1; seed <= count; seed++) {
       const [first, second] = [simulate(profile, { seed }), simulate(profile, { seed })];
       process.stdout.write(`${profile} ${seed} ${first.report.hash} ${second.report.hash}\n`);
     }
+  }
 }
 
 async function collectHashes(binary: string): Promise<ReadonlyMap<string, string>> {
@@ -50,8 +51,9 @@ async function compare(versions: readonly string[]): Promise<boolean> {
     const hash = ownHashes.get(name);
     return hash === undefined || hash.includes(' ') || otherHashes.some((other) => other.get(name) !== hash);
   });
-  for (const name of mismatches.slice(0, 20))
+  for (const name of mismatches.slice(0, 20)) {
     process.stdout.write(`${name}: ${hashesByBinary.map((hashes) => hashes.get(name) ?? 'no run').join(', ')}\n`);
+  }
   const seedCounts = SEEDS.map(({ profile, count }) => `${profile} ${count}`).join(', ');
   process.stdout.write(
     `${runNames.length - mismatches.length} of ${runNames.length} seeds, each run twice, have equal hashes on ${names.join(' and ')} (${seedCounts})\n`,

@@ -168,7 +168,7 @@ export class StoreCluster {
     const formatPeer = (peerId: number): string => `127.0.0.1:${this.#firstPort + peerId - 1}`;
     const client = `127.0.0.1:${this.getClientPort(id)}`;
     const data = join(this.#directory, `node-${id}`);
-    if (this.#store.kind === 'oxide-kv')
+    if (this.#store.kind === 'oxide-kv') {
       return [
         findExecutable(this.#store.checkout),
         'node',
@@ -178,6 +178,7 @@ export class StoreCluster {
         `--data=${data}`,
         `--engine=${this.#store.engine}`,
       ];
+    }
     return [
       `--name=n${id}`,
       `--data-dir=${data}`,

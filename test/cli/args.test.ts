@@ -113,8 +113,9 @@ function parseWaitMs(text: string): number | undefined {
 test('Args.durationMs() needs a unit', () => {
   expect(['500ms', '1h30m'].map(parseWaitMs)).toEqual([500, 5_400_000]);
   expect(new Args([], new Map()).durationMs('wait')).toBeUndefined();
-  for (const text of ['', '30', '-1s', '30 s'])
+  for (const text of ['', '30', '-1s', '30 s']) {
     expect(() => parseWaitMs(text)).toThrow(`Option --wait is "${text}", expected a time such as 500ms`);
+  }
 });
 
 test('hasHelpFlag() finds --help anywhere before "--"', () => {

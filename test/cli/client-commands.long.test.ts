@@ -117,15 +117,17 @@ test('set --ttl gives the key a time to live', async () => {
   });
   const sentCommand = service.requests.map(decodeWriteOperation).find((command) => command !== undefined);
   expect(sentCommand).toMatchObject({ operation: createPut('a', '1', encodeSingleKeyLeaseTtl(30_000)) });
-  for (const ttl of ['0s', '104167d'])
+  for (const ttl of ['0s', '104167d']) {
     for (const argv of [
       ['set', 'a', '1'],
       ['cas', 'a', '1', '2'],
-    ])
+    ]) {
       expect(await runCommand([...argv, '--ttl', ttl])).toMatchObject({
         code: 64,
         err: `oxide-kv: Option --ttl is "${ttl}", expected a time from 1ms to 104166d\n`,
       });
+    }
+  }
 });
 
 test.each([true, false])('cas --ttl gives the key a time to live if the swap succeeds: %s', async (succeeded) => {
@@ -327,11 +329,12 @@ describe('status', () => {
       await startServerWithStatus({ ...LEADER_STATUS, cluster: 'green' }),
     ];
     const err = `${blue} and ${green} belong to different clusters: list the endpoints of one cluster, or separate shards with +\n`;
-    for (const extraArgs of [[], ['--json'], ['--wait', '1ms']])
+    for (const extraArgs of [[], ['--json'], ['--wait', '1ms']]) {
       expect(await runCommand(['status', '-e', `${blue},${green}`, ...extraArgs])).toMatchObject({
         code: 1,
         err,
       });
+    }
     expect(await runCommand(['status', '-e', `${blue}+${green}`])).toMatchObject({ code: 0, err: '' });
     expect(await runCommand(['get', 'a', '-e', `${blue},${green}`])).toMatchObject({
       code: 1,

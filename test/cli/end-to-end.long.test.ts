@@ -201,8 +201,9 @@ describe('serve', () => {
   test('SIGTERM stops the server with exit code 0, and the data survives a restart', async () => {
     expect(await runInProcess(['set', 'kept', 'yes'], { env })).toMatchObject({ code: 0 });
     // Log rotation, reloads and terminals send these signals to servers. None of them may stop the server.
-    for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGHUP', 'SIGPIPE', 'SIGWINCH', 'SIGCONT'] as const)
+    for (const signal of ['SIGUSR1', 'SIGUSR2', 'SIGHUP', 'SIGPIPE', 'SIGWINCH', 'SIGCONT'] as const) {
       server.child.kill(signal);
+    }
     expect(await runInProcess(['get', 'kept'], { env })).toMatchObject({ code: 0 });
     const result = await server.stop('SIGTERM');
     expect(result.exitStatus).toBe(0);

@@ -137,8 +137,9 @@ describe('a server', () => {
       },
     );
     for (const { host } of expandAddress({ host: 'localhost', port })) {
-      for (const eachPort of [port, port + 1, port + 2, port + 3])
+      for (const eachPort of [port, port + 1, port + 2, port + 3]) {
         expect(await send('http://localhost/health', { hostname: host, port: eachPort })).toContain('"true"');
+      }
     }
     expect(await send(`http://127.0.0.1:${port}/v3/cluster/member/list`, {}, '{}')).toMatch(
       /"name":"one".*"clientURLs":\["https:\/\/etcd.example:1"\]/,
@@ -154,8 +155,9 @@ describe('a server', () => {
       'time is running',
       'listening for client requests on',
       '"status":"SERVING"',
-    ])
+    ]) {
       expect(errSink.text).toContain(message);
+    }
     expect([outSink.text, ...readdirSync(data)]).toEqual(['']);
   });
 
@@ -172,8 +174,9 @@ describe('a server', () => {
       `--listen-client-urls ${httpsUrl},${httpUrl} ${flags.map(([name]) => `--${name} ${join(folder, name)}`).join(' ')}`,
     );
     expect(await send(`${httpsUrl}/health`, { ca: CA_CERT, ...NODE_CERT })).toContain('"true"');
-    for (const client of [{}, UNTRUSTED_CERT])
+    for (const client of [{}, UNTRUSTED_CERT]) {
       await expect(send(`${httpsUrl}/health`, { ca: CA_CERT, ...client })).rejects.toThrow(/alert|hang up|ECONNRESET/);
+    }
     expect(await send(`${httpUrl}/health`)).toContain('"true"');
   });
 
@@ -214,8 +217,9 @@ describe('a server', () => {
     await once(deadServer.close(), 'close');
     writeFileSync(otherPath, '');
     await startServer(`--listen-client-urls unix://${socketPath}`);
-    for (const path of [socketPath, otherPath])
+    for (const path of [socketPath, otherPath]) {
       expect(await run([`--listen-client-urls=unix://${path}`], createFakeContext({}))).toBe(1);
+    }
     expect(await send('http://localhost/v3/cluster/member/list', { socketPath }, '{}')).toContain(
       `unix://${socketPath}`,
     );

@@ -65,8 +65,9 @@ export class CliProcess {
         this.#hasExited = true;
         this.#wakeWaiter();
         const exitStatus = code ?? signal ?? 'unknown';
-        if (this.#isExitUnexpected)
+        if (this.#isExitUnexpected) {
           options.onUnexpectedExit?.(`ended by itself with ${exitStatus}: ${this.err.trim()}`);
+        }
         resolve({ exitStatus, out: this.out, err: this.err });
       });
     });
@@ -97,8 +98,9 @@ export class CliProcess {
         const match = pattern.exec(this.out);
         if (match !== null) return match;
         const failure = this.#hasExited ? 'The process exited' : hasTimedOut ? `${timeoutMs} ms passed` : undefined;
-        if (failure !== undefined)
+        if (failure !== undefined) {
           throw new Error(`${failure} without printing ${pattern}\nout: ${this.out}\nerr: ${this.err}`);
+        }
         await new Promise<void>((resolve) => {
           this.#wakeWaiter = resolve;
         });

@@ -151,8 +151,9 @@ test.each([
       await until('all nodes sync the next put', () => nodes.every(({ gate }) => existsSync(`${gate}.held`)));
 
       await until(`the ${role} has answered over ${name}`, () => isAnswered);
-      for (const client of clients)
+      for (const client of clients) {
         await until(`the ${role} has sent the event over ${client.name}`, () => client.hasSeen(key));
+      }
       for (const { gate } of nodes) for (const file of [gate, `${gate}.held`]) rmSync(file);
       expect(await nextPut).toContain('"ok"');
     }

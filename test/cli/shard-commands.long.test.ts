@@ -31,12 +31,13 @@ describe('commands on two clusters', () => {
     for (const argv of [
       ['import', '-', '--dry-run'],
       ['import', '-'],
-    ])
+    ]) {
       expect(await runCommand(argv, undefined, lines)).toEqual({
         code: 1,
         out: '',
         err: `oxide-kv: Cannot import, nothing was set: line 2: ${rule}; line 3: ${rule}; line 4: "key" has 16384 bytes, expected at most 16383\n`,
       });
+    }
     expect((await runCommand(['get', 'good'])).code).toBe(1);
     expect(await runCommand(['import', '-', '--prefix', 'g'], undefined, lines)).toMatchObject({ code: 0 });
     expect(await runCommand(['import', '-'], c, lines.replace('kk', 'k'))).toMatchObject({
@@ -58,11 +59,12 @@ describe('commands on two clusters', () => {
     expect(JSON.parse((await runCommand(['status', '--json'])).out)).toMatchObject({
       shards: [{ leader: 1 }, { leader: 1 }],
     });
-    for (const argv of [['member', 'list'], ['transfer'], ['snapshot', 'save', join(folder, 'one')]])
+    for (const argv of [['member', 'list'], ['transfer'], ['snapshot', 'save', join(folder, 'one')]]) {
       expect(await runCommand(argv)).toMatchObject({
         code: 64,
         err: expect.stringContaining('This command needs a single cluster'),
       });
+    }
     const client = await connect(`${a}+${b}`);
     await expect(client.status()).rejects.toMatchObject({ code: 'bad_request' });
     await client.close();

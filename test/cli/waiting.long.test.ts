@@ -37,8 +37,9 @@ async function withServer(use: (server: ServerFixture) => Promise<void>): Promis
         return { code, out: context.outSink.text, err: context.errSink.text };
       },
       hasWaitedAfterReport: () => {
-        if (contexts.some(({ errSink }) => errSink.text.includes('Waiting')))
+        if (contexts.some(({ errSink }) => errSink.text.includes('Waiting'))) {
           firstReportMs = Math.min(firstReportMs, performance.now());
+        }
         return performance.now() > firstReportMs + 500;
       },
     });

@@ -164,7 +164,9 @@ describe('remote client: sessions', () => {
       if (isPut(request) && disconnectCount < 3) {
         disconnectCount += 1;
         proxy.closeConnections();
-      } else send();
+      } else {
+        send();
+      }
     };
     const kv = await connectClient([getServerEndpoint(proxy)]);
     expect(await kv.set('a', '1')).toBe(3);
@@ -529,11 +531,12 @@ async function connectToNodeWithUnknownOutcome(
   const requests: Request[] = [];
   const node = new FakeService();
   node.intercept = (request) => {
-    if (request.kind === 'status')
+    if (request.kind === 'status') {
       return {
         kind: 'status',
         status: { ...STATUS, members: STATUS.members.filter(({ id }) => members.includes(id)) },
       };
+    }
     requests.push(request);
     return requests.length === 1
       ? { kind: 'error', code: 'unknown', message: 'No answer in time' }

@@ -41,8 +41,9 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   const watchedChanges = followers.map(({ id }) => {
     const changes: string[] = [];
     void (async () => {
-      for await (const { key, value } of cluster.client({ node: id }).watch('w', { after: startRevision }))
+      for await (const { key, value } of cluster.client({ node: id }).watch('w', { after: startRevision })) {
         changes.push(`${key.toString()}=${value?.toString()}`);
+      }
     })().catch((error: unknown) => changes.push(String(error)));
     return changes;
   });
@@ -77,8 +78,9 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   const total = writeCounts.reduce((sum, count) => sum + count, 0);
   await until('both watches have received all changes', () => watchedChanges.every(({ length }) => length >= total));
   expect(at(watchedChanges, 1)).toEqual(at(watchedChanges, 0));
-  for (const [i, count] of writeCounts.entries())
+  for (const [i, count] of writeCounts.entries()) {
     expect(at(watchedChanges, 0).filter((change) => change.startsWith(`w${i}=`))).toEqual(
       Array.from({ length: count }, (_, k) => `w${i}=${k + 1}`),
     );
+  }
 });

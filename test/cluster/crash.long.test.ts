@@ -21,8 +21,9 @@ describe('ClusterNode.crash()', () => {
     const [follower] = listFollowers(cluster);
     if (follower === undefined) throw new Error('There is no follower');
     await follower.crash();
-    for (let i = 0; i < 1000; i += 50)
+    for (let i = 0; i < 1000; i += 50) {
       await Promise.all(Array.from({ length: 50 }, (_, k) => client.set(`key/${(i + k) % 100}`, `${i + k}`)));
+    }
     // The leader may have begun sending a snapshot before it noticed the crash. That transfer delays log compaction, so keep
     // writing until the leader has taken a few more snapshots.
     await until('the leader has compacted its log', async () => {

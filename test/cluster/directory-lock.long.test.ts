@@ -28,8 +28,9 @@ describe('DirectoryLock.take()', () => {
       const responses = await Promise.all(contenders.map(({ contender }) => contender.take(directory)));
       const rejections = responses.filter((response) => response !== 'taken');
       expect(rejections, responses.join('\n')).toHaveLength(contenders.length - 1);
-      for (const rejection of rejections)
+      for (const rejection of rejections) {
         expect(rejection).toMatch(/: it is in use by process \d+; stop that process first/);
+      }
       expect(listLocks(directory)).toHaveLength(1);
     }
   });
@@ -90,8 +91,9 @@ describe('a cluster in one process', () => {
     const cluster = await startCluster({ dataDir });
     await cluster.node(1).crash();
     await cluster.node(2).wipe();
-    for (const id of [1, 2, 3])
+    for (const id of [1, 2, 3]) {
       expect(await tryLock(`${dataDir}/node-${id}`)).toContain(`in use by process ${process.pid}`);
+    }
     await Promise.all([cluster.node(1).restart(), cluster.node(2).restart()]);
   });
 

@@ -69,7 +69,8 @@ describe('short runs of the live tests', () => {
     expect(result.violations).toEqual([]);
     expect(result.phases.map((phase) => phase.acknowledged > 0)).toEqual([false, true, true]);
     // Elections are allowed only if a thread or the disk has stalled for as long as an election timeout.
-    for (const { stallMsMax, syncMsMax, elections } of result.phases)
+    for (const { stallMsMax, syncMsMax, elections } of result.phases) {
       if (stallMsMax < 100 && syncMsMax < 100) expect(elections).toBe(0);
+    }
   });
 });

@@ -71,10 +71,11 @@ describe('a transaction with a tx_id', () => {
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'not_found' });
     await send(beginTx('t1', put('a', '1')));
     expect(await send(decideTx('t1', { Commit: null }))).toMatchObject({ status: 'ok' });
-    for (const lateRequest of [decideTx('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }])
+    for (const lateRequest of [decideTx('t1', { Abort: null }), { AbortTx: { tx_id: 't1' } }]) {
       expect(await send(lateRequest)).toMatchObject({
         status: 'error',
         message: 'The transaction is committed',
       });
+    }
   });
 });

@@ -129,8 +129,9 @@ describe('sharded()', () => {
       for (const key of KEYS) await lockedClient.set(key, 'mine');
       expect(await lockedClient.getText('key/1')).toBe('mine');
       for (const client of clients) await client.delete('job');
-      for (const key of KEYS)
+      for (const key of KEYS) {
         await expect(lockedClient.set(key, 'late')).rejects.toMatchObject({ code: 'compare_failed' });
+      }
       expect(signal.aborted).toBe(true);
       expect(await lockedClient.getText('key/1')).toBe('mine');
     });
@@ -147,8 +148,9 @@ describe('sharded()', () => {
 
   test('rejects keys that are reserved for two-phase commit', async () => {
     const { store } = await openShards();
-    for (const key of ['\0lock\0a', ''])
+    for (const key of ['\0lock\0a', '']) {
       await expect(store.set(key, '1')).rejects.toMatchObject({ code: 'bad_request' });
+    }
     await expect(store.scan('\0')).rejects.toMatchObject({ code: 'bad_request' });
     expect(() => sharded([])).toThrow(/two clients/);
   });

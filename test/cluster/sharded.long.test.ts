@@ -37,9 +37,10 @@ describe('sharded()', () => {
       const earlyWatch = watchStart === 'before' ? store.watch('key/') : undefined;
       await store.scan('key/');
       await sharded(clients).transaction((tx) => {
-        for (const key of KEYS)
+        for (const key of KEYS) {
           if (action === 'sets') tx.set(key, 'new');
           else tx.delete(key);
+        }
       });
       expect(isDead).toBe(true);
       const changedKeys: string[] = [];

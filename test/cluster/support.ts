@@ -60,8 +60,9 @@ export function temporaryDirectory(): string {
 export async function until(description: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
   const deadlineMs = performance.now() + DEADLINE_MS;
   while (!(await isTrue())) {
-    if (performance.now() > deadlineMs)
+    if (performance.now() > deadlineMs) {
       throw new Error(`Timed out after ${DEADLINE_MS} ms waiting until ${description}`);
+    }
     await sleep(POLL_MS);
   }
 }

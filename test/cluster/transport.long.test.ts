@@ -84,8 +84,9 @@ describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
 
   test('a large value is replicated over slow and lossy links, even to a node that has just restarted', async () => {
     const cluster = await getCluster();
-    for (const from of [1, 2, 3])
+    for (const from of [1, 2, 3]) {
       for (const to of [1, 2, 3]) if (from !== to) cluster.link(from, to, { delayMs: 5, loss: 0.1 });
+    }
     await cluster.node(1).restart();
     await expectReplication(cluster, 'x'.repeat(1_000_000));
   });
@@ -166,7 +167,8 @@ describe('over tcp', () => {
     expect(await otherCluster.client().getText('a')).toBeUndefined();
     const addresses = cluster.nodes.map(({ id }) => getPeerAddress(cluster, id));
     await cluster.stop();
-    for (const address of addresses)
+    for (const address of addresses) {
       await expect(once(connect(address), 'connect')).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+    }
   });
 });

@@ -157,7 +157,9 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
             const next = open(fs.crash(new Random(n), 'loseAll'));
             expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
             expect(collectResults(next.engine)).toEqual(installed.readResults);
-          } else checkRecovery(fs, { oldContents: installed, hasSucceeded: true, seed: `room/${n}` });
+          } else {
+            checkRecovery(fs, { oldContents: installed, hasSucceeded: true, seed: `room/${n}` });
+          }
         }
         expect(failures).toBeGreaterThan(0);
       },
@@ -206,10 +208,11 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
     const crashedFs = fs.crash(new Random(options.seed));
     const contents = readContents(open(crashedFs));
     const isNew = newStates.some((state) => isEqual(state, contents));
-    if (!isNew && (options.hasSucceeded || !isEqual(contents, options.oldContents)))
+    if (!isNew && (options.hasSucceeded || !isEqual(contents, options.oldContents))) {
       expect.fail(
         `${options.seed}: recovered an unexpected state (index ${String(contents.newest?.meta.index)}, ${contents.readResults.length} read results)`,
       );
+    }
     const crashedAgainFs = crashedFs.crash(new Random(0), 'loseAll');
     const store = open(crashedAgainFs);
     if (!isEqual(readContents(store), contents)) expect.fail(`${options.seed}: the recovered state was not durable`);
@@ -283,8 +286,9 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
     fs = fs.crash(random);
     store = open(fs);
     // The checkpoint may be complete on disk even if the power was cut before its last step.
-    if (pendingCheckpoint !== undefined && store.newestCheckpoint?.meta.index === index)
+    if (pendingCheckpoint !== undefined && store.newestCheckpoint?.meta.index === index) {
       durableState = pendingCheckpoint.nextState;
+    }
     pendingCheckpoint = undefined;
     checkContents('restart');
     compactedRevision = durableState.compactedRevision;
@@ -312,21 +316,26 @@ function runRandomScenario(createStore: StoreFactory, name: string): void {
 
   for (let step = 0; step < 80; step++) {
     const choice = random.int(0, 9);
-    if (choice <= 2) writeRandomVersions(writer, random, random.int(1, 60));
-    else if (choice <= 4) {
+    if (choice <= 2) {
+      writeRandomVersions(writer, random, random.int(1, 60));
+    } else if (choice <= 4) {
       if (pendingCheckpoint === undefined) beginCheckpoint();
       else advanceCheckpoint(random.int(1, 4));
     } else if (choice === 5) {
       compactedRevision = Math.max(compactedRevision, writer.revision - random.int(0, 100));
       store.engine.compact(compactedRevision);
-    } else if (choice === 6) for (let i = random.int(1, 5); i > 0; i--) store.engine.doBackgroundWork();
-    else if (choice === 7 && pendingCheckpoint !== undefined && random.chance(0.3)) {
+    } else if (choice === 6) {
+      for (let i = random.int(1, 5); i > 0; i--) store.engine.doBackgroundWork();
+    } else if (choice === 7 && pendingCheckpoint !== undefined && random.chance(0.3)) {
       // A put may have had to wait for the checkpoint. In that case, the put has already completed the checkpoint.
       if (store.newestCheckpoint?.meta.index === index) durableState = pendingCheckpoint.nextState;
       pendingCheckpoint.writer.abort();
       pendingCheckpoint = undefined;
-    } else if (choice === 8 && random.chance(0.5)) restart();
-    else if (choice === 9 && random.chance(0.4)) transferSnapshotToNewStore();
+    } else if (choice === 8 && random.chance(0.5)) {
+      restart();
+    } else if (choice === 9 && random.chance(0.4)) {
+      transferSnapshotToNewStore();
+    }
   }
   restart();
 }

@@ -128,8 +128,9 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       const checkpoint = store.beginCheckpoint({ index: 9, term: 1 }, []);
       let largestStepBytes = 0;
       let stepCount = 1;
-      for (let bytesBefore = fs.usedBytes; !checkpoint.advance(); bytesBefore = fs.usedBytes, stepCount++)
+      for (let bytesBefore = fs.usedBytes; !checkpoint.advance(); bytesBefore = fs.usedBytes, stepCount++) {
         largestStepBytes = Math.max(largestStepBytes, fs.usedBytes - bytesBefore);
+      }
       expect(stepCount).toBeGreaterThan(10);
       expect(largestStepBytes).toBeLessThan(3 * 2 ** 20);
       expect(Array.from(reopenAfterCrash(fs).engine.scan(ALL_KEYS, LATEST_REVISION)).length).toBe(15_000);
@@ -260,8 +261,9 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       const { fs, store: target } = createStoreWithCheckpoint('another');
       saveCheckpoint(store, { index: 9, term: 2 });
       target.install(transfer(store, target, new Random(1)));
-      for (const each of [store, target])
+      for (const each of [store, target]) {
         writeRandomVersions(new VersionWriter([each.engine], 200), new Random('same'), 100);
+      }
       expect(collectResults(target.engine)).toEqual(collectResults(store.engine));
       saveCheckpoint(target, { index: 11, term: 2 }, ['on']);
       store.install(transfer(target, store, new Random(2)));
@@ -319,8 +321,9 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
         const damaged = chunks.map(([offset, bytes]) => {
           const copy = bytes.slice();
           const damageOffset = damagedByte - offset;
-          if (damageOffset >= 0 && damageOffset < copy.length)
+          if (damageOffset >= 0 && damageOffset < copy.length) {
             copy[damageOffset] = (copy[damageOffset] ?? 0) ^ (1 << random.int(0, 7));
+          }
           return [offset, copy] as const;
         });
         deliverChunks(incoming, damaged, random);

@@ -95,10 +95,12 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
         .concat(largeEnvelopes);
       for (const [i, { envelope }] of fixture.received(2).entries()) {
         const expected = sentEnvelopes[i];
-        if (envelope.kind !== 'forward' || envelope.request.kind !== 'write')
+        if (envelope.kind !== 'forward' || envelope.request.kind !== 'write') {
           throw new Error('Received no forwarded write');
-        if (expected?.kind !== 'forward' || expected.request.kind !== 'write')
+        }
+        if (expected?.kind !== 'forward' || expected.request.kind !== 'write') {
           throw new Error('Sent no forwarded write');
+        }
         expect(envelope.id).toBe(expected.id);
         expect(Buffer.compare(envelope.request.command, expected.request.command)).toBe(0);
       }

@@ -131,8 +131,9 @@ export function describeVersionEngine(
         [LATEST_REVISION, last],
       ];
       checkBeforeAndAfterFlush(() => {
-        for (const [revision, version] of expectedByRevision)
+        for (const [revision, version] of expectedByRevision) {
           expect(describeVersion(engine.get('a', revision)), `at ${revision}`).toBe(describeVersion(version));
+        }
         expect(engine.get('b', LATEST_REVISION)).toBeUndefined();
         expect(engine.get('', LATEST_REVISION)).toBeUndefined();
         expect(engine.get('A'.repeat(70_000), LATEST_REVISION)).toBeUndefined();
@@ -378,16 +379,18 @@ export function describeVersionEngine(
         const scannedKeys = listKeys(engine.scan(ALL_KEYS, LATEST_REVISION));
         expect(scannedKeys.length).toBe(new Set(scannedKeys).size);
         expect(scannedKeys.length).toBe(9000);
-        for (let i = 1; i < scannedKeys.length; i++)
+        for (let i = 1; i < scannedKeys.length; i++) {
           if ((scannedKeys[i - 1] ?? '') >= (scannedKeys[i] ?? '')) expect.fail(`unordered at ${i}`);
+        }
       });
     });
 
     test('a key with many versions can be read at each of its revisions', () => {
       for (let i = 0; i < 5000; i++) put('hot', String(i));
       checkBeforeAndAfterFlush(() => {
-        for (let revision = 1; revision <= 5000; revision += 37)
+        for (let revision = 1; revision <= 5000; revision += 37) {
           expect(engine.get('hot', revision)?.revision).toBe(revision);
+        }
         expect(Array.from(engine.changes(ALL_KEYS, 0, LATEST_REVISION)).length).toBe(5000);
       });
       engine.compact(4990);

@@ -40,8 +40,9 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       txn(putWithTtl('a')),
       txn(putWithTtl('b'), putSharingLease('e', 'b')),
       txn(putSharingLease('e', 'b'), putWithTtl('b')),
-    ])
+    ]) {
       expect(replica.apply(operation, {})).toMatchObject(rejection);
+    }
     expect(replica.apply(txn(putWithTtl('b'), putWithTtl('c'), putSharingLease('e', 'a')), {}).kind).toBe('txn');
     expect(replica.apply({ ...putWithTtl('d'), ignoreValue: true }, {}).kind).toBe('put');
     expect(leases.count).toBe(LEASES_MAX);
@@ -69,8 +70,9 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     };
     const applyAndCompare = (operation: Operation): void =>
       expect(replica.apply(operation, {})).toEqual(model.apply(operation));
-    for (let i = 0; i < 3; i++)
+    for (let i = 0; i < 3; i++) {
       applyAndCompare(txn(...Array.from({ length: 100 }, (_, j) => createPut(formatKey(100 * i + j), ''))));
+    }
     for (let i = 0; i < 200; i++) {
       if (i % 5 === 0) applyAndCompare(deleteRange(i % 20 === 0 ? K_PREFIX : generateRange()));
       if (i % 50 === 0) replica.flushAndCompact();
@@ -117,8 +119,9 @@ describe('the budget', () => {
     const engine = new MemoryEngine();
     const machine = new StateMachine(engine);
     const operations = Array.from({ length: 30 }, (_, i) => createPut(formatKey(i), 'v'.repeat(1_000_000)));
-    for (const operation of [...operations, deleteRange(K_PREFIX)])
+    for (const operation of [...operations, deleteRange(K_PREFIX)]) {
       machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(operation)));
+    }
     const getSpy = vi.spyOn(engine, 'get');
     const keys: string[] = [];
     // The 30 puts have the revisions 2 to 31, so revision 32 is the deletion of all keys.

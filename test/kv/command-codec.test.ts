@@ -144,8 +144,9 @@ describe('decodeCommand()', () => {
       const command = tryDecode(bytes);
       if (command === undefined) continue;
       acceptedCount += 1;
-      if (!equalBytes(encodeCommand(command), bytes))
+      if (!equalBytes(encodeCommand(command), bytes)) {
         expect.fail(`accepted a non-canonical encoding: ${Buffer.from(bytes).toString('hex')}`);
+      }
     }
     expect(acceptedCount).toBeGreaterThan(rounds / 100);
     expect(acceptedCount).toBeLessThan(0.9 * rounds);

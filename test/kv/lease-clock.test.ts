@@ -110,8 +110,9 @@ class LeaseCluster {
     if (random.chance(0.4)) this.commitIndex = random.int(this.commitIndex, this.log.length);
     const leader = at(this.replicas, this.leaderPosition);
     this.apply(leader, this.commitIndex);
-    for (const each of this.replicas)
+    for (const each of this.replicas) {
       if (each !== leader && random.chance(0.6)) this.apply(each, random.int(each.appliedIndex, this.commitIndex));
+    }
     if (!this.isLeaderPromoted && leader.appliedIndex === this.log.length) {
       leader.clock.becomeLeader(leader.toLocalMs(this.nowMs), 500);
       leader.believesItIsLeader = true;
@@ -125,14 +126,17 @@ class LeaseCluster {
     const { random, log } = this;
     const { clock, appliedIndex } = leader;
     const timeMs = leader.toLocalMs(this.nowMs);
-    for (const id of clock.takeExpired(timeMs, 3))
+    for (const id of clock.takeExpired(timeMs, 3)) {
       log.push({ kind: 'leaseRevoke', id, leaderAppliedIndex: appliedIndex });
+    }
     const clockMs = clock.takeDueCheckpoint(timeMs);
     if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, leaderAppliedIndex: appliedIndex });
     const id = BigInt(random.int(1, LEASE_COUNT));
-    if (random.chance(0.2))
+    if (random.chance(0.2)) {
       log.push({ kind: 'leaseGrant', id, ttlSeconds: random.int(1, random.chance(0.5) ? 5 : 100) });
-    else if (random.chance(0.3)) log.push({ kind: 'leaseKeepAlive', id });
+    } else if (random.chance(0.3)) {
+      log.push({ kind: 'leaseKeepAlive', id });
+    }
   }
 
   /** Elects another leader. Some proposals of the old leader are lost, and a node may restart. */

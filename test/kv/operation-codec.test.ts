@@ -48,8 +48,9 @@ function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean
     if (error instanceof OxideError && error.code === 'bad_request') return true;
     throw error;
   }
-  if (!equalBytes(encode(value), bytes))
+  if (!equalBytes(encode(value), bytes)) {
     expect.fail(`accepted a non-canonical encoding: ${Buffer.from(bytes).toString('hex')}`);
+  }
   return false;
 }
 

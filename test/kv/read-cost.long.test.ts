@@ -30,8 +30,9 @@ function formatKey(index: number): string {
 
 function measureRows(rows: readonly (KeyValue | Change)[]): number {
   let bytes = 0;
-  for (const row of rows)
+  for (const row of rows) {
     bytes += row.key.length + row.value.length + ('previous' in row && row.previous ? measureRows([row.previous]) : 0);
+  }
   return bytes;
 }
 

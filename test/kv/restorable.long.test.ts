@@ -109,8 +109,9 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
   const value = random.chance(0.01) ? '\0'.repeat(1_000_000) : random.pick(HOSTILE_KEYS);
   const put = { ...createPut(key, value, lease), prevKv: true };
   let nestedTxn = createTxn([], [put]);
-  for (let depth = random.int(TXN_OPERATIONS_MAX - 3, TXN_OPERATIONS_MAX); depth > 1; depth--)
+  for (let depth = random.int(TXN_OPERATIONS_MAX - 3, TXN_OPERATIONS_MAX); depth > 1; depth--) {
     nestedTxn = createTxn([], [nestedTxn]);
+  }
   return random.pick<Operation>([
     put,
     put,
@@ -139,8 +140,9 @@ function applyRandomCommands(replica: Replica, random: Random, count: number): v
     if (
       machine.store.keyCount > 1000 &&
       /"(?:deleteRange|range)"/.test(JSON.stringify(operation, (_, value: unknown) => toJsonValue(value)))
-    )
+    ) {
       continue;
+    }
     replica.apply({
       kind: 'operation',
       operation,
@@ -164,12 +166,13 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
   test('full tables of sessions, responses and leases can be restored', () => {
     const replica = new Replica(kind);
     for (let id = 1; id <= SESSIONS_MAX + 1; id++) replica.apply({ kind: 'openSession', id });
-    for (let seq = 1; seq <= SESSION_RESPONSES_MAX + 1; seq++)
+    for (let seq = 1; seq <= SESSION_RESPONSES_MAX + 1; seq++) {
       replica.apply({
         kind: 'operation',
         operation: createPut('a', ''),
         session: { id: 2, seq, ackedBelow: 0 },
       });
+    }
     for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, ONE_DAY_TTL);
     // Attach new keys to an existing single-key lease, and then put them again with a TTL. Each key gets a new lease, which grows
     // the table beyond its limit.

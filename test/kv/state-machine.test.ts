@@ -152,8 +152,9 @@ describe('StateMachine', () => {
     const machine = new StateMachine(engine);
     expect(apply(machine, { kind: 'compact', revision: 0 }).kind).toBe('compact');
     const copy = restoreCopy(machine, engine);
-    for (const each of [machine, copy])
+    for (const each of [machine, copy]) {
       expect(apply(each, { kind: 'compact', revision: 0 })).toMatchObject({ reason: 'compacted' });
+    }
     expect(apply(copy, { kind: 'compact', revision: 1 }).kind).toBe('compact');
   });
 
@@ -196,10 +197,11 @@ describe('StateMachine', () => {
       const isRequiredLine = line.includes('"revision"') || line.includes('"lease":"7"');
       if (isRequiredLine) expect(restoreFrom(lines.toSpliced(i, 1)), line).toThrow(CorruptionError);
       expect(restoreFrom(lines.toSpliced(i, 0, line))).toThrow(CorruptionError);
-      if (i > 0)
+      if (i > 0) {
         expect(restoreFrom([...lines.slice(1, i + 1), ...lines.slice(0, 1), ...lines.slice(i + 1)])).toThrow(
           CorruptionError,
         );
+      }
       for (let offset = 0; offset < line.length; offset++) {
         const changedLine = `${line.slice(0, offset)}~${line.slice(offset + 1)}`;
         const acceptsAnyCharacter = /"(?:keys|hash)"/.test(line);

@@ -37,8 +37,9 @@ describe('crc32', () => {
     const random = new Random(1);
     const buffer = randomBytes(random, 100);
     for (let start = 0; start < 9; start++) {
-      for (let end = start; end <= start + 40; end++)
+      for (let end = start; end <= start + 40; end++) {
         expect(crc32(buffer, start, end)).toBe(computeReferenceCrc(buffer.subarray(start, end)));
+      }
     }
   });
 
@@ -46,8 +47,9 @@ describe('crc32', () => {
     const random = new Random(2);
     const bytes = randomBytes(random, 70);
     const wholeCrc = crc32(bytes);
-    for (let splitOffset = 0; splitOffset <= bytes.length; splitOffset++)
+    for (let splitOffset = 0; splitOffset <= bytes.length; splitOffset++) {
       expect(crc32(bytes, splitOffset, bytes.length, crc32(bytes, 0, splitOffset))).toBe(wholeCrc);
+    }
   });
 
   test('detects every flipped bit', () => {

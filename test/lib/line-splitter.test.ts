@@ -40,8 +40,9 @@ describe('LineSplitter', () => {
         splitter.push(stream.subarray(offset, end));
         offset = end;
         // Sometimes the next chunk is pushed before all lines have been read.
-        if (random.chance(0.8)) actual.push(...drain(splitter));
-        else {
+        if (random.chance(0.8)) {
+          actual.push(...drain(splitter));
+        } else {
           const line = splitter.next();
           if (line !== undefined) actual.push(Buffer.from(line).toString('latin1'));
         }

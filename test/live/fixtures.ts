@@ -74,8 +74,9 @@ async function writeDamagedCluster(dataDir: string, engine: EngineKind): Promise
   const { index, term } = defined(sender.newestCheckpoint, 'checkpoint').meta;
   const incoming = receiver.receive({ index, term, totalBytes: source.totalBytes, crc32: source.crc32 });
   // The last byte never arrives.
-  for (let offset = 0; offset < source.totalBytes - 1; offset = incoming.receivedBytes)
+  for (let offset = 0; offset < source.totalBytes - 1; offset = incoming.receivedBytes) {
     incoming.write(offset, source.read(offset).subarray(0, source.totalBytes - 1 - offset));
+  }
   for (const each of [incoming, source, sender, receiver]) each.close();
   recordDamage(fs, `${dataDir}/node-3`, 'the damage of node 3');
 }

@@ -117,9 +117,11 @@ function* generateSteps(cluster: ClusterHandle): IterableIterator<Step> {
       run: () => cluster.replaceNode(memberId, { keepData: false }),
     };
   }
-  for (const node of cluster.nodes)
-    if (node.id !== cluster.view().leader)
+  for (const node of cluster.nodes) {
+    if (node.id !== cluster.view().leader) {
       yield { description: `transfer leadership to n${node.id}`, run: () => cluster.transferLeader(node.id) };
+    }
+  }
 }
 
 async function removeLeader(cluster: ClusterHandle): Promise<void> {

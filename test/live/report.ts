@@ -86,8 +86,9 @@ export function readArguments<Name extends string>(
     const text = (option: Name): string => String(parsedValues.get(option));
     const decimal = (option: Name): number => {
       const parsed = Number(text(option));
-      if (text(option).trim() === '' || !(parsed >= 0 && parsed <= Number.MAX_SAFE_INTEGER))
+      if (text(option).trim() === '' || !(parsed >= 0 && parsed <= Number.MAX_SAFE_INTEGER)) {
         exitWithUsageError(`--${option} needs a number`);
+      }
       return parsed;
     };
     const number = (option: Name): number => {

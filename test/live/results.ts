@@ -58,8 +58,9 @@ export function readResults(path: string): readonly ResultLine[] {
     .filter((line) => line !== '')
     .map((line, i) => {
       const fields: unknown = JSON.parse(line);
-      if (typeof fields !== 'object' || fields === null || Array.isArray(fields))
+      if (typeof fields !== 'object' || fields === null || Array.isArray(fields)) {
         throw new Error(`Cannot read "${path}": line ${i + 1} is not an object`);
+      }
       return { ...fields };
     });
 }

@@ -79,8 +79,9 @@ const createTransferTask = (store: ClusterClient) => async (): Promise<void> => 
 const createIncrementTask = (store: ClusterClient) => async (): Promise<void> => {
   try {
     await store.transaction(async (tx) => {
-      for (const name of ['left', 'right'])
+      for (const name of ['left', 'right']) {
         tx.set(`count/${name}`, String(Number((await tx.getText(`count/${name}`)) ?? 0) + 1));
+      }
     });
     countEvent('acknowledgedIncrements');
   } catch (error) {

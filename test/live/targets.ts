@@ -193,8 +193,9 @@ class ThreadsTarget implements TortureTarget {
 
   async injectFault(random: Random, pause: InterruptibleSleep): Promise<string> {
     const { nodes } = this.#getCluster();
-    for (const { id, state } of nodes)
+    for (const { id, state } of nodes) {
       if (state !== 'running') this.unexpectedExits.push(`thread ${id} is ${state} although no fault was injected`);
+    }
     const firstVictim = random.int(0, nodes.length - 1);
     if (random.chance(0.25)) {
       const frozenMs = random.int(50, FREEZE_MS_MAX);

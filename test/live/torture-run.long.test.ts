@@ -83,8 +83,9 @@ class FakeStore implements TortureTarget {
       setTimeout(() => change(this.#data), 15);
     }
     change(this.#data);
-    if (isFaultyWrite && this.#flaw === 'reports applied writes as failed')
+    if (isFaultyWrite && this.#flaw === 'reports applied writes as failed') {
       throw new OxideError('unavailable', 'no leader');
+    }
     if (isFaultyWrite && this.#flaw === 'none') throw new OxideError('unknown', 'no response');
   }
 }

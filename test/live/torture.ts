@@ -32,12 +32,14 @@ const args = readArguments('torture', DESCRIPTION, {
   totals: { help: 'print the totals of this results file, and run nothing', value: '' },
 });
 
-if (args.text('totals') === '') await run();
-else
+if (args.text('totals') === '') {
+  await run();
+} else {
   printResult(
     Object.fromEntries(computeTotals(readResults(args.text('totals'))).map((sum) => [sum.commit, sum])),
     args.json,
   );
+}
 
 async function run(): Promise<void> {
   const settings = {

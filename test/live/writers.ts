@@ -98,8 +98,9 @@ export class Writers {
     const seq = ledger.beginWrite(key);
     const value = buildValue(key, seq);
     try {
-      if (previousSeq === undefined) await client.set(key, value);
-      else if (!(await client.cas(key, buildValue(key, previousSeq), value))) {
+      if (previousSeq === undefined) {
+        await client.set(key, value);
+      } else if (!(await client.cas(key, buildValue(key, previousSeq), value))) {
         // No other client writes this key, so the comparison fails only if our own write was lost or applied twice.
         this.#violations.push(
           `${key}: the compare-and-set of write ${seq} failed, although write ${previousSeq} was acknowledged`,

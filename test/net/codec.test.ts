@@ -307,8 +307,9 @@ const decodePlain = (frame: Uint8Array): unknown => toPlainObjects(ENVELOPES_COD
 
 describe('ENVELOPES_CODEC', () => {
   it('round-trips every envelope, alone and in one frame', () => {
-    for (const envelope of ALL_ENVELOPES)
+    for (const envelope of ALL_ENVELOPES) {
       expect(decodePlain(ENVELOPES_CODEC.encode([envelope]))).toEqual(toPlainObjects([envelope]));
+    }
     expect(decodePlain(ENVELOPES_CODEC.encode(ALL_ENVELOPES))).toEqual(toPlainObjects(ALL_ENVELOPES));
     expect(ENVELOPES_CODEC.decodeIfValid(ENVELOPES_CODEC.encode([]))).toEqual([]);
   });
@@ -337,8 +338,9 @@ describe('ENVELOPES_CODEC', () => {
 describe('CLIENT_FRAME_CODEC', () => {
   it('round-trips every item that a client sends', () => {
     expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode(REQUEST_ITEMS))).toEqual(REQUEST_ITEMS);
-    for (const item of REQUEST_ITEMS)
+    for (const item of REQUEST_ITEMS) {
       expect(CLIENT_FRAME_CODEC.decodeIfValid(CLIENT_FRAME_CODEC.encode([item]))).toEqual([item]);
+    }
   });
 
   it('round-trips the largest key and value', () => {
@@ -376,8 +378,9 @@ describe('CLIENT_FRAME_CODEC', () => {
 describe('NODE_FRAME_CODEC', () => {
   it('round-trips every item that a node sends', () => {
     expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode(REPLY_ITEMS))).toEqual(REPLY_ITEMS);
-    for (const item of REPLY_ITEMS)
+    for (const item of REPLY_ITEMS) {
       expect(NODE_FRAME_CODEC.decodeIfValid(NODE_FRAME_CODEC.encode([item]))).toEqual([item]);
+    }
   });
 
   it('carries the configuration of the largest cluster with the longest addresses', () => {
@@ -429,8 +432,9 @@ describe('an encoded frame', () => {
     for (const envelope of ALL_ENVELOPES) {
       const singleFrame = ENVELOPES_CODEC.encode([envelope]);
       for (let length = 0; length < singleFrame.length; length++) {
-        if (ENVELOPES_CODEC.decodeIfValid(singleFrame.subarray(0, length)) !== undefined)
+        if (ENVELOPES_CODEC.decodeIfValid(singleFrame.subarray(0, length)) !== undefined) {
           expect.fail(`accepted ${length} bytes of ${envelope.kind}`);
+        }
       }
     }
     const frame = ENVELOPES_CODEC.encode(ALL_ENVELOPES);
@@ -460,8 +464,9 @@ describe('ENVELOPES_CODEC.decodeIfValid()', () => {
   });
 
   it('rejects input that is not a byte array', () => {
-    for (const input of [undefined, null, 'text', [0x21, 0, 0, 0, 0], new ArrayBuffer(5)])
+    for (const input of [undefined, null, 'text', [0x21, 0, 0, 0, 0], new ArrayBuffer(5)]) {
       expect(ENVELOPES_CODEC.decodeIfValid(input)).toBeUndefined();
+    }
   });
 
   it('rejects an unknown role', () => {
@@ -524,8 +529,9 @@ function createFuzzTarget<T>(
       if (decoded === undefined) return false;
       const encoded = encode(decoded);
       const reencoded = encode(decode(encoded) ?? []);
-      if (Buffer.compare(encoded, reencoded) !== 0)
+      if (Buffer.compare(encoded, reencoded) !== 0) {
         expect.fail(`the value changes in a round trip: ${Buffer.from(bytes).toString('hex')}`);
+      }
       const typeError = findTypeError(decoded);
       if (typeError !== undefined) expect.fail(`${typeError}: ${Buffer.from(bytes).toString('hex')}`);
       return true;

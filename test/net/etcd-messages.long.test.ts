@@ -56,8 +56,9 @@ describe('in Protobuf', () => {
   });
 
   test('a repeated enum may be packed or unpacked, and may have unknown values', () => {
-    for (const bytes of ['2a03 00 01 07', '2800 2801 2807', '2800 2a02 01 07'])
+    for (const bytes of ['2a03 00 01 07', '2800 2801 2807', '2800 2a02 01 07']) {
       expect(WatchCreateRequest.decode(fromHex(bytes)).filters).toEqual(['NOPUT', 'NODELETE', 7]);
+    }
     expect(RangeRequest.decode(fromHex('2809')).sort_order).toBe(9);
     // The varint is 2^63 + 9. An enum has only 32 bits, so the value is truncated to 9.
     const { sort_order: truncatedOrder } = RangeRequest.decode(fromHex('28 89808080808080808001'));
@@ -156,8 +157,9 @@ describe('with random values', () => {
       const original = message.encode(value);
       for (let attempt = 0; attempt < 10; attempt++) {
         const bytes = Uint8Array.from(original.subarray(0, random.int(1, 400)));
-        for (let i = random.int(1, 4); i > 0 && bytes.length > 0; i--)
+        for (let i = random.int(1, 4); i > 0 && bytes.length > 0; i--) {
           bytes[random.int(0, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
+        }
         const decoded = tryRead(() => message.decode(bytes));
         if (decoded !== undefined) message.decode(message.encode(Object(decoded)));
       }

@@ -28,8 +28,9 @@ describe('LinkTable', () => {
       for (let to = 1; to <= LINK_NODE_ID_MAX; to++) links.set(from, to, { ...HEALTHY, delayMs: from * 100 + to });
     }
     for (let from = 1; from <= LINK_NODE_ID_MAX; from++) {
-      for (let to = 1; to <= LINK_NODE_ID_MAX; to++)
+      for (let to = 1; to <= LINK_NODE_ID_MAX; to++) {
         expect(links.sampleDelayMs(from, to, random)).toBe(from * 100 + to);
+      }
     }
     links.set(1, 2, { ...HEALTHY, blocked: true });
     expect([links.isBlocked(1, 2), links.isBlocked(2, 1), links.isBlocked(1, 1)]).toEqual([true, false, false]);

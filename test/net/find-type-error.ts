@@ -25,8 +25,9 @@ export function findTypeError(value: unknown, fieldName = ''): string | undefine
   // Log entries need no check here, because raft/entry.ts validates their bytes when it creates them.
   if (prototype === ENTRY_PROTOTYPE) return undefined;
   if (value instanceof Map) return findTypeError([...value], fieldName);
-  if (prototype !== Object.prototype && prototype !== Array.prototype)
+  if (prototype !== Object.prototype && prototype !== Array.prototype) {
     return `${fieldName} has an unexpected prototype`;
+  }
   for (const [key, child] of Object.entries(value)) {
     const typeError = findTypeError(child, key);
     if (typeError !== undefined) return typeError;

@@ -169,8 +169,9 @@ describe('a write that a node accepts', () => {
     let acceptedCount = 0;
     for (let round = 0; round < rounds; round++) {
       const command = at(validCommands, random.int(0, validCommands.length - 1)).slice(0, random.int(0, 60));
-      for (let i = random.int(0, 3); i > 0 && command.length > 0; i--)
+      for (let i = random.int(0, 3); i > 0 && command.length > 0; i--) {
         command[random.int(0, command.length - 1)] = random.int(0, 255);
+      }
       if (validateRequest({ kind: 'write', command }) !== undefined) continue;
       acceptedCount += 1;
       machine.apply(acceptedCount, command);

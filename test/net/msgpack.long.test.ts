@@ -36,8 +36,9 @@ function* mutate(tuple: unknown): Generator {
   const items: readonly unknown[] = tuple;
   yield items.slice(0, -1);
   yield [...items, 0];
-  for (const [index, item] of items.entries())
+  for (const [index, item] of items.entries()) {
     for (const mutatedItem of mutate(item)) yield items.with(index, mutatedItem);
+  }
 }
 
 describe('a frame', () => {
@@ -48,8 +49,9 @@ describe('a frame', () => {
       const decoded = defined(unpackFrame(packFrame([sample])), describeKind(sample));
       expect(toLatin1(ENVELOPES_CODEC.encode(decoded))).toBe(toLatin1(ENVELOPES_CODEC.encode([sample])));
     }
-    for (const sample of SAMPLE_BY_KIND.values())
+    for (const sample of SAMPLE_BY_KIND.values()) {
       if (describeKind(sample) !== 'raft append') expect(unpackFrame(packFrame([sample]))).toStrictEqual([sample]);
+    }
   });
 
   test('is standard MessagePack, and contains log entries in the same encoding as on disk', () => {
@@ -91,8 +93,9 @@ describe.each([...SAMPLE_BY_KIND])('a frame with a message of the kind %s', (_, 
   const frame = packFrame([sample]);
 
   test('is rejected when it is truncated or has trailing bytes', () => {
-    for (let length = 0; length < frame.length; length++)
+    for (let length = 0; length < frame.length; length++) {
       expect(unpackFrame(frame.subarray(0, length))).toBeUndefined();
+    }
     expect(unpackFrame(Uint8Array.of(...frame, 0))).toBeUndefined();
   });
 
@@ -109,8 +112,9 @@ describe.each([...SAMPLE_BY_KIND])('a frame with a message of the kind %s', (_, 
   test('never makes the decoder throw, whichever bytes are damaged', () => {
     for (let round = 0; round < 300; round++) {
       const damaged = frame.slice();
-      for (let remaining = random.int(1, 3); remaining > 0; remaining--)
+      for (let remaining = random.int(1, 3); remaining > 0; remaining--) {
         damaged[random.int(0, Math.min(frame.length - 1, 100))] = random.int(0, 255);
+      }
       expect(() => unpackFrame(damaged)).not.toThrow();
     }
   });

@@ -28,14 +28,16 @@ const CHECKSUM_BYTES = 6;
 function fixChecksum(message: Uint8Array): Uint8Array {
   const start = PREFIX_BYTES + CHECKSUM_BYTES;
   let remainingBits = crc32(message, start);
-  for (let i = 1; i < CHECKSUM_BYTES; i++, remainingBits = Math.floor(remainingBits / 0x80))
+  for (let i = 1; i < CHECKSUM_BYTES; i++, remainingBits = Math.floor(remainingBits / 0x80)) {
     message[PREFIX_BYTES + i] = (remainingBits % 0x80) | (i < CHECKSUM_BYTES - 1 ? 0x80 : 0);
+  }
   return message;
 }
 
 function corruptBytes(random: Random, bytes: Uint8Array, start: number): void {
-  for (let i = random.int(1, 3); i > 0 && bytes.length > start; i--)
+  for (let i = random.int(1, 3); i > 0 && bytes.length > start; i--) {
     bytes[random.int(start, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
+  }
 }
 
 /** Feeds corrupted input to the server or client end of a `PeerCall`, and returns the number of batches that it accepted. */

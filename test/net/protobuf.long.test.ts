@@ -52,8 +52,9 @@ test('decoding a corrupted message throws nothing but an OxideError', () => {
     const original = ownCodec.encode(generateValue(envelope, random));
     for (let attempt = 0; attempt < 10; attempt++) {
       const bytes = Uint8Array.from(original.subarray(0, random.int(1, 2_000)));
-      for (let i = random.int(1, 4); i > 0; i--)
+      for (let i = random.int(1, 4); i > 0; i--) {
         bytes[random.int(0, bytes.length - 1)] = random.int(0, random.pick([16, 255]));
+      }
       try {
         ownCodec.decode(bytes);
       } catch (error) {

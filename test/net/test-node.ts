@@ -130,11 +130,13 @@ export async function createTransportFixture(secret?: Uint8Array): Promise<Trans
     for (const [from, to] of [
       [1, 2],
       [2, 1],
-    ] as const)
+    ] as const) {
       nodes[from].transport.send(to, [createNumberedEnvelope(0)]);
+    }
     await eventually(() => {
-      for (const node of [nodes[1], nodes[2]])
+      for (const node of [nodes[1], nodes[2]]) {
         expect(node.received.some(({ envelope }) => readEnvelopeNumber(envelope) === 0)).toBe(true);
+      }
     });
     for (const node of [nodes[1], nodes[2]]) node.received.length = 0;
   };

@@ -48,8 +48,9 @@ class Writer {
     const { outcome } = this.#pendingWrite;
     if (outcome === undefined) return;
     if (outcome === 'lost') throw new Error('The node of the writer is gone');
-    if (!` ${this.#network.host(this.#node).keyValueText} `.includes(` ${this.pendingKeyValue} `))
+    if (!` ${this.#network.host(this.#node).keyValueText} `.includes(` ${this.pendingKeyValue} `)) {
       throw new Error(`n${this.#node} responds ${outcome.kind} to ${this.pendingKeyValue} before applying it`);
+    }
     this.responses.push(outcome);
     this.#longestWaitMs = this.longestWaitMs;
     this.#pendingWrite = this.#write();

@@ -150,7 +150,8 @@ describe.each(STORES)('a backup of the $kind engine', (storage) => {
     const replacement = node.openBackup();
     expect(replacement.next()?.kind).not.toBe('error');
     node.stop();
-    for (const backup of [replacement, ...backups.slice(1), node.openBackup()])
+    for (const backup of [replacement, ...backups.slice(1), node.openBackup()]) {
       expect(backup.next()).toMatchObject({ kind: 'error' });
+    }
   });
 });

@@ -95,10 +95,11 @@ describe('CorruptionCheck', () => {
     replicas.deliver();
     expect(replicas.corruptNodes).toEqual([corruptId]);
     const others = [1, 2, 3].filter((id) => id !== corruptId);
-    for (const id of others)
+    for (const id of others) {
       expect(replicas.reports).toContain(
         `n${id}: Its state differs from that of n${corruptId} at entry 10: one of them is wrong`,
       );
+    }
   });
 
   test('two nodes that differ both report a problem, and neither stops, since neither has a majority', () => {

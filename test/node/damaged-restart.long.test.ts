@@ -77,8 +77,9 @@ describe.each([
     const { fs } = network.host(leader);
     if (storage.kind === 'memory') network.crash(leader);
     damageFiles(fs, `${findDataDirectory(fs)}/${folder}`, storage.kind === 'lsm' ? '.sst' : '.jsonl');
-    if (storage.kind === 'memory') expect(network.start(leader)).toBe(true);
-    else {
+    if (storage.kind === 'memory') {
+      expect(network.start(leader)).toBe(true);
+    } else {
       // A table is read only when a request needs it.
       expect(hasFailedRead(network, leader)).toBe(true);
       expect(network.host(leader).runningNode.mustRestart).toBe(true);
@@ -90,8 +91,9 @@ describe.each([
     expect(network.leader?.id).not.toBe(leader);
     network.run(network.nowMs + 3000);
     expectRepaired(network, leader);
-    for (const key of ['k0', 'k50', 'k99'])
+    for (const key of ['k0', 'k50', 'k99']) {
       expect(network.submitAndWait(leader, createReadRequest(key)).kind).toBe('read');
+    }
   });
 
   test('on the only voter stops the node, which reports the damaged file and changes nothing on disk', () => {

@@ -50,8 +50,9 @@ describe.each(['memory', 'lsm'] as const)('a node with the %s engine', (engine) 
     expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });
     fs.rename('data', 'aside');
     solo.runTurns(PAST_NEXT_CHECK_MS);
-    for (const request of [putRequest('2'), createWriteRequest(createDelete('a'))])
+    for (const request of [putRequest('2'), createWriteRequest(createDelete('a'))]) {
       expect(sendRequest(solo, request)).toMatchObject(rejection);
+    }
     const compactionReplies = solo.submit({ kind: 'compact' });
     solo.runTurns(PAST_NEXT_CHECK_MS);
     expect(compactionReplies).toEqual([]);
@@ -94,8 +95,9 @@ describe.each(['memory', 'lsm'] as const)('a node with the %s engine', (engine) 
     expect(sendRequest(solo, putRequest('1'))).toMatchObject({ kind: 'done' });
     const secondProcess = startNode(fs, engine, 2);
     solo.runTurns(PAST_NEXT_CHECK_MS);
-    for (const request of [putRequest('2'), GET_REQUEST])
+    for (const request of [putRequest('2'), GET_REQUEST]) {
       expect(sendRequest(solo, request)).toMatchObject({ kind: 'error', code: 'storage_failed' });
+    }
     expect(solo.node.status().problems).toEqual([
       'It has stopped: Another process has started on "data", whose lock was removed. This process stops, because only one process may write to the directory',
     ]);

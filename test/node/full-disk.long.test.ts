@@ -210,8 +210,9 @@ const isInstallCall = ({ kind, path }: Call): boolean =>
   (kind === 'rename' && path.includes('snapshot')) || (kind === 'create' && path.includes('MANIFEST-'));
 
 function writeKeys(network: NodeNetwork, count: number): void {
-  for (let i = 0; i < count; i++)
+  for (let i = 0; i < count; i++) {
     expect(network.submitAndWait(network.leader?.id ?? 1, putRequest(`k${network.nowMs}`)).kind).toBe('done');
+  }
 }
 
 /**
@@ -344,8 +345,9 @@ describe('a restart on a full disk', () => {
       trailingEntries: 5,
     });
     network.runUntilElected();
-    for (let i = 0; i < 100; i++)
+    for (let i = 0; i < 100; i++) {
       expect(network.submitAndWait(network.leader?.id ?? 1, putRequest(`k${i}`)).kind).toBe('done');
+    }
     network.run(network.nowMs + 500);
     for (const id of [1, 2, 3]) {
       network.crash(id);
@@ -386,8 +388,9 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     network.runUntilElected();
     const { fs, runningNode } = network.host(1);
     fs.capacityBytes = 400_000;
-    for (let i = 0; i < 1000; i++)
+    for (let i = 0; i < 1000; i++) {
       expect(writeAfterPause(network, i, `k${i % 5}`), `write ${i}`).toMatchObject({ kind: 'done' });
+    }
     expect(runningNode.status()).toMatchObject({ storage: 'ok', keys: 5 });
     expect(runningNode.status().freeBytes).toBeGreaterThan(100_000);
     expect(runningNode.status().problems).toEqual([]);
@@ -405,13 +408,14 @@ describe.each(['memory', 'lsm'] as const)('a small disk (%s)', (kind) => {
     expect(network.hosts.flatMap(({ runningNode }) => runningNode.status().problems)).toContainEqual(
       expect.stringMatching(/the disk is full \("[^"]+" has 0\.\d MiB left\): the rest is reserved .*; delete keys/),
     );
-    for (let i = 0; i <= writeCount; i++)
+    for (let i = 0; i <= writeCount; i++) {
       expect(
         network.submitAndWait(network.leader?.id ?? 1, createWriteRequest(createDelete(`k${i}`))),
         `key ${i}`,
       ).toMatchObject({
         kind: 'done',
       });
+    }
     network.run(network.nowMs + 5000);
     for (let i = 0; i < 20; i++) expect(writeAfterPause(network, i, 'k').kind).toBe('done');
   });

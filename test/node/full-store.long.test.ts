@@ -89,8 +89,9 @@ describe.each([
       { kind: 'leaseGrant', id: 4n, ttlSeconds: 5 },
       { ...createTxn([], [createDelete('b')]), failure: [createTxn([], [put])] },
       createLockTxn('other lock', TTL_MS, 0),
-    ] as const)
+    ] as const) {
       expect(store.write(operation)).toMatchObject(FULL);
+    }
     expect(store.write({ kind: 'leaseRevoke', id: 3n })).toMatchObject(DONE);
     expect(store.network.submitAndWait(store.leader, OPEN_SESSION).kind).toBe('session');
     for (let i = 0; i < 6; i++) {
@@ -201,8 +202,9 @@ describe('the memory quota', () => {
       const message = expect.stringMatching(/memory quota of 0\.2 MiB: delete keys, .*--engine lsm/);
       expect(store.write(createPut('a', ''))).toMatchObject({ ...FULL, message });
       store.wait(500);
-      for (const id of [1, 2, 3])
+      for (const id of [1, 2, 3]) {
         expect(store.network.host(id).runningNode.status()).toMatchObject({ storage: 'full', problems: [message] });
+      }
       store.write({ kind: 'deleteRange', range: createPrefixRange('data/'), prevKv: false });
       store.wait(100);
     }

@@ -230,11 +230,12 @@ describe('Handshakes', () => {
   test('rejects a peer on an old copy of its directory, however often either node restarts', () => {
     const fs = createDurableDisk();
     const handshakes = openHandshakes(fs);
-    for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)])
+    for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)]) {
       expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
+    }
     // The copy was made while the second process (run id 4) was running. The three lists are its boot ids after zero, one and
     // five further starts.
-    for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)])
+    for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)]) {
       for (const instance of [handshakes, openHandshakes(fs.copy())]) {
         instance.onConnected(2);
         expect(getRejectReason(instance, 2, { ...createHello(2), bootIds })).toBe(
@@ -244,6 +245,7 @@ describe('Handshakes', () => {
         expect(instance.isAccepted(2)).toBe(false);
         expect(instance.listProblems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
       }
+    }
     expect(
       getRejectReason(handshakes, 2, { ...createHello(2), bootIds: createBootIds(3, 4, 5, 6, 12) }),
     ).toBeUndefined();

@@ -43,9 +43,11 @@ export class SnapshotObserver {
   #recordMessage(network: NodeNetwork, { from, to, envelope }: InFlightMessage): void {
     if (envelope.kind === 'snapshotPart') {
       this.sentSnapshotBytes.set(to, (this.sentSnapshotBytes.get(to) ?? 0) + envelope.bytes.length);
-    } else if (envelope.kind === 'snapshotAck') this.onAck(envelope.offset);
-    else if (envelope.kind === 'snapshotEnd') this.transferOutcomes.push(envelope.outcome);
-    else if (envelope.kind === 'raft' && envelope.message.kind === 'heartbeat') {
+    } else if (envelope.kind === 'snapshotAck') {
+      this.onAck(envelope.offset);
+    } else if (envelope.kind === 'snapshotEnd') {
+      this.transferOutcomes.push(envelope.outcome);
+    } else if (envelope.kind === 'raft' && envelope.message.kind === 'heartbeat') {
       const link = `${from}-${to}-${envelope.message.term}`;
       const { nowMs } = network;
       this.longestHeartbeatGapMs = Math.max(

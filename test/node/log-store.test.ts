@@ -356,9 +356,11 @@ describe('LogStore', () => {
 /** Returns a copy of the disk whose last segment has lost up to 40 bytes, as after a torn write. The original is unchanged. */
 function copyWithTornTail(fs: CrashFileSystem, seed: number): CrashFileSystem {
   const copy = createDisk();
-  for (const directory of ['data/wal', 'data/snapshots'])
-    for (const name of fs.list(directory))
+  for (const directory of ['data/wal', 'data/snapshots']) {
+    for (const name of fs.list(directory)) {
       copy.overwriteFile(`${directory}/${name}`, fs.peekFile(`${directory}/${name}`));
+    }
+  }
   const random = new Random(seed);
   const lastSegment = copy.list('data/wal').at(-1);
   if (lastSegment === undefined) return copy;

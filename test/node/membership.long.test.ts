@@ -147,13 +147,15 @@ describe('a membership change', () => {
       [{ kind: 'add', node: 5, address: 'host-2:9' }, 'host-2:9 is the client port of n2, not a peer address; '],
       [{ kind: 'addLearner', node: 5, address: 'host-5:9' }, 'host-5:9 is the client port of n5, not a peer address; '],
     ];
-    for (const node of [1, 2, 4])
-      for (const [invalidChange, problem] of invalidChanges)
+    for (const node of [1, 2, 4]) {
+      for (const [invalidChange, problem] of invalidChanges) {
         expect(changeMembers(cluster, node, invalidChange)).toEqual({
           kind: 'error',
           code: 'bad_request',
           message: `Cannot add n5: ${problem}run "oxide-kv member add 5 ADDR" with the --addr of that node`,
         });
+      }
+    }
     expect(changeMembers(cluster, 1, add(5)).kind).toBe('ok');
   });
 
@@ -376,11 +378,12 @@ describe('a node that was removed', () => {
     cluster.start(removedNode);
     cluster.run(cluster.nowMs + 3000);
     const startMs = cluster.nowMs;
-    for (const request of [createWriteRequest(createPut('a', 'b')), createGetRequest('a')])
+    for (const request of [createWriteRequest(createPut('a', 'b')), createGetRequest('a')]) {
       expect(cluster.submitAndWait(removedNode, request)).toMatchObject({
         code: 'unavailable',
         message: expect.stringMatching(/^This node is refused by n\d: n\d is no longer a member/),
       });
+    }
     expect(cluster.nowMs - startMs).toBeLessThan(100);
   });
 

@@ -11,8 +11,9 @@ describe('a cluster on slow links', () => {
     (seed) => {
       const network = new NodeNetwork({ nodes: 3, seed });
       network.runUntilElected();
-      for (const from of [1, 2, 3])
+      for (const from of [1, 2, 3]) {
         for (const to of [1, 2, 3]) if (from !== to) network.link(from, to, { jitterMs: 40 });
+      }
       const roleChanges: string[] = [];
       network.run(network.nowMs + 1000);
       network.afterTurn = (host) => {

@@ -201,8 +201,9 @@ function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly
     return undefined;
   };
   // The clock jumps to the node's next deadline, so the node alone decides how fast the snapshot proceeds.
-  for (let i = 0; i < 500 && solo.node.status().snapshotIndex === snapshotIndex; i++)
+  for (let i = 0; i < 500 && solo.node.status().snapshotIndex === snapshotIndex; i++) {
     solo.runTurns(solo.wantsTurn ? 0 : Math.max(0, solo.node.deadlineMs - solo.nowMs));
+  }
   solo.fs.intercept = undefined;
   return { elapsedMs: solo.nowMs - startMs, busyMs };
 }
@@ -374,16 +375,20 @@ describe('Node that is the leader and commits slowly', () => {
     const getLastIndex = (): number => solo.node.status().raft.last.index;
     const acknowledge = (match: number): void => solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
-    for (let i = 0; i < 100; i++)
+    for (let i = 0; i < 100; i++) {
       solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeSingleKeyLeaseTtl(1000))));
+    }
     solo.runTurns();
     const lastWriteIndex = getLastIndex();
     acknowledge(lastWriteIndex);
     // For ten seconds, the follower responds to heartbeats but acknowledges no further entries.
-    for (let i = 0; i < 200; i++)
-      for (const { to, envelope } of solo.runTurns(50))
-        if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat')
+    for (let i = 0; i < 200; i++) {
+      for (const { to, envelope } of solo.runTurns(50)) {
+        if (to === 2 && envelope.kind === 'raft' && envelope.message.kind === 'heartbeat') {
           solo.deliverRaft(2, { kind: 'heartbeatReply', term, round: envelope.message.round });
+        }
+      }
+    }
     expect(solo.node.status()).toMatchObject({ keys: 100, raft: { role: 'leader' } });
     // Besides the 100 revocations, the leader proposes checkpoints of the lease clock.
     expect(getLastIndex() - lastWriteIndex).toBeGreaterThanOrEqual(100);

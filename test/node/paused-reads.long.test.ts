@@ -278,7 +278,9 @@ class Run {
       if (event.kind === 'changes') {
         for (const change of event.changes) changes.push({ change, compactedRevision: node.summary.compactedRevision });
         handle.requestMore();
-      } else if (event.kind !== 'started') endings.push(event);
+      } else if (event.kind !== 'started') {
+        endings.push(event);
+      }
     });
     this.watches.push({ ...request, handle, changes, endings });
   }
@@ -286,8 +288,9 @@ class Run {
   #generateWrite(): Operation {
     const random = this.#random;
     const first = random.int(0, KEY_COUNT);
-    if (random.chance(0.15))
+    if (random.chance(0.15)) {
       return { kind: 'deleteRange', range: { start: formatKey(first), end: formatKey(first + 40) }, prevKv: false };
+    }
     // Every write changes one of a few keys, so that those have a long history.
     const keys = new Set([100 * random.int(0, 2), ...Array.from({ length: 40 }, () => random.int(0, KEY_COUNT))]);
     const steps = [...keys]

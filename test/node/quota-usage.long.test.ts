@@ -143,8 +143,9 @@ test('a deletion returns only as many keys as a small heap can hold, and a plain
     ask(createWriteRequest(createTxn([], puts)));
   }
   const deletion = { kind: 'deleteRange', range: { start: 'x', end: 'y' }, prevKv: true } as const;
-  for (const operation of [deletion, createTxn([], [createTxn([], [deletion])])])
+  for (const operation of [deletion, createTxn([], [createTxn([], [deletion])])]) {
     expect(ask(createWriteRequest(operation))).toMatchObject({ result: { reason: 'rangeTooLarge' } });
+  }
   const smallDeletion = { ...deletion, range: { start: 'x0/1', end: 'x0/2' } };
   expect(ask(createWriteRequest(smallDeletion))).toMatchObject({ result: { previous: { length: 11 } } });
   expect(ask(createWriteRequest({ ...deletion, prevKv: false }))).toMatchObject({ result: { deleted: 10_089 } });

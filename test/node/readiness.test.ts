@@ -39,8 +39,9 @@ test('a member of a healthy cluster is ready, and has applied everything that wa
   for (let i = 0; i < 20; i++) {
     const write = cluster.submitAndWait(leader, createWriteRequest(createPut('k', String(i))));
     const ready = cluster.submitAndWait(follower, READINESS_CHECK);
-    if (write.kind !== 'done' || ready.kind !== 'ok')
+    if (write.kind !== 'done' || ready.kind !== 'ok') {
       throw new Error(`Unexpected replies: ${write.kind}, ${ready.kind}`);
+    }
     expect(ready.index).toBeGreaterThanOrEqual(write.index);
   }
 });
@@ -85,11 +86,12 @@ test('a node is not ready before it is added or after it is removed', () => {
   const joiningNode = cluster.join();
   expect(checkReadiness(cluster, joiningNode)).toBe('It waits to be added to a cluster');
   // The node also rejects client requests immediately, with the same reason.
-  for (const request of [READ_NEWEST_REVISION, createWriteRequest(createPut('k', 'v'))])
+  for (const request of [READ_NEWEST_REVISION, createWriteRequest(createPut('k', 'v'))]) {
     expect(cluster.submitAndWait(joiningNode, request)).toMatchObject({
       code: 'unavailable',
       message: 'This node waits to be added to a cluster',
     });
+  }
   expect(
     cluster.submitAndWait(leader, { kind: 'changeMembers', changes: [{ kind: 'remove', node: follower }] }).kind,
   ).toBe('ok');
@@ -140,8 +142,9 @@ test('the readiness check does not wait behind large reads', () => {
   solo.runTurns();
   const read = { kind: 'query', query: createRangeQuery({ start: 'k', end: 'l' }) } as const;
   const kinds: string[] = [];
-  for (const request of [...Array.from({ length: 20 }, () => read), READINESS_CHECK])
+  for (const request of [...Array.from({ length: 20 }, () => read), READINESS_CHECK]) {
     solo.node.submit(request, { forward: true }, ({ kind }) => void kinds.push(kind));
+  }
   solo.runTurns();
   expect(kinds).toHaveLength(21);
   expect(kinds.slice(0, 5)).toContain('ok');

@@ -81,8 +81,9 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     });
     removeDiskLimits(network);
     network.run(network.nowMs + 700);
-    for (const { id } of network.hosts)
+    for (const { id } of network.hosts) {
       expect(network.submitAndWait(id, createPutRequest(`again ${id}`)).kind).toBe('done');
+    }
     network.run(network.nowMs + 1000);
     expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
     expect(network.hosts.map(({ runningNode }) => runningNode)).toEqual(originalNodes);

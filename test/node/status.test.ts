@@ -120,8 +120,9 @@ describe('a membership change', () => {
     const { id: leader } = waitForLeader(network);
     const configEvents: string[] = [];
     network.afterTurn = (host) => {
-      for (const { kind, level } of host.takeEvents())
+      for (const { kind, level } of host.takeEvents()) {
         if (kind === 'config') configEvents.push(`${host.id === leader ? 'leader' : 'follower'} ${level}`);
+      }
     };
     const newNode = network.join();
     const changes = [{ kind: 'add', node: newNode, address: '' }] as const;

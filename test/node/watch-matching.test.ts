@@ -29,7 +29,7 @@ test('many changes reach exactly their watches, without being compared with ever
     return received;
   };
   let comparisonCount = 0;
-  for (let i = 0; i < 2000; i++)
+  for (let i = 0; i < 2000; i++) {
     watchKeys({
       get start() {
         comparisonCount += 1;
@@ -37,6 +37,7 @@ test('many changes reach exactly their watches, without being compared with ever
       },
       end: `y${i}`,
     });
+  }
   const keys = Array.from({ length: 1000 }, (_, i) => `k${1999 - i}`);
   const ranges = [
     ...keys.filter((_, i) => i < 200 || i > 990).map((key) => createSingleKeyRange(key)),
@@ -58,12 +59,13 @@ test('progress notifications to many idle watches are spread over several batche
   const machine = new StateMachine(new MemoryEngine());
   const watches = new Watches({ machine, wake: () => {}, historyRevisions: 4, findIsolationError: () => undefined });
   let notifiedCount = 0;
-  for (let i = 0; i < 5000; i++)
+  for (let i = 0; i < 5000; i++) {
     watches.open(
       { range: createSingleKeyRange('idle'), after: machine.store.revision, prevKv: false },
       (event) => (notifiedCount += event.kind === 'changes' ? 1 : 0),
       () => expect.fail('No read is needed'),
     );
+  }
   const counts = ['a', 'b'].map((key) => {
     machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(createPut(key, ''))));
     watches.advance(0);

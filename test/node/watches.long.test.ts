@@ -86,8 +86,9 @@ test('each watch receives exactly the changes in its range', () => {
       const expected = model.history
         .filter(({ revision, key }) => revision > afterRevision && contains(range, key))
         .map(({ key, revision }) => `${key}@${revision}`);
-      if (rejection === undefined) expect(actual, `seed ${seed}`).toEqual(expected);
-      else {
+      if (rejection === undefined) {
+        expect(actual, `seed ${seed}`).toEqual(expected);
+      } else {
         expect(rejection).toMatchObject({ reason: 'compacted' });
         expect(expected.slice(0, actual.length)).toEqual(actual);
         compactedWatchCount += 1;

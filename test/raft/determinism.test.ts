@@ -154,8 +154,9 @@ class CoreDriver {
     for (let output = this.raft.drain(); output !== undefined; output = this.raft.drain()) {
       this.dropCount += listDropReasons([output]).length;
       if (output.write !== undefined) this.raft.step(this.#nowMs, { kind: 'persisted', seq: output.write.seq });
-      if (output.write?.snapshot !== undefined)
+      if (output.write?.snapshot !== undefined) {
         this.raft.step(this.#nowMs, { kind: 'applied', index: output.write.snapshot.position.index });
+      }
       const last = output.apply.at(-1);
       if (last !== undefined) this.raft.step(this.#nowMs, { kind: 'applied', index: last.index });
     }

@@ -82,8 +82,9 @@ describe('a write with a snapshot', () => {
 
 /** Sends a heartbeat from node 2 as the leader of `term`. Returns why the node stops, or undefined if it keeps running. */
 function findStopReason(raft: Raft, term: number): string | undefined {
-  for (let output = raft.drain(); output !== undefined; output = raft.drain())
+  for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
     if (output.write !== undefined) raft.step(5000, { kind: 'persisted', seq: output.write.seq });
+  }
   const message = { kind: 'heartbeat', from: 2, to: 1, term, commit: 0, round: 1 } as const;
   raft.step(5000, { kind: 'message', message });
   const event = raft.drain()?.events.find(({ kind }) => kind === 'corruption');

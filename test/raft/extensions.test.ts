@@ -76,8 +76,9 @@ describe.each(SETTINGS)('%j', (config) => {
   test('a candidate that a majority rejects stays a candidate, unless pre-vote is on', () => {
     const server = new Server(config);
     server.fireNextTimer();
-    for (const from of [2, 3])
+    for (const from of [2, 3]) {
       server.receive(from, server.raft.term, { kind: 'voteReply', isPreVote: config.preVote, granted: false });
+    }
     expect(server.raft.status.role).toBe(config.preVote ? 'follower' : 'candidate');
   });
 

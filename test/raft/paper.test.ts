@@ -64,16 +64,20 @@ class SingleNode {
   campaign(): void {
     this.step({ kind: 'campaign' });
     const { term } = this.raft.status;
-    for (const peer of PEERS)
-      if (this.role === 'preCandidate')
+    for (const peer of PEERS) {
+      if (this.role === 'preCandidate') {
         this.receive(peer, term + 1, { kind: 'voteReply', isPreVote: true, granted: true });
+      }
+    }
   }
 
   becomeLeader(): void {
     this.campaign();
-    for (const peer of PEERS)
-      if (this.role === 'candidate')
+    for (const peer of PEERS) {
+      if (this.role === 'candidate') {
         this.receive(peer, this.raft.status.term, { kind: 'voteReply', isPreVote: false, granted: true });
+      }
+    }
     expect(this.role).toBe('leader');
     this.sentMessages = [];
   }
@@ -180,8 +184,9 @@ describe('§5.2 leader election', () => {
     const core = new SingleNode({ voterCount: 3, term: 1 });
     core.receive(2, 1, { kind: 'heartbeat', commit: 0, round: 1 });
     const { deadlineMs } = core.raft;
-    for (core.nowMs = 50; core.nowMs < deadlineMs - 20; core.nowMs += 20)
+    for (core.nowMs = 50; core.nowMs < deadlineMs - 20; core.nowMs += 20) {
       core.receive(3, 2, { kind: 'vote', isPreVote: true, last: { index: 9, term: 1 } });
+    }
     expect(core.raft.deadlineMs).toBe(deadlineMs);
     expect(core.raft.status).toMatchObject({ vote: 0, term: 1 });
     core.fireNextTimer();
@@ -209,8 +214,9 @@ describe('§5.2 leader election', () => {
       const core = new SingleNode({ voterCount });
       core.campaign();
       for (const from of grantingVoters) core.receive(from, 1, { kind: 'voteReply', isPreVote: false, granted: true });
-      for (const from of rejectingVoters)
+      for (const from of rejectingVoters) {
         core.receive(from, 1, { kind: 'voteReply', isPreVote: false, granted: false });
+      }
       expect(core.role).toBe(role);
     },
   );

@@ -23,8 +23,9 @@ describe('AddressCounts', () => {
   test('does not count connections from this machine', () => {
     const counts = new AddressCounts(1);
     // An empty string means that the connection is admitted without being counted.
-    for (let i = 0; i < 100; i++)
+    for (let i = 0; i < 100; i++) {
       expect(counts.add({ remoteAddress: LOCAL_ADDRESS, localAddress: LOCAL_ADDRESS })).toBe('');
+    }
     counts.remove('');
     expect(counts.add({ remoteAddress: '10.0.0.2', localAddress: LOCAL_ADDRESS })).toBe('10.0.0.2');
   });

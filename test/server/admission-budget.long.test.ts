@@ -116,8 +116,9 @@ test('a change that matches thousands of watches is delivered over several turns
   const service = new StoreService();
   const request = { range: { start: 'k', end: 'l' }, prevKv: false, after: undefined };
   let deliveredCount = 0;
-  for (let i = 0; i < 5000; i++)
+  for (let i = 0; i < 5000; i++) {
     service.watch(request, { forward: true }, ({ kind }) => void (deliveredCount += kind === 'changes' ? 1 : 0));
+  }
   service.apply(createPut('k', ''));
   await new Promise((resolve) => void setImmediate(resolve));
   expect(deliveredCount).toBeLessThan(1000);

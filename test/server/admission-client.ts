@@ -35,11 +35,12 @@ export class Client {
     const request = createWriteRequest(
       createTxn([], [createPut('w', ''), createRangeQuery({ start: key, end: `${key}z` })]),
     );
-    for (let i = 0; i < count; i++)
+    for (let i = 0; i < count; i++) {
       this.admission.requests.submit(this.service, request, { forward: true }, (reply) => {
         this.replies.push(reply);
         if (key === 'large' && reply.kind === 'done') this.unreadBytes += VALUE_BYTES;
       });
+    }
   }
 
   deliverReplies(): void {

@@ -30,11 +30,12 @@ test('all connections share one time limit per event loop turn, which includes t
   const order: number[] = [];
   // A turn may last 10 ms. The first task uses up its turn, and each later turn fits three tasks of 4 ms.
   scheduler.run(() => (nowMs += 10));
-  for (let i = 0; i < 7; i++)
+  for (let i = 0; i < 7; i++) {
     scheduler.run(() => {
       order.push(i);
       queueMicrotask(() => (nowMs += 4));
     });
+  }
   for (const count of [0, 3, 6, 7]) {
     expect(order).toEqual([0, 1, 2, 3, 4, 5, 6].slice(0, count));
     await new Promise((resolve) => void setImmediate(resolve));
@@ -63,8 +64,9 @@ test('error messages do not echo long input', async () => {
     `{"Get":{"${longText}":1}}`,
     `{"Get":{"key":"a","encoding":"${longText}"}}`,
     `{"${longText}":1,"${longText}":1}`,
-  ])
+  ]) {
     expect((await sendAndReadLines(port, `${line}\n`))[0]).toMatch(/^(?=.*"error").{1,600}$/);
+  }
   for (const body of [`{"limit":"${longText}"}`, `{"sort_order":"${longText}"}`, `{"key":"!${longText}"}`]) {
     const response = await fetch(`http://${HOST}:${port}/v3/kv/range`, {
       method: 'POST',

@@ -34,10 +34,11 @@ test('greedy clients cost bounded memory, cause no election, and starve neither 
     clientPorts: { basePort, strict: true },
   });
   const port = basePort + (await cluster.leader()).id - 1;
-  for (const [key, value] of LARGE_KEY_VALUES)
+  for (const [key, value] of LARGE_KEY_VALUES) {
     expect(await sendAndReadLines(port, `${JSON.stringify({ Set: { key, value } })}\n`)).toEqual([
       expect.stringContaining('"ok"'),
     ]);
+  }
   const readTerm = async (): Promise<unknown> => {
     const [line = ''] = await sendAndReadLines(port, '"Status"\n');
     return getValueAtPath(getValueAtPath(getValueAtPath(JSON.parse(line), 'data'), 'raft'), 'term');

@@ -45,8 +45,9 @@ test('JSON watches that waited for memory get each change once', async () => {
   for (const socket of sockets) socket.write('{"Watch":{"prefix":"w"}}\n');
   await Promise.all(connections.map((connection) => connection.waitForLines(1)));
   for (const key of ['w1', 'w2', 'w3']) service.apply(createPut(key, 'v'.repeat(MIB)));
-  for (const lines of await Promise.all(connections.map((connection) => connection.waitForLines(4))))
+  for (const lines of await Promise.all(connections.map((connection) => connection.waitForLines(4)))) {
     expect(lines.slice(1).map((line) => /"key":"(\w+)"/.exec(line)?.[1])).toEqual(['w1', 'w2', 'w3']);
+  }
 });
 
 test('JSON requests that waited for memory take effect in the order in which they were sent', async () => {

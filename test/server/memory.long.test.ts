@@ -61,8 +61,9 @@ test.each(CLIENTS)('clients that leave %s unread stay within the budget', async 
   await waitUntilIdle();
   const baselineBytes = measureLiveBytes();
   // A client that can have only one response in flight needs more connections to fill the budget.
-  for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++)
+  for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++) {
     sockets.push(startGreedyClient(server.port, bytes));
+  }
   await expect.poll(() => server.connectionCount).toBe(sockets.length);
   await waitUntilIdle();
   expect(server.connectionCount).toBe(sockets.length);

@@ -37,9 +37,11 @@ async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
   let name = '';
   for (const line of (await response.text()).trimEnd().split('\n')) {
     const [, helpName] = /^# HELP ([a-z_]+) \S.*[^.]$/.exec(line) ?? [];
-    if (helpName !== undefined) name = helpName;
-    else if (line.startsWith('#')) expect(line).toMatch(new RegExp(`^# TYPE ${name} (?:gauge|counter|histogram)$`));
-    else {
+    if (helpName !== undefined) {
+      name = helpName;
+    } else if (line.startsWith('#')) {
+      expect(line).toMatch(new RegExp(`^# TYPE ${name} (?:gauge|counter|histogram)$`));
+    } else {
       const [, key = '', value] =
         /^([a-z_]+(?:\{(?:[A-Za-z_]+="[^"\\]*",?)+\})?) (-?[\d.]+(?:e[+-]\d+)?)$/.exec(line) ?? [];
       expect([line, key.startsWith(name), samples.has(key)]).toEqual([line, true, false]);
@@ -116,8 +118,9 @@ test('all metrics that the dashboard and alerts of etcd use are exported before 
       key.includes(`grpc_service="${serviceName}"`) && key.includes(`grpc_method="${method}"`);
     const methodSamples = [...samples].filter(([key]) => isForMethod(key));
     expect(methodSamples.filter(([key]) => key.startsWith('grpc_server_started_total'))).toHaveLength(1);
-    for (const code of ['OK', 'Canceled', 'Unknown', 'ResourceExhausted', 'Unavailable', 'DeadlineExceeded'])
+    for (const code of ['OK', 'Canceled', 'Unknown', 'ResourceExhausted', 'Unavailable', 'DeadlineExceeded']) {
       expect(methodSamples.filter(([key]) => key.includes(`grpc_code="${code}"`))).toHaveLength(1);
+    }
     expect(methodSamples.every(([, count]) => count === 0)).toBe(true);
   }
   // The counters for all seven kinds of request are also exported before the first request.

@@ -187,8 +187,9 @@ describe('the memory budget of all clients', () => {
     openStream.send({ ID: 1 });
     await expect.poll(() => openStream.responses).toHaveLength(1);
     // Completing the partial requests frees their memory.
-    for (const [i, connection] of connections.entries())
+    for (const [i, connection] of connections.entries()) {
       connection.socket.write(['"}}\n', '"}', buildFrame(0, 1, '"}')][i % 3] ?? '', 'latin1');
+    }
     // The writes are the 18 completed requests and the lease renewal.
     await expect.poll(countWrites).toBe(earlierWriteCount + 19);
     await expect.poll(putOverHttp).toBe(200);

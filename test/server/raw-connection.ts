@@ -51,9 +51,11 @@ export async function openRawConnection(
   const waitForLines = (expectedCount: number): Promise<readonly string[]> =>
     new Promise((resolve, reject) => {
       onChange = () => {
-        if (lineCount >= expectedCount) resolve(lines());
-        else if (isClosed)
+        if (lineCount >= expectedCount) {
+          resolve(lines());
+        } else if (isClosed) {
           reject(new Error(`closed after ${lineCount} of ${expectedCount} lines: ${text().slice(0, 500)}`));
+        }
       };
       onChange();
     });

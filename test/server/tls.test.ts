@@ -134,10 +134,11 @@ describe('a server that requires client certificates', () => {
     const service = new FakeService();
     const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, service);
     await expect(setAndGet(port, { ca: CA_CERT })).rejects.toThrow('it requires a client certificate');
-    for (const certificate of [UNTRUSTED_CERT, EXPIRED_CERT])
+    for (const certificate of [UNTRUSTED_CERT, EXPIRED_CERT]) {
       await expect(setAndGet(port, { ca: CA_CERT, ...certificate, wait: false })).rejects.toThrow(
         'does it accept the certificate of this client?',
       );
+    }
     expect(service.requests).toEqual([]);
     expect(await setAndGet(port, { ca: CA_CERT, ...OTHER_HOST_CERT })).toBe('1');
   });
@@ -160,8 +161,9 @@ test('the probe port needs no client certificate, and serves only probes', async
   expect(await fetchProbe('/metrics')).toEqual([200, expect.stringContaining('etcd_server_has_leader 1')]);
   const requestCount = service.requests.length;
   const body = '{"key":"YQ=="}';
-  for (const path of ['/v3/kv/range', '/v3/watch', '/readyz'])
+  for (const path of ['/v3/kv/range', '/v3/watch', '/readyz']) {
     expect(await fetchProbe(path, { method: 'POST', body })).toEqual([404, 'Not Found\n']);
+  }
   expect((await fetchProbe('/readyz', { headers: { origin: baseUrl } }))[0]).toBe(403);
   expect(await sendAndReadAll(server.probePort ?? 0, '{"Get":{"key":"a"}}\n')).toMatch(/^HTTP\/1\.1 400 /);
   expect(service.requests).toHaveLength(requestCount);

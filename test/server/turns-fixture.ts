@@ -49,8 +49,9 @@ export function buildHttp2GetRequests(path: string, count: number): Buffer[] {
 
 export function buildGrpcCall(fields: Uint8Array, body: Buffer): Buffer {
   const frames = [buildFrame(FrameType.headers, Flag.endHeaders, 1, fields)];
-  for (let start = 0; start < body.length; start += 4096)
+  for (let start = 0; start < body.length; start += 4096) {
     frames.push(buildFrame(FrameType.data, 0, 1, body.subarray(start, start + 4096)));
+  }
   return buildHttp2(frames, 2 ** 30);
 }
 

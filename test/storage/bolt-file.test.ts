@@ -72,9 +72,11 @@ function checkPage(file: Buffer, page: number, visitedPages: Set<number>): strin
     const [keyOffsetField, keyLengthField] = flags === 1 ? [0, 4] : [4, 8];
     const keyOffset = elementOffset + file.readUInt32LE(elementOffset + keyOffsetField);
     const key = file.toString('latin1', keyOffset, keyOffset + file.readUInt32LE(elementOffset + keyLengthField));
-    if (flags === 1) expect(checkPage(file, Number(file.readBigUInt64LE(elementOffset + 8)), visitedPages)).toBe(key);
-    else if (file.readUInt32LE(elementOffset) === 1)
+    if (flags === 1) {
+      expect(checkPage(file, Number(file.readBigUInt64LE(elementOffset + 8)), visitedPages)).toBe(key);
+    } else if (file.readUInt32LE(elementOffset) === 1) {
       checkPage(file, Number(file.readBigUInt64LE(keyOffset + key.length)), visitedPages);
+    }
     return key;
   });
   expect(keys).toEqual(keys.toSorted());
@@ -102,8 +104,9 @@ describe('encodeBoltFile()', () => {
     ];
     const file = encodeFile(buckets);
     const reader = createReader(file);
-    for (const { name, keyValues: expected } of buckets)
+    for (const { name, keyValues: expected } of buckets) {
       expect(formatKeyValues(reader.readBucket(name))).toEqual(formatKeyValues(expected()));
+    }
     expect(formatKeyValues(reader.readBucket('another'))).toEqual([]);
     // Pages 0 and 1 are the meta pages, and page 2 is the free list. The root page number is at offset 16 after the page header.
     const visitedPages = new Set([0, 1, 2]);

@@ -166,8 +166,9 @@ describe('CrashFileSystem', () => {
           .replaceAll('\0', '.'),
       );
     }
-    for (const image of ['', 'A', 'AB', 'ABC', 'ABCD', '..', '..C', '..CD', 'A.CD', 'AB..'])
+    for (const image of ['', 'A', 'AB', 'ABC', 'ABCD', '..', '..C', '..CD', 'A.CD', 'AB..']) {
       expect(images).toContain(image);
+    }
     for (const image of images) expect(image).toMatch(/^(A|\.)?(B|\.)?(C|\.)?(D|\.)?$/);
   });
 
@@ -242,8 +243,9 @@ describe('CrashFileSystem', () => {
       const recovered = fs.crash(new Random(seed));
       images.add(Buffer.from(recovered.peekFile('f')).toString().replaceAll('\0', '.'));
     }
-    for (const image of ['', '......', 'AB....', '..CD..', 'ABCD..', 'A.CD..', 'AB', '..CD', 'ABCD'])
+    for (const image of ['', '......', 'AB....', '..CD..', 'ABCD..', 'A.CD..', 'AB', '..CD', 'ABCD']) {
       expect(images).toContain(image);
+    }
   });
 
   test('if a failed sync loses a truncation, truncating to the same size again does not make it durable', () => {

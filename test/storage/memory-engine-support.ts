@@ -31,8 +31,9 @@ export function listRetainedWithTombstones(model: FullHistoryEngine, compactedRe
   for (const version of model.changes(ALL_KEYS, 0, LATEST_REVISION)) {
     if (newerVersion?.key !== version.key) newerVersion = undefined;
     const isSuperseded = newerVersion !== undefined && newerVersion.revision <= compactedRevision;
-    if (!isSuperseded && (newerVersion !== undefined || version.revision >= compactedRevision || version.version > 0))
+    if (!isSuperseded && (newerVersion !== undefined || version.revision >= compactedRevision || version.version > 0)) {
       retained.push(version);
+    }
     newerVersion = version;
   }
   return retained;

@@ -77,8 +77,9 @@ describe('MemoryEngine', () => {
       { key: 'y', subRevision: 2 },
       { key: 'y', revision: 19, subRevision: 9 },
       { key: 'y', revision: 2 ** 53 },
-    ])
+    ]) {
       expect(() => engine.put({ ...version, ...overrides })).toThrow(/Revision|revision order/);
+    }
     expect(() => engine.put({ ...version, subRevision: 4 })).toThrow('changes a key at most once');
     expect(engine.get('y', LATEST_REVISION)).toBeUndefined();
   });

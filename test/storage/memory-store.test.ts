@@ -75,10 +75,12 @@ describe('MemoryStore', () => {
       [formatLine('b', 1), formatLine('a', 2)],
       [formatLine('a', 1), formatLine('a', 2)],
       [formatLine('a', 2), formatLine('a', 2)],
-    ])
+    ]) {
       expect(() => openStore(createDisk(4, lines))).toThrow(/^Cannot restore checkpoint: line 2: it is out of order$/);
-    for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }])
+    }
+    for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }]) {
       expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(/state line count$/);
+    }
   });
 
   test('completes a checkpoint that has to skip many versions that were added after it began', () => {

@@ -45,13 +45,15 @@ function openWal(name: string): ReturnType<typeof Wal.open> {
 
 /** Fills the disk to the last kilobyte. */
 function fillDisk(): void {
-  for (let size = 2 ** 22; size >= 1024; size /= 2)
-    for (let i = 0; ; i++)
+  for (let size = 2 ** 22; size >= 1024; size /= 2) {
+    for (let i = 0; ; i++) {
       try {
         writeFileSync(`${root}/ballast-${size}-${i}`, new Uint8Array(size));
       } catch {
         break;
       }
+    }
+  }
 }
 
 const requiresLoopDevice = requireKernel(['truncate', 'mkfs.ext4', 'mount', 'umount', 'python3'], probeLoopDevice);

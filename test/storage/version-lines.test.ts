@@ -94,8 +94,9 @@ describe('formatVersion() and parseVersion()', () => {
     const withoutLease = invalidLines
       .map((text) => text.replace(',"lease":"7"', ''))
       .filter((text) => text !== tombstoneLine);
-    for (const text of [...invalidLines, ...withoutLease])
+    for (const text of [...invalidLines, ...withoutLease]) {
       expect(() => parseVersion(text, 8), text).toThrow(CorruptionError);
+    }
     expect(() => parseVersion('{}', 8)).toThrow(/^Cannot restore checkpoint: line 8: it is not a version$/);
   });
 });

@@ -94,8 +94,9 @@ export class KvModel {
     const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = query;
     const filters = [minModRevision, maxModRevision, minCreateRevision, maxCreateRevision];
     // Without a sort order or a filter, etcd sorts only what it has read, which is one key more than the limit.
-    if (query.sortOrder === 'none' && query.limit > 0 && filters.every((filter) => filter === 0))
+    if (query.sortOrder === 'none' && query.limit > 0 && filters.every((filter) => filter === 0)) {
       selected = selected.slice(0, query.limit + 1);
+    }
     selected = selected.toSorted((a, b) => {
       const order = compareBy(query, a, b);
       return query.sortOrder === 'descending' ? -order : order;
@@ -159,8 +160,9 @@ export class KvModel {
       case 'leaseClock':
         if (operation.clockMs < this.#clockMs) break;
         this.#clockMs = operation.clockMs;
-        for (const lease of this.leases.values())
+        for (const lease of this.leases.values()) {
           if (lease.renewedAtIndex <= operation.leaderAppliedIndex) lease.renewedAtIndex = 0;
+        }
         break;
       default:
         return unreachable(operation);
@@ -171,8 +173,9 @@ export class KvModel {
   #put(put: Put): TxnStepResult & { readonly kind: 'put' } {
     const existing = this.#keyValues.get(put.key);
     const previous = put.prevKv ? existing : undefined;
-    if (!isConditionMet(put, existing))
+    if (!isConditionMet(put, existing)) {
       return { kind: 'put', revision: this.#getPendingRevision(), previous, isConditionUnmet: true };
+    }
     // Ids below -2^62 belong to single-key leases, which a put with a TTL creates for its own key.
     const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
     if (put.ignoreValue && decodeSingleKeyLeaseTtl(put) !== undefined && lease !== undefined) {
@@ -248,11 +251,15 @@ export class KvModel {
 
   #checkPlan(plan: TxnPlan): void {
     for (const step of plan.steps) {
-      if (!('kind' in step)) this.#checkPlan(step);
-      else if (step.kind === 'put') this.#checkPutAgainstStore(step);
-      else if (step.kind === 'range' && step.revision > this.revision) throw new RejectionError('futureRevision');
-      else if (step.kind === 'range' && step.revision > 0 && step.revision < this.compactedRevision)
+      if (!('kind' in step)) {
+        this.#checkPlan(step);
+      } else if (step.kind === 'put') {
+        this.#checkPutAgainstStore(step);
+      } else if (step.kind === 'range' && step.revision > this.revision) {
+        throw new RejectionError('futureRevision');
+      } else if (step.kind === 'range' && step.revision > 0 && step.revision < this.compactedRevision) {
         throw new RejectionError('compacted');
+      }
     }
   }
 
@@ -310,8 +317,9 @@ function collectWrites(branch: readonly TxnStep[]): { puts: string[]; deletes: K
     for (const [j, otherWrites] of stepWrites.entries()) {
       if (i === j) continue;
       for (const key of writes.puts) {
-        if (otherWrites.puts.includes(key) || otherWrites.deletes.some((range) => isWithin(range, key)))
+        if (otherWrites.puts.includes(key) || otherWrites.deletes.some((range) => isWithin(range, key))) {
           throw new RejectionError('duplicateKey');
+        }
       }
     }
   }

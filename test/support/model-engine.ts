@@ -24,8 +24,9 @@ export class ModelEngine implements VersionEngine {
       version.revision > last.revision ||
       (version.revision === last.revision && version.subRevision > last.subRevision);
     if (!isNewer) throw new Error(`version ${version.revision}.${version.subRevision} is not above the last one`);
-    if (this.get(version.key, version.revision)?.revision === version.revision)
+    if (this.get(version.key, version.revision)?.revision === version.revision) {
       throw new Error(`revision ${version.revision} changes ${version.key} twice`);
+    }
     this.#versions.push(version);
   }
 

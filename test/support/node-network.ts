@@ -227,9 +227,11 @@ export class NodeNetwork {
 
   /** Cuts every link between different groups in both directions, and repairs the links within each group. */
   partition(groups: readonly (readonly NodeId[])[]): void {
-    for (const { id: from } of this.#hosts)
-      for (const { id: to } of this.#hosts)
+    for (const { id: from } of this.#hosts) {
+      for (const { id: to } of this.#hosts) {
         this.link(from, to, { isCut: !groups.some((group) => group.includes(from) && group.includes(to)) });
+      }
+    }
   }
 
   /** Cuts one node off, both ways. */

@@ -50,8 +50,9 @@ export async function pollScreen(pty: Pty, description: string, matches: (screen
   for (;;) {
     const screen = pty.screen();
     if (matches(screen)) return;
-    if (Date.now() > deadline)
+    if (Date.now() > deadline) {
       throw new Error(`Timed out after ${TIMEOUT_MS} ms waiting for: ${description}\n${screen}`);
+    }
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }

@@ -114,8 +114,9 @@ export class RaftNetwork {
     for (let i = 0; i < packets.length;) {
       const { to } = at(packets, i);
       const inputs: Input[] = [];
-      for (; i < packets.length && at(packets, i).to === to; i++)
+      for (; i < packets.length && at(packets, i).to === to; i++) {
         inputs.push(...this.#receivePacket(this.node(to), at(packets, i)));
+      }
       if (inputs.length > 0) this.step(to, ...inputs);
     }
   }
@@ -248,12 +249,13 @@ export class RaftNetwork {
     const node = this.node(id);
     const lostWrites = node.disk.pendingCount - keptWrites;
     if (lostWrites > 0) this.#onTrace?.(`n${id} loses ${lostWrites} ${lostWrites === 1 ? 'write' : 'writes'}`, {});
-    for (const requestId of node.pendingRequestIds)
+    for (const requestId of node.pendingRequestIds) {
       this.#cluster.requests.get(requestId).outcome = {
         id: requestId,
         ok: false,
         reason: { kind: 'lostLeadership', mayCommit: true },
       };
+    }
     this.#cluster.crash(node, keptWrites);
   }
 

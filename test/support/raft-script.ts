@@ -106,12 +106,14 @@ class CoreCommands implements ScriptCluster<Packet> {
       if (hiddenKinds.has('heartbeat')) hiddenKinds.add('heartbeatReply');
     },
     packets: () => {
-      for (const packet of this.#cores.messages.heldMessages)
+      for (const packet of this.#cores.messages.heldMessages) {
         this.#script.lines.push(`${formatPacket(packet, '→')}${this.#isHeld(packet) ? ' (held)' : ''}`);
+      }
     },
     log: (args) => {
-      for (const node of this.#script.parseNodes(args))
+      for (const node of this.#script.parseNodes(args)) {
         this.#script.lines.push(`n${node}: ${formatLog(this.#cores.node(node))}`);
+      }
     },
   };
   readonly getKind: ScriptCluster<Packet>['getKind'] = classifyPacket;
@@ -145,8 +147,9 @@ class CoreCommands implements ScriptCluster<Packet> {
 
   findMismatch([first = '', second, ...rest]: Words): string | undefined {
     const cores = this.#cores;
-    if (first === 'converged')
+    if (first === 'converged') {
       return hasConverged(cores.runningNodes) ? undefined : cores.nodes.map(formatLog).join(' and ');
+    }
     if (first === 'committed') return cores.committedIndex >= Number(second) ? undefined : String(cores.committedIndex);
     if (first === 'applied') {
       const entries = cores.getAppliedEntries(cores.node(parseId(second))).filter((entry) => entry.kind === 'command');

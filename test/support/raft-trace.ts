@@ -71,13 +71,15 @@ function formatEntry(entry: Entry): string {
 
 export function formatWrite(write: Write): string {
   const parts: string[] = [];
-  if (write.snapshot !== undefined)
+  if (write.snapshot !== undefined) {
     parts.push(
       `snapshot ${formatPosition(write.snapshot.position)}${write.snapshot.keepLog ? ' keeping the log' : ''}`,
     );
+  }
   if (write.hardState !== undefined) parts.push(`term=${write.hardState.term} vote=${write.hardState.vote}`);
-  if (write.append !== undefined)
+  if (write.append !== undefined) {
     parts.push(`after ${write.append.after} [${write.append.entries.map(formatPosition).join(' ')}]`);
+  }
   return parts.join(', ');
 }
 

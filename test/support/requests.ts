@@ -15,8 +15,9 @@ export function createLogCommand(operation: Operation, session?: CommandSession)
 /** Returns the latin-1 value in the response to {@link createGetRequest}, or `absent`. For other responses, returns their kind or code. */
 export function extractValue(reply: Reply | undefined): string {
   if (reply === undefined) return 'no answer';
-  if (reply.kind === 'read' && reply.result.kind === 'get')
+  if (reply.kind === 'read' && reply.result.kind === 'get') {
     return reply.result.keyValue === undefined ? 'absent' : toLatin1(reply.result.keyValue.value);
+  }
   return reply.kind === 'error' ? reply.code : reply.kind;
 }
 

@@ -130,9 +130,11 @@ export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
       name === 'stickiness' ||
       name === 'noop' ||
       name === 'restoresCommit'
-    )
+    ) {
       config[name] = value === 'on';
-    else config[name] = Number(value);
+    } else {
+      config[name] = Number(value);
+    }
   }
   return config;
 }

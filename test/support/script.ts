@@ -184,8 +184,9 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
     const withinIndex = args.indexOf('within');
     const condition = withinIndex < 0 ? args : args.slice(0, withinIndex);
     const limitMs = withinIndex < 0 ? RUN_MS_MAX : parseMilliseconds(args[withinIndex + 1]);
-    if (!this.#network.runUntil(() => this.#findMismatch(condition) === undefined, limitMs))
+    if (!this.#network.runUntil(() => this.#findMismatch(condition) === undefined, limitMs)) {
       throw new ExpectationFailure(`Timed out waiting for: ${condition.join(' ')}`);
+    }
   }
 }
 

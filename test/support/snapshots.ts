@@ -17,8 +17,9 @@ export function computeIdentity({ index, term }: LogPosition, bytes: Uint8Array)
 /** Splits `bytes` into slices, each with its offset. */
 export function splitIntoSlices(bytes: Uint8Array): readonly (readonly [number, Uint8Array])[] {
   const slices: (readonly [number, Uint8Array])[] = [];
-  for (let offset = 0; offset < bytes.length; offset += SNAPSHOT_SLICE_BYTES)
+  for (let offset = 0; offset < bytes.length; offset += SNAPSHOT_SLICE_BYTES) {
     slices.push([offset, bytes.subarray(offset, offset + SNAPSHOT_SLICE_BYTES)]);
+  }
   return slices;
 }
 

@@ -45,8 +45,9 @@ export class FullHistoryEngine implements VersionEngine {
   }
   scan(range: KeyRange, revision: number): IterableIterator<Version> {
     const newestByKey = new Map<string, Version>();
-    for (const version of this.versions)
+    for (const version of this.versions) {
       if (isInRange(range, version.key) && version.revision <= revision) newestByKey.set(version.key, version);
+    }
     return [...newestByKey.values()]
       .filter((version) => version.version > 0)
       .toSorted(compareKeys)
@@ -230,8 +231,9 @@ export class RandomScenario {
     this.#writer.nextRevision(this.#random.int(1, this.#revisionStepMax));
     const keys = new Set(Array.from({ length: this.#random.int(1, this.#keysPerRevisionMax) }, () => this.#pickKey()));
     for (const key of keys) {
-      if (this.#random.chance(this.#tombstoneChance)) this.#writer.delete(key);
-      else {
+      if (this.#random.chance(this.#tombstoneChance)) {
+        this.#writer.delete(key);
+      } else {
         const value = new Uint8Array(this.#random.int(0, this.#valueBytesMax)).fill(this.#random.int(0, 255));
         this.#writer.put(key, value, pick(this.#random, LEASES));
       }

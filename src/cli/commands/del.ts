@@ -24,8 +24,9 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const prefix = args.text('prefix');
-    if ((prefix === undefined) === (args.positionals.length === 0))
+    if ((prefix === undefined) === (args.positionals.length === 0)) {
       throw new UsageError('Command "del" needs KEY or --prefix PREFIX, and not both');
+    }
     const key = readKey(prefix ?? args.positional(0), args);
     const deletedCount = await withStore(args, context, async (client) =>
       prefix === undefined ? Number(await client.delete(key)) : await client.clear(key),

@@ -71,14 +71,16 @@ export const command: CliCommand = {
 
 function printKeys(paths: readonly string[], args: Args, { out, err }: Context): number {
   const [path, ...others] = paths;
-  if (path === undefined || others.length > 0)
+  if (path === undefined || others.length > 0) {
     throw new UsageError(
       'Option --keys needs the directory of a single node',
       'Name its directory, such as oxide-kv-data/node-1',
     );
+  }
   const { identity } = readReport(path, args, undefined);
-  if (identity === undefined)
+  if (identity === undefined) {
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
+  }
   const prefix = toLatin1(readKey(args.text('keys') ?? '', args));
   const store = openKeyValues({ path, engine: identity.engine, prefix });
   try {

@@ -55,16 +55,19 @@ export const command: CliCommand = {
   async run(args, context) {
     if (args.positional(0) === 'init') return writeSkeleton(args, context);
     const isLive = args.positional(0) === 'run';
-    if (isLive) checkActionArgs(args, 'lab run', 2, ['once', 'seed', 'json']);
-    else if (args.positionals.length > 1)
+    if (isLive) {
+      checkActionArgs(args, 'lab run', 2, ['once', 'seed', 'json']);
+    } else if (args.positionals.length > 1) {
       throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init or run, or give one FILE');
+    }
     const path = args.positionals[isLive ? 1 : 0] ?? DEFAULT_FILE;
     const seed = args.integer('seed', SEED_RANGE, 1);
-    if (!existsSync(path))
+    if (!existsSync(path)) {
       throw new UsageError(
         `There is no file "${path}"`,
         'Give the file of your node, or begin with: oxide-kv lab init',
       );
+    }
     rejectDirectory(path, getFileHint(path));
     if (isLive) return await runLive(path, args, context);
     const stopController = new AbortController();
@@ -77,8 +80,9 @@ export const command: CliCommand = {
         return EXIT.ok;
       }
       const result = await checkAndPrint(checkOptions, stopController.signal);
-      if (result === undefined)
+      if (result === undefined) {
         throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
+      }
       return result.outcome.kind === 'passed' ? EXIT.ok : EXIT.failed;
     } finally {
       stopController.abort();
@@ -111,9 +115,11 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
   const { stopped, release } = watchForStop(context);
   const printLine = createLinePrinter(out);
   const source = new LiveSource(path, (event) => {
-    if (output.kind === 'dashboard') source.timeline.addEvent(event);
-    else
+    if (output.kind === 'dashboard') {
+      source.timeline.addEvent(event);
+    } else {
       printLine(`${(event.atMs / 1000).toFixed(3)} ${event.node > 0 ? `n${event.node}` : '-'} ${sanitize(event.text)}`);
+    }
   });
   const { cluster } = source;
   const ended = Promise.race([stopped, cluster.ended]);
@@ -125,7 +131,9 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
         // The load waits for the key w, because a node that has only passed stage 1 cannot handle commands.
         if (isRunning && cluster.view.nodes.length > 0) await runDashboard({ source, stopped: ended, hasLoad: false });
       });
-    } else await ended;
+    } else {
+      await ended;
+    }
   } finally {
     await cluster.close();
     release();

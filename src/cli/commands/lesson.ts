@@ -29,11 +29,12 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     const action = [CHECK_ACTION, LINK_ACTION].find((each) => args.positional(0) === each);
-    if (action === undefined && args.positionals.length > 1)
+    if (action === undefined && args.positionals.length > 1) {
       throw new UsageError(
         `There is no action "${args.positional(0)}"`,
         `Use ${CHECK_ACTION} or ${LINK_ACTION}, or give FILE alone`,
       );
+    }
     const path = args.positional(action === undefined ? 0 : 1);
     if (path === '') throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
     rejectDirectory(path);

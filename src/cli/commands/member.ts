@@ -48,8 +48,9 @@ export const command: CliCommand = {
         return await listMembers(args, context);
       case 'add': {
         const id = parseNodeId(args.positional(1), 'member add');
-        if (args.positional(2) === '')
+        if (args.positional(2) === '') {
           throw new UsageError('"member add" needs ADDR', 'For example: oxide-kv member add 4 127.0.0.1:8004');
+        }
         const addr = formatAddress(parseAddress(args.positional(2), 'ADDR'));
         const learner = args.has('learner');
         const index = await withCluster(args, context, async (client) => {
@@ -88,8 +89,9 @@ function createAlreadyMemberError(status: StatusDocument, id: number, addr: stri
 
 async function listMembers(args: Args, context: Context): Promise<number> {
   const status = await withCluster(args, context, (client) => client.status());
-  if (!Array.isArray(status['members']))
+  if (!Array.isArray(status['members'])) {
     throw new CommandError('unknown', 'Cannot read the response: it has no members');
+  }
   const members = parseStatusMembers(status);
   const leader = Number(getValueAtPath(status, 'leader', 'id') ?? 0);
   if (args.has('json')) {

@@ -127,8 +127,9 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
     id,
   );
   const clientAddr = formatAddress(advertisedClientAddress);
-  if (membership.peers.some((peer) => peer.addr === clientAddr))
+  if (membership.peers.some((peer) => peer.addr === clientAddr)) {
     throw new UsageError(`Peer ${clientAddr} is the client address of this node`, 'Give the --addr of each peer');
+  }
   return {
     ...self,
     ...membership,
@@ -196,8 +197,9 @@ function readAddresses(args: Args): Addresses {
     [peerListenAddress, clientListenAddress],
   ] as const) {
     const text = formatAddress(peerAddress);
-    if (text === formatAddress(clientAddress))
+    if (text === formatAddress(clientAddress)) {
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
+    }
   }
   const isInsecureAllowed = args.has('insecure-listen');
   if (!args.has('secret')) checkListenHost(peerListenAddress.host, isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
@@ -247,8 +249,9 @@ async function runNode(
     err.line(`Warning: without --secret, the peer port ${listen} serves all keys to programs that have no certificate`);
   }
   warnAboutCertExpiry(nodeOptions.tls, err);
-  for (const address of [listen, clientListen])
+  for (const address of [listen, clientListen]) {
     if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
+  }
   const { startStandaloneNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
   const node = await awaitStart(startStandaloneNode(nodeOptions));

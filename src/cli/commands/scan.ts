@@ -73,8 +73,9 @@ export const command: CliCommand = {
       }
       out.write(formatForOutput(key, { isBase64: args.has('base64-key'), isRaw }));
       if (!isKeysOnly && value !== undefined) out.write('\t');
-      if (!isKeysOnly && value !== undefined)
+      if (!isKeysOnly && value !== undefined) {
         out.write(formatForOutput(value, { isBase64: args.has('base64'), isRaw }));
+      }
       out.write('\n');
     };
     await withStore(args, context, async (client) => {
@@ -85,8 +86,9 @@ export const command: CliCommand = {
       const items = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
       for await (const item of items) {
         if (out.isClosed) return;
-        if (count === limit)
+        if (count === limit) {
           return err.line(`Stopped after ${formatCount(limit, 'key')}; there are more (--limit, --after)`);
+        }
         print(item);
         count += 1;
       }

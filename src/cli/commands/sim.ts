@@ -64,9 +64,10 @@ export const command: CliCommand = {
   },
   async run(args, context) {
     if (args.text('broken') === 'list') {
-      for (const { name, description } of MUTANTS)
+      for (const { name, description } of MUTANTS) {
         if (args.has('json')) context.out.json({ name, description });
         else context.out.line(`${name.padEnd(34)} ${description}`);
+      }
       return EXIT.ok;
     }
     const fuzzRun = parseFuzzRun(args);
@@ -82,8 +83,9 @@ export const command: CliCommand = {
 
 function parseFuzzRun(args: Args): FuzzRun {
   const profile = PROFILES.find((name) => name === (args.text('profile') ?? 'core'));
-  if (profile === undefined)
+  if (profile === undefined) {
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
+  }
   const mutantName = args.text('broken');
   const mutantNames: readonly string[] = MUTANTS.map(({ name }) => name);
   if (mutantName !== undefined && !mutantNames.includes(mutantName)) {
@@ -93,11 +95,13 @@ function parseFuzzRun(args: Args): FuzzRun {
   }
   const text = args.text('seed') ?? args.text('seeds') ?? '1..1000';
   const seeds = parseSeeds(text);
-  if (seeds === undefined)
+  if (seeds === undefined) {
     throw new UsageError(`"${text}" is not a list of at most ${SEEDS_MAX} seeds`, 'Write 7, 1..1000 or 1,5,20..30');
+  }
   const omittedFaults = new Set(args.list('omit').map(Number));
-  if ([...omittedFaults].some((number) => !Number.isSafeInteger(number) || number < 0))
+  if ([...omittedFaults].some((number) => !Number.isSafeInteger(number) || number < 0)) {
     throw new UsageError(`"${args.text('omit')}" is not a list of numbers`);
+  }
   return {
     profile,
     seeds,
@@ -121,8 +125,9 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
   const { report, failure } = simulate(profile, options);
   const seconds = (performance.now() - startedMs) / 1000;
   recordTotals({ ...fuzzRun, threadCount: 1 }, createTotals({ report, failure }, false), seconds, args);
-  if (args.has('json')) out.json({ report, failure: failure ?? null });
-  else {
+  if (args.has('json')) {
+    out.json({ report, failure: failure ?? null });
+  } else {
     const { ok, failed, unknown } = report.operations;
     const speedup = Math.round(report.simulatedMs / 1000 / seconds);
     const statistics = `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${formatCount(report.events, 'event')}, ${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`;
@@ -142,8 +147,9 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
   progress.clear();
   const seconds = (performance.now() - startedMs) / 1000;
   const result = recordTotals(fuzzRun, totals, seconds, args);
-  if (args.has('json')) out.json(result);
-  else {
+  if (args.has('json')) {
+    out.json(result);
+  } else {
     const statistics = describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.threadCount);
     const [firstFailure] = totals.failures;
     const runsMax = isStopped ? 0 : SHRINK_RUNS_MAX;

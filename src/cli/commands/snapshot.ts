@@ -38,10 +38,12 @@ export const command: CliCommand = {
     const name = action === '' ? 'snapshot' : `snapshot ${action}`;
     if (action !== 'restore') checkActionArgs(args, name, 2, ['data', 'nodes', 'engine', 'cluster']);
     if (action === '') return await triggerNodeSnapshots(args, context);
-    if (action !== 'save' && action !== 'restore')
+    if (action !== 'save' && action !== 'restore') {
       throw new UsageError(`There is no action "${action}"`, 'Use save or restore, or no action');
-    if (args.positional(1) === '')
+    }
+    if (args.positional(1) === '') {
       throw new UsageError(`"${name}" needs FILE`, `For example: oxide-kv ${name} backup.db`);
+    }
     return action === 'save' ? await saveBackup(args, context) : await restoreBackup(args, context);
   },
 };

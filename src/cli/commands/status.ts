@@ -85,10 +85,12 @@ export const command: CliCommand = {
       context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
     } else {
       for (const statuses of statusesByCluster) {
-        for (const line of [...formatStatusTable(statuses), ...listClusterNames(statuses), ...listProblems(statuses)])
+        for (const line of [...formatStatusTable(statuses), ...listClusterNames(statuses), ...listProblems(statuses)]) {
           context.out.line(line);
-        if (findLeaderId(statuses) === undefined && !shouldCheckReadiness)
+        }
+        if (findLeaderId(statuses) === undefined && !shouldCheckReadiness) {
           context.err.line('No leader among the nodes that answered');
+        }
       }
     }
     const clusterMismatches = statusesByCluster.flatMap(listClusterMismatches);
@@ -232,8 +234,9 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
   for (const node of statuses) {
     const problems = node.status?.['problems'];
     if (!Array.isArray(problems)) continue;
-    for (const problem of new Set(problems.map(String)))
+    for (const problem of new Set(problems.map(String))) {
       nodesByProblem.set(problem, [...(nodesByProblem.get(problem) ?? []), `n${getNumber(node, 'raft', 'id')}`]);
+    }
   }
   return Array.from(nodesByProblem, ([problem, ids]) => sanitize(`${ids.join(' ')}: ${problem}`));
 }

@@ -87,16 +87,20 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   for (const [variable, value = ''] of variables.filter(([each]) => each.startsWith('ETCD_'))) {
     const name = normalizeName(variable.slice('ETCD_'.length).toLowerCase().replaceAll('_', '-'));
     // Install scripts often export ETCD_VERSION.
-    if (!KNOWN_FLAGS.includes(name) || name === 'version') unknownVariables.push(variable);
-    else if (commandLineFlags.has(name))
+    if (!KNOWN_FLAGS.includes(name) || name === 'version') {
+      unknownVariables.push(variable);
+    } else if (commandLineFlags.has(name)) {
       throw new UsageError(
         `conflicting environment variable ${variable} is shadowed by the flag --${name}: remove one of them`,
       );
-    else if (value !== '') values.set(name, normalizeValue(name, value));
+    } else if (value !== '') {
+      values.set(name, normalizeValue(name, value));
+    }
   }
   // An empty list is an error, because falling back to the default would open a port that the user did not ask for.
-  if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '')
+  if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '') {
     throw new UsageError('Option --listen-client-urls needs a URL');
+  }
   const activeFlags = [...values].filter(([name, value]) => value !== (BOOLEAN_FLAGS.has(name) ? 'false' : ''));
   return {
     args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
@@ -111,10 +115,11 @@ function parseCommandLine(argv: readonly string[]): Map<string, string> {
   const remainingArgs = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];
   for (let arg = remainingArgs.shift(); arg !== undefined; arg = remainingArgs.shift()) {
     const [, rawName, inlineValue] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
-    if (rawName === undefined)
+    if (rawName === undefined) {
       throw new UsageError(
         `'${arg}' is not a valid flag. There are no subcommands, and the value of a boolean flag must follow "=", as in --flag=false`,
       );
+    }
     if (rawName === 'help' || rawName === 'h') return new Map([['help', 'true']]);
     const name = normalizeName(rawName);
     if (!KNOWN_FLAGS.includes(name)) {

@@ -26,10 +26,11 @@ export function readListeners(args: Args): TestServerOptions['listen'] {
     ...readUrls(args, 'listen-client-http-urls'),
   ];
   const metricsUrls = expandAndDeduplicate(readUrls(args, 'listen-metrics-urls'));
-  if (metricsUrls.some(({ scheme }) => scheme === 'https'))
+  if (metricsUrls.some(({ scheme }) => scheme === 'https')) {
     throw new UsageError(
       'Cannot use https in --listen-metrics-urls: use http, or fetch /metrics from an https client URL',
     );
+  }
   // As in etcd, the TLS flags are ignored unless there is an https URL.
   const tls = urls.some(({ scheme }) => scheme === 'https') ? readTls(args) : undefined;
   return expandAndDeduplicate(urls).map(({ scheme, host, port }, i) => ({
@@ -71,8 +72,9 @@ function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
   for (const url of urls.flatMap(expandAddress)) {
     const address = formatAddress(url);
     const key = url.port === 0 ? `${url.scheme} ${address}` : address;
-    if ((sockets.get(key) ?? url).scheme !== url.scheme)
+    if ((sockets.get(key) ?? url).scheme !== url.scheme) {
       throw new UsageError(`Cannot serve both http and https on ${address}: give each a port of its own`);
+    }
     sockets.set(key, url);
   }
   return [...sockets.values()];
@@ -85,8 +87,9 @@ function readTls(args: Args): Certificates {
     cert: args.text('cert-file'),
     key: args.text('key-file'),
   };
-  if (args.has('client-cert-auth') && files.ca === undefined)
+  if (args.has('client-cert-auth') && files.ca === undefined) {
     throw new UsageError('Option --client-cert-auth needs --trusted-ca-file');
+  }
   const certificates = readCertificates(files);
   if (certificates.cert !== undefined) return certificates;
   if (args.has('auto-tls')) return { ...certificates, ...generateCertificate() };

@@ -102,9 +102,11 @@ function createLogger(
   return (level, msg, fields) => {
     const line = `${formatSafeJson({ level, ts: new Date().toISOString(), msg, ...fields })}\n`;
     for (const target of targets) {
-      if (target === 'stdout') out.write(line);
-      else if (['stderr', 'default', 'systemd/journal'].includes(target)) err.write(line);
-      else {
+      if (target === 'stdout') {
+        out.write(line);
+      } else if (['stderr', 'default', 'systemd/journal'].includes(target)) {
+        err.write(line);
+      } else {
         rejectDirectory(target);
         retryWhileHeld(() => appendFileSync(target, line));
       }

@@ -71,8 +71,9 @@ export interface VerifiedBackup {
 function describeNonBoltFile(file: ReadableFile): string {
   const head = toLatin1(file.read(0, SECTOR_BYTES));
   const [name] = ARCHIVE_FORMATS.find(([, offset, magic]) => head.startsWith(magic, offset)) ?? [];
-  if (name === undefined)
+  if (name === undefined) {
     return 'it was not written by `snapshot save`; for a file written by `export`, use `oxide-kv import`';
+  }
   return `it is ${name === 'tar' ? 'an archive made' : 'compressed'} with ${name}; unpack it first`;
 }
 
@@ -102,14 +103,17 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
   }
   // A key whose lease is missing is tolerated if the checksum is valid: the key then expires right after the restore. In a file
   // without a checksum, a missing lease more likely means damage, so the file is rejected.
-  for (const { lease, offset } of lacksChecksum ? keys.values() : [])
-    if (lease !== 0n && !leases.has(lease))
+  for (const { lease, offset } of lacksChecksum ? keys.values() : []) {
+    if (lease !== 0n && !leases.has(lease)) {
       throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
+    }
+  }
   // If the newest changes were deletions, a compaction may have removed their records. The store's revision is then the compacted
   // revision.
   for (const record of reader.readBucket('meta')) {
-    if (toLatin1(record.key) === 'finishedCompactRev')
+    if (toLatin1(record.key) === 'finishedCompactRev') {
       revision = Math.max(revision, parseRecord(parseCompactedRevision, record, path));
+    }
   }
   const hadUsers = Array.from(reader.readBucket('auth')).some(
     ({ key, value }) => toLatin1(key) === 'authEnabled' && value[0] === 1,
@@ -126,19 +130,21 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
 
 function* verifyHash(file: ReadableFile, path: string): Generator<ReadProgress, void> {
   const bytes = file.size() - SHA256_BYTES;
-  if (bytes % SECTOR_BYTES !== 0)
+  if (bytes % SECTOR_BYTES !== 0) {
     throw createRestoreError(
       path,
       'it ends neither with a whole page nor with a SHA-256, so it was truncated or extended',
     );
+  }
   const hash = createHash('sha256');
   for (let offset = 0; offset < bytes; offset += CHUNK_BYTES) {
     const chunk = file.read(offset, Math.min(CHUNK_BYTES, bytes - offset));
     hash.update(chunk);
     yield { file: path, bytes: chunk.length };
   }
-  if (!equalBytes(hash.digest(), file.read(bytes, SHA256_BYTES)))
+  if (!equalBytes(hash.digest(), file.read(bytes, SHA256_BYTES))) {
     throw createRestoreError(path, 'its SHA-256 is wrong');
+  }
 }
 
 /** Parses a record of the bucket `key`. @throws OxideError if its revisions or version are out of range */
@@ -147,10 +153,11 @@ function parseVersion(record: LocatedKeyValue): Version {
   const { revision, createRevision, version } = decoded;
   if (revision < 1 || revision > REVISION_MAX) throwBadRequest(`its revision ${revision} is out of range`);
   if (version === 0) return decoded;
-  if (createRevision < 1 || createRevision > revision || version > REVISION_MAX)
+  if (createRevision < 1 || createRevision > revision || version > REVISION_MAX) {
     throwBadRequest(
       `its revision is ${revision}, but it claims to be version ${version} of a key created at ${createRevision}`,
     );
+  }
   return decoded;
 }
 
@@ -167,8 +174,9 @@ function readVersion(file: ReadableFile, { revision, offset, bytes }: KeyLocatio
 /** Parses a record of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
 function parseLease(record: LocatedKeyValue): SavedLease {
   const { id, ttlSeconds, remainingSeconds } = decodeLeaseRow(record);
-  if (id === 0n || !equalBytes(record.key, encodeBigEndian(id)))
+  if (id === 0n || !equalBytes(record.key, encodeBigEndian(id))) {
     throwBadRequest(`its lease id ${id} is 0, or differs from its key`);
+  }
   const grantedTtlSeconds = Math.min(Math.max(1, ttlSeconds), LEASE_TTL_SECONDS_MAX);
   const effectiveSeconds = remainingSeconds > 0 ? Math.min(remainingSeconds, grantedTtlSeconds) : grantedTtlSeconds;
   return { id, remainingTtlMs: 1000 * effectiveSeconds, grantedTtlSeconds };

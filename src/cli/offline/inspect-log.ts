@@ -121,8 +121,9 @@ function listSegmentNumbers(fs: FileSystem, directory: string, findings: Finding
   }
   numbers.sort((a, b) => a - b);
   for (let i = 1; i < numbers.length; i++) {
-    for (let missingNumber = at(numbers, i - 1) + 1; missingNumber < at(numbers, i); missingNumber++)
+    for (let missingNumber = at(numbers, i - 1) + 1; missingNumber < at(numbers, i); missingNumber++) {
       findings.add(`wal/${formatSegmentName(missingNumber)}`, 'damaged', 'it is missing');
+    }
   }
   return numbers;
 }

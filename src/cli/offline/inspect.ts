@@ -60,15 +60,17 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
     fs.exists(`${path}/peers.json`) ? readChecksummedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
   );
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
-  if (damage !== undefined)
+  if (damage !== undefined) {
     findings.add('damage.json', 'damaged', `the node will move the damaged data aside when it next starts: ${damage}`);
+  }
   const corruptionAlarm = findings.tryRead('corruption-alarm.json', () => readCorruptionAlarm(fs, path));
-  if (corruptionAlarm !== undefined)
+  if (corruptionAlarm !== undefined) {
     findings.add(
       'corruption-alarm.json',
       'damaged',
       `the node refuses to start with this directory: ${corruptionAlarm}`,
     );
+  }
   const log = yield* inspectLog(fs, path, isUnsupported ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
@@ -110,8 +112,13 @@ function findMembers(
 ): MembersReport | undefined {
   const entry = log.replay.entries.findLast(({ kind }) => kind === 'config');
   const config = entry === undefined ? undefined : decodeConfig(entry.payload);
-  if (entry !== undefined && config !== undefined && (checkpointConfig === undefined || entry.index > checkpointIndex))
+  if (
+    entry !== undefined &&
+    config !== undefined &&
+    (checkpointConfig === undefined || entry.index > checkpointIndex)
+  ) {
     return { index: entry.index, text: describeConfig(config) };
+  }
   return checkpointConfig && { index: checkpointIndex, text: describeConfig(checkpointConfig) };
 }
 

@@ -79,8 +79,9 @@ function readEntries(fs: FileSystem, path: string): LogEntries {
   const findings = new Findings();
   const { entries, hardState } = runToEnd(inspectLog(fs, path, findings)).replay;
   const unreadableFinding = findings.list.find(({ kind }) => kind === 'unreadable');
-  if (unreadableFinding !== undefined)
+  if (unreadableFinding !== undefined) {
     throw new StorageError(`Cannot read keys of "${path}": ${unreadableFinding.file}: ${unreadableFinding.message}`);
+  }
   const [firstFinding] = findings.list;
   return {
     entries,
@@ -93,8 +94,9 @@ function applyAll(machine: Readonly<StateMachine>, { entries, damage }: LogEntri
   for (const { kind, index, payload } of entries) {
     if (index <= machine.appliedIndex) continue;
     if (index !== machine.appliedIndex + 1 && damage !== undefined) return;
-    if (index !== machine.appliedIndex + 1)
+    if (index !== machine.appliedIndex + 1) {
       throw new StorageError(`Cannot read keys: the log has no entry ${machine.appliedIndex + 1}`);
+    }
     if (kind === 'command') machine.apply(index, payload);
     else machine.applyNoop(index);
   }

@@ -262,8 +262,9 @@ function encodeTxnStep(step: TxnStep): DeepPartial<m.RequestOpMessage> {
       };
     case 'put': {
       const { onlyIf, ...put } = step;
-      if (onlyIf !== undefined)
+      if (onlyIf !== undefined) {
         return { request_txn: encodeTxn(createTxn([createValueCompare(step.key, onlyIf.value)], [put])) };
+      }
       const { key, value, lease, prevKv, ignoreValue, ignoreLease } = step;
       const flags = { prev_kv: prevKv, ignore_value: ignoreValue, ignore_lease: ignoreLease };
       return { request_put: { key, value, lease, ...flags } };
@@ -321,7 +322,7 @@ function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision
     response_delete_range: deleteResponse,
     response_txn: txnResponse,
   } = response;
-  if (rangeResponse !== undefined)
+  if (rangeResponse !== undefined) {
     return {
       kind: 'range',
       revision,
@@ -329,15 +330,18 @@ function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision
       more: rangeResponse.more,
       count: rangeResponse.count,
     };
-  if (putResponse !== undefined)
+  }
+  if (putResponse !== undefined) {
     return { kind: 'put', revision, previous: putResponse.prev_kv && decodeKeyValue(putResponse.prev_kv) };
-  if (deleteResponse !== undefined)
+  }
+  if (deleteResponse !== undefined) {
     return {
       kind: 'deleteRange',
       revision,
       deleted: deleteResponse.deleted,
       previous: deleteResponse.prev_kvs.map(decodeKeyValue),
     };
+  }
   if (txnResponse === undefined) return throwMalformed();
   if (step.kind === 'txn') return decodeTxnResult(step, txnResponse, revision);
   // A conditional put was sent as a nested transaction.

@@ -55,10 +55,13 @@ export class EtcdConnection implements NodeConnection {
 
   send(attempts: readonly Attempt[]): void {
     for (const attempt of attempts) {
-      if (this.#closeReason !== undefined)
+      if (this.#closeReason !== undefined) {
         this.#options.onOutcome(attempt.id, { kind: 'unsent', cause: this.#closeReason });
-      else if (this.#requests !== undefined) void this.#executeAttempt(this.#requests, attempt);
-      else this.#queuedAttempts.push(attempt);
+      } else if (this.#requests !== undefined) {
+        void this.#executeAttempt(this.#requests, attempt);
+      } else {
+        this.#queuedAttempts.push(attempt);
+      }
     }
   }
 
@@ -104,14 +107,16 @@ export class EtcdConnection implements NodeConnection {
   /** Authenticates, and checks that the member belongs to the expected cluster. No other request is sent before that. */
   async #performHandshake(calls: EtcdCalls): Promise<void> {
     const tokenResult = await calls.renewToken();
-    if (tokenResult.kind === 'failed' && isLoginRejected(tokenResult))
+    if (tokenResult.kind === 'failed' && isLoginRejected(tokenResult)) {
       return this.close(new WrongProtocolError('it does not accept this user and password'));
+    }
     const status = await fetchEtcdStatus(calls);
     if (status.kind === 'failed') return this.close(toHandshakeError(status));
     if (status.kind !== 'responded') return this.close(new Error('it closed the connection without a response'));
     const { expectedCluster } = this.#options;
-    if (expectedCluster !== undefined && getClusterName(status.response) !== expectedCluster.cluster)
+    if (expectedCluster !== undefined && getClusterName(status.response) !== expectedCluster.cluster) {
       return this.close(new OxideError('other_cluster', expectedCluster.mismatchMessage));
+    }
     this.#requests = new EtcdRequests(calls);
     const queuedAttempts = this.#queuedAttempts;
     this.#queuedAttempts = [];

@@ -92,9 +92,11 @@ export class EtcdRequests {
     if (failedGrant?.kind === 'failed') return toAttemptOutcome(failedGrant, 'read');
     if (failedGrant !== undefined) return { kind: 'unsent', cause: new Error('etcd did not respond to a lease grant') };
     const outcome = toAttemptOutcome(await this.#calls.invoke(buildWriteCall(leasedWrite.operation)), 'done');
-    if (outcome.kind === 'responded' && outcome.response.kind === 'done')
-      for (const id of findUnusedLeases(leasedWrite, outcome.response.result))
+    if (outcome.kind === 'responded' && outcome.response.kind === 'done') {
+      for (const id of findUnusedLeases(leasedWrite, outcome.response.result)) {
         void this.#calls.invoke(buildWriteCall({ kind: 'leaseRevoke', id }));
+      }
+    }
     return outcome;
   }
 }

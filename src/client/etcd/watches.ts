@@ -136,8 +136,9 @@ export class EtcdWatches {
       },
       onEnd: () => undefined,
       onClose: () => {
-        if (this.#stream === stream)
+        if (this.#stream === stream) {
           this.endAll(createErrorReply('unavailable', failure?.message ?? 'etcd closed the watch stream'));
+        }
       },
     });
     this.#token = calls.token;
@@ -182,8 +183,9 @@ export class EtcdWatches {
       this.#watchesById.delete(watch.id);
       watch.id = 0;
       const cancelEvent = toCancelEvent(response, revision);
-      if (this.#token !== '' && response.cancel_reason.includes(PERMISSION_DENIED_TEXT))
+      if (this.#token !== '' && response.cancel_reason.includes(PERMISSION_DENIED_TEXT)) {
         return void this.#handlePermissionDenied(watch, cancelEvent);
+      }
       this.#watches.delete(watch);
       return watch.onEvent(cancelEvent);
     }

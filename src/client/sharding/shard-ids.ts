@@ -97,13 +97,15 @@ function inferShardsFromMarkers<T>(
 async function agreeOnShards(tx: TransactionAttempt, numbers: readonly number[], shardList: string): Promise<void> {
   const markers = await Promise.all(numbers.map((number) => tx.getText(SHARD_MARKER_PREFIX + number)));
   const [unmarkedIndex, mismatchIndex] = [markers.indexOf(''), markers.findIndex((marker) => marker !== shardList)];
-  if (markers.every((marker) => marker === ''))
+  if (markers.every((marker) => marker === '')) {
     for (const number of numbers) tx.set(SHARD_MARKER_PREFIX + number, shardList);
-  else if (unmarkedIndex >= 0) throwShardMismatch(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
-  else if (mismatchIndex >= 0)
+  } else if (unmarkedIndex >= 0) {
+    throwShardMismatch(`cluster ${unmarkedIndex + 1} is not a shard, but others are`);
+  } else if (mismatchIndex >= 0) {
     throwShardMismatch(
       `cluster ${mismatchIndex + 1} belongs to a different set of shards: list exactly the clusters of that set`,
     );
+  }
 }
 
 /** Reads a cluster's marker. Returns undefined for a new cluster, and the error for an unreachable one. */

@@ -111,8 +111,9 @@ class Shards {
    */
   async open(range?: KeyRange): Promise<this> {
     if (this.#clientsByShard.size === 0) await this.#discover();
-    for (const shard of range === undefined ? [] : this.listShards(range))
+    for (const shard of range === undefined ? [] : this.listShards(range)) {
       if (!(this.#clientsByShard.get(shard) instanceof StoreClient)) await this.#connectShard(shard);
+    }
     return this;
   }
 
@@ -162,8 +163,9 @@ class Shards {
     const rollForwardAllShards = (): void => {
       stopTimer();
       this.#isTimerScheduled = false;
-      for (const [shard, connection] of this.#clientsByShard)
+      for (const [shard, connection] of this.#clientsByShard) {
         if (connection instanceof StoreClient) void this.#rollForward(shard);
+      }
       if (this.#waitingWatchCount > 0) this.#scheduleRollForward();
     };
     const stopTimer = this.clock.runEvery(APPLY_INTERVAL_MS, rollForwardAllShards, false);
@@ -276,8 +278,9 @@ class ShardedKeyClient implements FencedClient {
     const { twoPhaseCommit } = await this.#shards.open();
     return twoPhaseCommit.transact(async (tx) => {
       const value = await run(tx);
-      if (fence !== undefined && tx.hasWrites && (await tx.readModRevision(fence.key)) !== fence.token)
+      if (fence !== undefined && tx.hasWrites && (await tx.readModRevision(fence.key)) !== fence.token) {
         throw fence.markLockLost();
+      }
       return value;
     });
   }
@@ -286,8 +289,9 @@ class ShardedKeyClient implements FencedClient {
     warnIfLockEnded();
     checkNoOptions('clear()', options);
     const range = excludeReservedKeys(createPrefixRange(parseData(prefix, 'prefix')));
-    if (this.#fence !== undefined)
+    if (this.#fence !== undefined) {
       throwBadRequest('A sharded client cannot clear() within a lock: delete keys in transactions');
+    }
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
     this.#shards.twoPhaseCommit.checkNoSelfConflict(deletion);
     const shards = await this.#shards.open();
@@ -341,10 +345,11 @@ class ShardedKeyClient implements FencedClient {
       const parsedPrefix = parseData(prefix, 'prefix');
       const [start, range] = [fromLatin1(parsedPrefix), excludeReservedKeys(createPrefixRange(parsedPrefix))];
       const shardNumbers = (await this.#shards.open(range)).listShards(range);
-      if (shardNumbers.length > 1 && (options.after ?? 0) !== 0)
+      if (shardNumbers.length > 1 && (options.after ?? 0) !== 0) {
         throwBadRequest(
           'In a sharded store, watch() can resume after a revision only if the prefix contains a complete {tag}',
         );
+      }
       return shardNumbers.map((shard) => this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator]());
     };
     // Changes to reserved keys, which begin with a zero byte, are filtered out.

@@ -434,18 +434,21 @@ export class TwoPhaseCommit {
       if (revision !== undefined) part.compares.push(createModRevisionCompare(key, revision));
       if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
-    for (const [prefix, revision] of prefixes)
+    for (const [prefix, revision] of prefixes) {
       addToPart(createPrefixRange(prefix)).compares.push(
         createUnchangedSinceCompare(createPrefixRange(prefix), revision),
       );
-    if (prefixes.size > 0 && parts.size > 1)
+    }
+    if (prefixes.size > 0 && parts.size > 1) {
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
+    }
     const maxKeyCount = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
-    if (maxKeyCount > KEYS_PER_SHARD_MAX)
+    if (maxKeyCount > KEYS_PER_SHARD_MAX) {
       throw new OxideError(
         'too_large',
         `A transaction has ${maxKeyCount} keys on one shard, but the limit is ${KEYS_PER_SHARD_MAX}`,
       );
+    }
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
 

@@ -109,8 +109,9 @@ export class Adversary {
         const previousLeader = leader;
         leader = random.pick(rivals.filter((rival) => rival !== previousLeader));
         // Sometimes the election is skipped, so that a deposed leader that has not heard of its successor keeps acting as leader.
-        if (mustChangeLeader || !isLeader(leader) || random.chance(0.7))
+        if (mustChangeLeader || !isLeader(leader) || random.chance(0.7)) {
           this.#elect(leader, this.#chooseVoters(leader, lacksMajority));
+        }
       }
       this.#runLeadershipPeriod(leader, lacksMajority);
       this.#electNodesMissingCommittedEntry();
@@ -189,8 +190,9 @@ export class Adversary {
       if (random.chance(0.5)) this.#sendCommands(leader, 1);
     }
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(random.pick(nodes));
-    if (random.chance(this.#probabilities.restart))
+    if (random.chance(this.#probabilities.restart)) {
       this.#takeStep(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
+    }
   }
 
   /** In a run with long logs, returns the size of a burst of commands with the given probability. Otherwise returns 0. */
@@ -202,8 +204,9 @@ export class Adversary {
 
   #sendCommands(leader: LabNode, count: number): void {
     const expectedLength = leader.state.log.length + count;
-    for (let sent = 0; sent < count && isLeader(leader); sent++)
+    for (let sent = 0; sent < count && isLeader(leader); sent++) {
       this.#takeStep(leader, { kind: 'command', isRepeated: this.#random.chance(this.#repeatProbability) });
+    }
     // A leader may collect commands, and append them when a timer fires. Sometimes it is deposed before that.
     if (leader.state.log.length < expectedLength && this.#random.chance(0.8)) this.#awaitResponse(leader);
   }
@@ -363,8 +366,9 @@ export class Adversary {
     const oldMessages = this.#simulation.sentMessages.filter(({ to }) => to === node.id);
     for (const message of this.#chooseRandomly(oldMessages, count)) this.#deliver(message);
     this.#awaitResponse(node);
-    if (this.#random.chance(0.3))
+    if (this.#random.chance(0.3)) {
       this.#exchangeMessages([node, this.#random.pick(this.#listPeers(node))], firstMessageId);
+    }
   }
 
   /**
@@ -422,8 +426,9 @@ export class Adversary {
       const voters = this.#chooseRandomly(freeVoters.length + 1 >= majority ? freeVoters : others, majority - 1);
       // Only the rival's own messages are delivered at first, so that it does not hear that the other one has won.
       const firstResponseId = sentMessages.length;
-      for (const message of sentMessages.slice(firstMessageId))
+      for (const message of sentMessages.slice(firstMessageId)) {
         if (message.from === rival.id && voters.some(({ id }) => id === message.to)) this.#deliver(message);
+      }
       this.#exchangeMessages([rival, ...voters], firstResponseId, () => isLeader(rival));
       if (!isLeader(rival)) this.#deliverOldMessages(rival);
       else if (rival === rivals[0]) this.#provokeVoteWithdrawal(rival, voters);
@@ -481,8 +486,9 @@ export class Adversary {
 
   /** Lets a node hear nothing until its election timeout elapses. A leader steps down then if it checks its quorum. */
   #timeOut(node: LabNode): void {
-    for (let count = 0; count < UNANSWERED_HEARTBEATS_MAX && (count === 0 || isLeader(node)); count++)
+    for (let count = 0; count < UNANSWERED_HEARTBEATS_MAX && (count === 0 || isLeader(node)); count++) {
       this.#fireTimer(node);
+    }
   }
 
   #deliver(message: Message, restartProbability = 0): void {
@@ -570,8 +576,9 @@ export class Adversary {
     if (
       earlierTermNodes.length === 0 ||
       (forgetfulNode.state.currentTerm >= term && forgetfulNode.state.votedFor !== null)
-    )
+    ) {
       return;
+    }
     // The rival is either a deposed leader that the node would follow again, or a candidate in the term whose vote the node has
     // forgotten.
     const rival = this.#random.pick(earlierTermNodes);

@@ -49,8 +49,9 @@ class Diagram {
     const { start, steps, end } = this.#failure;
     const names = end.map(({ node }) => `n${node}`.padEnd(LANE_WIDTH)).join('');
     const startsWithOutput = start.filter(({ printed }) => printed.length > 0);
-    if (steps.length + startsWithOutput.length > 0)
+    if (steps.length + startsWithOutput.length > 0) {
       this.#lines.push({ text: `${'step'.padStart(LABEL_WIDTH)}  ${names}`, style: 'heading' });
+    }
     for (const { node, printed } of startsWithOutput) {
       this.#addRow('', this.#drawLanes(node), 'starts');
       this.#addConsoleOutput(printed);
@@ -219,8 +220,9 @@ class Diagram {
     const nextInput = steps[position + 1]?.input;
     if (nextInput?.kind === 'restart' && nextInput.cutAfter !== undefined) changes.push('does not finish this step');
     if (error !== undefined && position === steps.length - 1) changes.push('stops with the error below');
-    if (changes.length === 0 && sent.length === 0 && (isCause || input.kind === 'timer'))
+    if (changes.length === 0 && sent.length === 0 && (isCause || input.kind === 'timer')) {
       changes.push('no change, and nothing is sent');
+    }
     if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
     // A message that never arrives has no row of its own. If this step is the cause of the failure, that message may be the
     // mistake, so it is shown here.

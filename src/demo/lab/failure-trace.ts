@@ -61,8 +61,9 @@ export function createTrace(failure: EmbeddedFailure): Trace {
     const atMs = (i + 1) * STEP_MS;
     // The fault-free phase begins with the first step that has an `atMs`. Nodes that are down at the end are shown as down from
     // that step on.
-    if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined)
+    if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined) {
       for (const each of end) if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
+    }
     if (input.kind === 'restart') {
       servers.set(node, createServerState(node, state, true));
       addFrame(atMs - STEP_MS / 2);

@@ -127,12 +127,14 @@ class FaultFreePhase {
     }
     this.nowMs = Math.max(this.nowMs, Math.min(dueMs, endMs));
     if (dueMs > endMs) return;
-    if (timedOutNode !== undefined) this.takeStep(timedOutNode.id, { kind: 'timer' });
-    else if (nextDelivery !== undefined) {
+    if (timedOutNode !== undefined) {
+      this.takeStep(timedOutNode.id, { kind: 'timer' });
+    } else if (nextDelivery !== undefined) {
       const { message } = nextDelivery;
       this.#arrivedCount += 1;
-      if (this.runningNodes.some(({ id }) => id === message.to))
+      if (this.runningNodes.some(({ id }) => id === message.to)) {
         this.takeStep(message.to, { kind: 'message', message });
+      }
     }
   }
 }
@@ -158,8 +160,9 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
     if (!phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs)) return leader;
   }
   const limitText = formatSeconds(limitMs);
-  if (electedCount > 1)
+  if (electedCount > 1) {
     throw new Violation('A leader stays', `${electedCount} leaders come and go in ${limitText}.`, ids);
+  }
   throw new Violation(
     'A leader is elected',
     `After ${limitText} on a reliable network, there is no leader that all running nodes follow.`,
@@ -272,8 +275,10 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   const inputs = (plan.hasBurst ? [true, false, false] : [false]).map((isRepeated) =>
     leader.state.role === 'leader' ? phase.takeStep(leader.id, { kind: 'command', isRepeated })?.input : undefined,
   );
-  for (const { command } of inputs.filter((input) => input?.kind === 'command'))
+  for (const { command } of inputs.filter((input) => input?.kind === 'command')) {
     awaitCommand(command, offset, `a client sent the command ${command} to n${leader.id}`);
-  if (phase.runUntil(() => leader.state.role !== 'leader', timeoutMs))
+  }
+  if (phase.runUntil(() => leader.state.role !== 'leader', timeoutMs)) {
     throw new Violation('A leader stays', `n${leader.id} loses its leadership after a command.`, [leader.id]);
+  }
 }

@@ -91,12 +91,13 @@ class LoadedProgram implements StudentProgram {
   #construct(id: number, peers: readonly number[], savedState: string | undefined): Instance {
     const exported = this.#sources.evaluate();
     const NodeClass = typeof exported === 'function' ? exported : getValueAtPath(exported, 'default');
-    if (typeof NodeClass !== 'function' || !isObject(NodeClass.prototype))
+    if (typeof NodeClass !== 'function' || !isObject(NodeClass.prototype)) {
       throw createConventionError(
         'The file does not export a class by default.',
         'Write: export default class Raft { … }',
         this.#sources.findClass(),
       );
+    }
     const io = this.#sandbox.createIo(id, peers);
     // JavaScript initializes fields before TypeScript assigns parameter properties. With `io` on the prototype, a field
     // initializer that reads `this.io` works anyway.
@@ -131,12 +132,13 @@ class LoadedProgram implements StudentProgram {
 
   #callMethod(studentNode: StudentNode, name: string, parameters: readonly unknown[]): void {
     const method = studentNode[name];
-    if (typeof method !== 'function')
+    if (typeof method !== 'function') {
       throw createConventionError(
         `The node has no method ${name}.`,
         'Give the class the methods onTimer(name), onMessage(from, message) and onCommand(command).',
         this.#sources.findClass(),
       );
+    }
     Reflect.apply(method, studentNode, parameters);
   }
 
@@ -187,11 +189,12 @@ function checkCommandField(log: unknown, command: string): void {
     isObject(entry) &&
     typeof entry['command'] !== 'string' &&
     JSON.stringify(entry).includes(`:${JSON.stringify(command)}`)
-  )
+  ) {
     throw createConventionError(
       `The new log entry is ${formatValue(entry)}.`,
       'Store an entry as { term, command }, with the command as onCommand got it.',
     );
+  }
 }
 
 function formatFields(studentNode: StudentNode): Record<string, string> {

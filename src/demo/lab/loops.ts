@@ -81,8 +81,9 @@ export class LoopCounter {
     if (++this.#iterationCount <= UNOBSERVED_ITERATIONS) return undefined;
     const loop = at(this.#loops, id);
     this.#onIteration(loop.location);
-    if (loop === this.#endlessLoop && this.#iterationCount >= KNOWN_ENDLESS_ITERATIONS_MAX)
+    if (loop === this.#endlessLoop && this.#iterationCount >= KNOWN_ENDLESS_ITERATIONS_MAX) {
       return createEndlessLoopError(loop);
+    }
     if (this.#iterationCount < this.#iterationsMax / 2) return undefined;
     this.#recentIterationCounts.set(loop, (this.#recentIterationCounts.get(loop) ?? 0) + 1);
     if (this.#iterationCount < this.#iterationsMax) return undefined;

@@ -24,8 +24,9 @@ function hasUnknownMatchIndex(program: StudentProgram): boolean {
       if (error.property !== 'Commands arrive' && error.property !== 'Commands are applied') return false;
     }
     const leader = simulation.nodes.find(({ state }) => state.role === 'leader');
-    if (leader?.peers.some((id) => (leader.state.matchIndex?.[id] ?? 0) > simulation.node(id).state.log.length))
+    if (leader?.peers.some((id) => (leader.state.matchIndex?.[id] ?? 0) > simulation.node(id).state.log.length)) {
       return true;
+    }
   }
   return false;
 }

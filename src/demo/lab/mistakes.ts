@@ -58,15 +58,19 @@ export const detectLostState: Detector = (step, trace) => {
     const text = `n${node} had ${stateBeforeText} before this step, but restarted with ${stateAfterText}. It crashed between two writes, and the earlier one was ${savedJson}.`;
     return createFinding(lastStep, text, RULES.persistent);
   }
-  if (changeStep === undefined || !ownSteps.slice(ownSteps.indexOf(changeStep)).some(({ sent }) => sent.length > 0))
+  if (changeStep === undefined || !ownSteps.slice(ownSteps.indexOf(changeStep)).some(({ sent }) => sent.length > 0)) {
     return undefined;
+  }
   const text = `n${node} sent messages with ${stateBeforeText} in memory, but restarted with ${stateAfterText}.`;
-  if (persistStep?.input.kind === 'restart' && ownSteps.indexOf(persistStep) > ownSteps.indexOf(changeStep))
+  if (persistStep?.input.kind === 'restart' && ownSteps.indexOf(persistStep) > ownSteps.indexOf(changeStep)) {
     return createFinding(persistStep, `${text} In this step its constructor persisted ${savedJson}.`, RULES.persistent);
+  }
   let detail = `Its constructor got what it had last persisted: ${savedJson}.`;
-  if (input.isTorn && changeStep === lastStep) detail = 'The crash came between its send() and a later persist().';
-  else if (!changeStep.effects.some(({ kind }) => kind === 'persist'))
+  if (input.isTorn && changeStep === lastStep) {
+    detail = 'The crash came between its send() and a later persist().';
+  } else if (!changeStep.effects.some(({ kind }) => kind === 'persist')) {
     detail = 'It did not call persist() in this step.';
+  }
   return createFinding(changeStep, `${text} ${detail}`, RULES.persistent);
 };
 
@@ -98,8 +102,9 @@ export const detectSecondVote: Detector = (step, trace) => {
     state.votedFor !== previousState.votedFor
   ) {
     const voteText = `n${node} has voted for n${previousState.votedFor} in term ${term}`;
-    if (state.votedFor === null)
+    if (state.votedFor === null) {
       return createFinding(step, `${voteText}, and forgets that in the same term.`, RULES.votedFor);
+    }
     return createFinding(step, `${voteText}, and now votes for n${state.votedFor} in the same term.`, RULES.grantVote);
   }
   if (receivedMessage?.purpose !== 'vote request' || state.votedFor === receivedMessage.from) return undefined;
@@ -135,8 +140,9 @@ export const detectWrongArguments: Detector = ({ receivedMessage }) => {
   const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
   if (typeof prevLogIndex !== 'number') return undefined;
   // A request of an earlier term has waited in a queue, so the sender's state says nothing about it.
-  if ((readMessageField(receivedMessage, 'term') ?? senderState.currentTerm) !== senderState.currentTerm)
+  if ((readMessageField(receivedMessage, 'term') ?? senderState.currentTerm) !== senderState.currentTerm) {
     return undefined;
+  }
   const { input } = receivedMessage.sendingStep;
   if (senderState.role !== 'leader' && input.kind === 'timer') {
     return createFinding(
@@ -199,8 +205,9 @@ export const detectWinWithoutMajority: Detector = (step, trace) => {
     const detail = `It has received a response that n${staleResponse.from} sent in term ${staleResponse.senderState.currentTerm}.`;
     return createFinding(step, `${text} ${detail}`, RULES.majority, RULES.staleMessage);
   }
-  if (votes.length >= voters.size)
+  if (votes.length >= voters.size) {
     return createFinding(step, `${text} One of these votes has reached it more than once.`, RULES.majority);
+  }
   const rejection = responses.findLast((response) => response.purpose === 'vote response' && !votes.includes(response));
   return createFinding(
     step,
@@ -301,8 +308,9 @@ export const detectWrongLeaderLog: Detector = (step, trace) => {
   const newEntry = state.log.length > previousState.log.length ? state.log.at(-1) : undefined;
   if (input.kind === 'timer' && newEntry !== undefined && previousState.role !== 'leader' && state.role !== 'leader') {
     const text = `n${node} is a ${previousState.role} when its timer "${input.earlierName ?? input.name}" fires, and appends ${formatEntry(newEntry)}, which no leader has created.`;
-    if (!listEarlierSteps(trace, step).some((each) => each.state.log.some((entry) => isSameEntry(entry, newEntry))))
+    if (!listEarlierSteps(trace, step).some((each) => each.state.log.some((entry) => isSameEntry(entry, newEntry)))) {
       return createFinding(step, text, RULES.clientCommand);
+    }
   }
   const isAppendOnly = countCommonEntries(previousState.log, state.log) === previousState.log.length;
   if (
@@ -324,8 +332,9 @@ export const detectWrongLeaderLog: Detector = (step, trace) => {
     const text = `n${node} sends ${input.command} to its peers, but afterwards its own log is ${formatLog(state)}.`;
     return createFinding(step, text, RULES.clientCommand, RULES.replicate);
   }
-  if (isAppendOnly && state.log.slice(previousState.log.length).every(({ term }) => term === state.currentTerm))
+  if (isAppendOnly && state.log.slice(previousState.log.length).every(({ term }) => term === state.currentTerm)) {
     return undefined;
+  }
   return createFinding(
     step,
     `n${node} leads term ${state.currentTerm}, and a command changes its log from ${formatLog(previousState)} to ${formatLog(state)}.`,
@@ -360,13 +369,15 @@ export const detectWrongMatchIndex: Detector = (step, trace) => {
     );
     if (responses.some(({ senderState }) => countCommonEntries(state.log, senderState.log) >= index)) continue;
     const response = responses.at(-1);
-    if (response === undefined || (response !== receivedMessage && !hasInbox(trace)))
+    if (response === undefined || (response !== receivedMessage && !hasInbox(trace))) {
       return createFinding(step, `${raiseText} without a response from n${peer}.`, RULES.replicate);
+    }
     const matchingCount = countCommonEntries(state.log, response.senderState.log);
     const text = `${raiseText} on a response that n${peer} sent when its log ${formatLog(response.senderState)} matched ${formatLog(state)} only up to index ${matchingCount}.`;
     const claimedIndex = readMessageField(response, 'matchIndex');
-    if (typeof claimedIndex !== 'number' || claimedIndex <= matchingCount)
+    if (typeof claimedIndex !== 'number' || claimedIndex <= matchingCount) {
       return createFinding(step, text, RULES.replicate);
+    }
     return createFinding(
       response.sendingStep,
       `n${peer} responds with matchIndex ${claimedIndex}, but its log ${formatLog(response.senderState)} matches the log ${formatLog(state)} of n${node} only up to index ${matchingCount}.`,
@@ -404,12 +415,13 @@ export const detectWrongCommit: Detector = (step, trace) => {
   if (state.role !== 'leader') {
     if (receivedMessage?.purpose !== 'append request') return undefined;
     const { from, senderState } = receivedMessage;
-    if (index > senderState.commitIndex)
+    if (index > senderState.commitIndex) {
       return createFinding(
         step,
         `${raiseText}, but the commitIndex of its leader n${from} was ${senderState.commitIndex}.`,
         RULES.followerCommit,
       );
+    }
     const matchingCount = countCommonEntries(senderState.log, state.log);
     if (index <= matchingCount) return undefined;
     return createFinding(
@@ -418,8 +430,9 @@ export const detectWrongCommit: Detector = (step, trace) => {
       RULES.followerCommit,
     );
   }
-  if (index > state.log.length)
+  if (index > state.log.length) {
     return createFinding(step, `${raiseText}, beyond the end of its log.`, RULES.leaderCommit);
+  }
   const entry = at(state.log, index - 1);
   const stepsSoFar = [...listEarlierSteps(trace, step), step];
   const stepsWithEntry = stepsSoFar.filter((each) => isSameEntry(each.state.log[index - 1], entry));

@@ -30,9 +30,11 @@ export function wrapLine(
   for (const word of clip(text, PARAGRAPH_CHARACTERS_MAX).split(/[ \n]/)) {
     const printable = makePrintable(word.replaceAll('\u00a0', ' '));
     const last = lines.at(-1);
-    if (last !== undefined && measureWidth(`${last} ${printable}`) <= availableColumns)
+    if (last !== undefined && measureWidth(`${last} ${printable}`) <= availableColumns) {
       lines[lines.length - 1] = `${last} ${printable}`;
-    else lines.push(...splitWord(printable, availableColumns));
+    } else {
+      lines.push(...splitWord(printable, availableColumns));
+    }
   }
   return lines.map((each, i) => ({ margin: i === 0 ? margin : hangingMargin, text: each.trimEnd(), style }));
 }

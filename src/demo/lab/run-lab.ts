@@ -116,8 +116,9 @@ export async function runLab(
   }
   signal?.throwIfAborted();
   // A terminal sends its signals to the worker too, and the worker may exit before the caller has aborted `signal`.
-  if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? ''))
+  if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? '')) {
     throw new DOMException('The check was interrupted', 'AbortError');
+  }
   const error = {
     ...(slowLoopLocation && { location: slowLoopLocation }),
     ...(exceededLimit ?? explainExit(stderr)),

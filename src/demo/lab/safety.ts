@@ -201,8 +201,9 @@ export class SafetyChecker {
       const index = position + 1;
       let copyCount = 0;
       for (const { id, state } of this.#nodes) {
-        if (isSameEntry(entry, state.log[position])) copyCount += 1;
-        else if (state.role === 'leader' && state.currentTerm > term) {
+        if (isSameEntry(entry, state.log[position])) {
+          copyCount += 1;
+        } else if (state.role === 'leader' && state.currentTerm > term) {
           const text = `n${id} leads term ${state.currentTerm} without ${formatEntry(entry)}, which n${committedBy} committed in term ${term}.`;
           throw new Violation('Leader Completeness', text, [id, committedBy], { index });
         }

@@ -108,21 +108,24 @@ export class Sandbox {
       peers: [...peers],
       random: () => this.#generateRandom(),
       send: (to: unknown, message: unknown) => {
-        if (to === id)
+        if (to === id) {
           this.#reject(
             `n${id} sends a message to itself.`,
             'Send only to io.peers. A node counts its own vote and its own log without a message.',
           );
-        if (typeof to !== 'number' || !peers.includes(to))
+        }
+        if (typeof to !== 'number' || !peers.includes(to)) {
           this.#reject(
             `n${id} sends to ${formatValue(to)}, which is not the id of a node.`,
             `Call io.send(to, message) with one of the numbers in io.peers: ${peers.join(', ')}.`,
           );
-        if (!isObject(message))
+        }
+        if (!isObject(message)) {
           this.#reject(
             `The message is ${formatValue(message)}.`,
             "Send an object such as { type: 'RequestVote', term }.",
           );
+        }
         const type = message['type'] ?? message['kind'];
         const label =
           typeof type === 'string' && /^\w{1,40}$/.test(type)
@@ -133,24 +136,27 @@ export class Sandbox {
         this.#record({ kind: 'send', to, type: label, json: this.#serialize(message, 'The message') });
       },
       setTimer: (name: unknown, delayMs: unknown) => {
-        if (typeof name !== 'string' || typeof delayMs !== 'number' || !Number.isFinite(delayMs))
+        if (typeof name !== 'string' || typeof delayMs !== 'number' || !Number.isFinite(delayMs)) {
           this.#reject(
             `io.setTimer needs a string and a number, but got ${formatValue(name)} and ${formatValue(delayMs)}.`,
             TIMER_REMEDY,
           );
-        if (name.length > TIMER_NAME_CHARACTERS_MAX)
+        }
+        if (name.length > TIMER_NAME_CHARACTERS_MAX) {
           this.#reject(
             `A timer has the name ${formatValue(name)}.`,
             `Use at most ${TIMER_NAME_CHARACTERS_MAX} characters.`,
           );
+        }
         this.#record({ kind: 'setTimer', name, delayMs });
       },
       clearTimer: (name: unknown) => this.#record({ kind: 'clearTimer', name: String(name) }),
       persist: (state: unknown) =>
         this.#record({ kind: 'persist', json: this.#serialize(state, 'The persisted state') }),
       apply: (command: unknown) => {
-        if (typeof command === 'number' || (isObject(command) && 'term' in command))
+        if (typeof command === 'number' || (isObject(command) && 'term' in command)) {
           this.#reject(`io.apply got ${formatValue(command)}.`, 'Pass only the command of the entry.');
+        }
         this.#record({ kind: 'apply', command: readCommand(command) });
       },
     };
@@ -215,8 +221,12 @@ export class Sandbox {
     }
     if (json === undefined) return reject(`it is ${formatValue(value)}`);
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
-    if (json.includes('{}') || (isObject(value) && Object.values(value).some((member) => typeof member === 'function')))
+    if (
+      json.includes('{}') ||
+      (isObject(value) && Object.values(value).some((member) => typeof member === 'function'))
+    ) {
       JSON.stringify(value, checkMember);
+    }
     if (json.length <= JSON_CHARACTERS_MAX * this.#limitFactor) return json;
     const message = `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`;
     return this.#reject(message, 'Look for data that grows without end.', 'limit');

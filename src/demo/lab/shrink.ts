@@ -114,11 +114,12 @@ export function shrink(run: FailedRun): FailedRun {
   };
   // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like any
   // other.
-  if (run.faultFreePlan !== undefined)
+  if (run.faultFreePlan !== undefined) {
     tryRun(
       run.simulation.steps.map(({ action }) => action),
       undefined,
     );
+  }
 
   let remainingSteps = REPLAYED_STEPS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
@@ -147,11 +148,14 @@ export function shrink(run: FailedRun): FailedRun {
   for (let position = 0; position < shortestRun.actions.length; position++) {
     const { actions, faultFreePlan } = shortestRun;
     const { trigger, ...action } = at(actions, position);
-    if ((trigger.kind === 'command' && trigger.isRepeated) || (trigger.kind === 'restart' && trigger.callCount))
+    if ((trigger.kind === 'command' && trigger.isRepeated) || (trigger.kind === 'restart' && trigger.callCount)) {
       tryRun(actions.with(position, { ...action, trigger: { kind: trigger.kind } }), faultFreePlan);
+    }
   }
-  for (const change of [{ hasBurst: false }, { downNodeIds: [] }])
-    if (shortestRun.faultFreePlan !== undefined)
+  for (const change of [{ hasBurst: false }, { downNodeIds: [] }]) {
+    if (shortestRun.faultFreePlan !== undefined) {
       tryRun(shortestRun.actions, { ...shortestRun.faultFreePlan, ...change });
+    }
+  }
   return shortestRun;
 }

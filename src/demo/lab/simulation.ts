@@ -179,8 +179,9 @@ export class LabSimulation {
     const { trigger } = action;
     const node = this.node(action.node);
     node.clockMs = action.atMs ?? node.clockMs;
-    if (action.idleShare)
+    if (action.idleShare) {
       node.clockMs += action.idleShare * ((findNextTimer(node)?.dueMs ?? node.clockMs) - node.clockMs);
+    }
     switch (trigger.kind) {
       case 'timer':
         return this.#fireTimers(node, action, node.clockMs + (trigger.withinMs ?? Infinity));
@@ -249,8 +250,9 @@ export class LabSimulation {
     step.printed.splice(count('print'));
     node.savedStateAtCrash = lastCall.kind === 'persist' ? lastCall.json : step.sent.at(-1)?.savedState;
     // The state at the end of the step was neither reached nor shown to a peer, so a report must not show it either.
-    if (step.sent.length === 0 && node.savedStateAtCrash !== node.savedState)
+    if (step.sent.length === 0 && node.savedStateAtCrash !== node.savedState) {
       node.state = step.state = step.previousState;
+    }
     return `${lastCall.kind}() number ${count(lastCall.kind)}`;
   }
 

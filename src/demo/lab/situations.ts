@@ -57,13 +57,16 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
     }
     if (step.sent.length > 0 && restartedNodes.delete(node)) counts.restartsWithState += 1;
     if (isElectionWin(step)) counts.electionsWon += 1;
-    if (role === 'candidate')
+    if (role === 'candidate') {
       candidatesByTerm.set(currentTerm, (candidatesByTerm.get(currentTerm) ?? new Set<number>()).add(node));
-    if (log !== previousState.log && countCommonEntries(previousState.log, log) < previousState.log.length)
+    }
+    if (log !== previousState.log && countCommonEntries(previousState.log, log) < previousState.log.length) {
       counts.logsRepaired += 1;
+    }
     const firstNewCommit = commitIndex > previousState.commitIndex ? log[previousState.commitIndex] : undefined;
-    if (role === 'leader' && firstNewCommit !== undefined && firstNewCommit.term < currentTerm)
+    if (role === 'leader' && firstNewCommit !== undefined && firstNewCommit.term < currentTerm) {
       counts.commitsAcrossTerms += 1;
+    }
   }
   for (const candidates of candidatesByTerm.values()) if (candidates.size > 1) counts.contestedTerms += 1;
   return counts;

@@ -162,12 +162,13 @@ export class Sources {
       const tokens = tokenize(text);
       this.#hasModuleState ||= mayHaveModuleState(tokens);
       const asyncToken = tokens.find((_, i) => isAsyncKeyword(tokens, i));
-      if (asyncToken !== undefined)
+      if (asyncToken !== undefined) {
         throw createConventionError(
           'The lab cannot run async functions or await.',
           ASYNC_REMEDY,
           locateOffset(asyncToken.end),
         );
+      }
       const instrumentedText = this.#loopCounter.instrument(text, tokens, locateOffset);
       const { code } = transform(instrumentedText, {
         transforms: ['typescript', 'imports'],
@@ -194,13 +195,15 @@ export class Sources {
 
 function readSource(path: string): string {
   const stats = statSync(path, { throwIfNoEntry: false });
-  if (stats?.isFile() !== true)
+  if (stats?.isFile() !== true) {
     throw createConventionError(`There is no file ${path}.`, 'To get a skeleton, run: oxide-kv lab init');
-  if (stats.size > FILE_BYTES_MAX)
+  }
+  if (stats.size > FILE_BYTES_MAX) {
     throw createConventionError(
       `${path} is larger than 1 MiB.`,
       'Pass the path of the source file that defines your node.',
     );
+  }
   try {
     return retryWhileHeld(() => readFileSync(path, 'utf8')).replace(/^\ufeff?(?:#!.*)?/, '');
   } catch (error) {

@@ -69,8 +69,9 @@ const detectRejectedVote: Detector = (step, trace) => {
     );
   }
   if (state.votedFor === from) {
-    if (staysSilent(trace, step))
+    if (staysSilent(trace, step)) {
       return createFinding(step, `n${node} votes for n${from}, but sends no response.`, RULES.respond);
+    }
     if (readMessageField(step.sent[0], 'voteGranted') !== false) return undefined;
     return createFinding(
       step,
@@ -93,8 +94,9 @@ const detectRejectedVote: Detector = (step, trace) => {
 const detectIncompleteElectionStart: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
   if (input.kind !== 'timer' || state.role !== 'candidate') return undefined;
-  if (isElectionStart(step) && staysSilent(trace, step))
+  if (isElectionStart(step) && staysSilent(trace, step)) {
     return createFinding(step, `n${node} becomes a candidate, and sends no message.`, RULES.campaign);
+  }
   if (state.currentTerm > 0 || previousState.role !== 'follower' || state.votedFor !== node) return undefined;
   return createFinding(step, `n${node} starts an election, and stays in term 0.`, RULES.campaign);
 };
@@ -133,8 +135,9 @@ function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | un
     ({ previousState, state }) => previousState.role === 'leader' && state.role !== 'leader',
   );
   const text = `n${node.id} is a ${node.state.role} without a running timer, so it never starts an election.`;
-  if (lastTimerEndStep?.input.kind === 'restart')
+  if (lastTimerEndStep?.input.kind === 'restart') {
     return createFinding(lastTimerEndStep, `${text} Its constructor set none.`, RULES.electionTimer);
+  }
   if (stepDownStep !== undefined && !ownSteps.slice(ownSteps.indexOf(stepDownStep)).some(isElectionStart)) {
     return createFinding(
       stepDownStep,
@@ -180,8 +183,9 @@ function findNodeThatNeverCampaigns(trace: Trace, runningNodes: readonly LabNode
     runningNodes.every((peer) => isUpToDate(node.state, peer.state)),
   );
   const ownSteps = faultFreeSteps.slice(faultFreeSteps.length >> 1).filter(({ node }) => node === mostUpToDateNode?.id);
-  if (mostUpToDateNode === undefined || mostUpToDateNode.state.role === 'leader' || ownSteps.some(isElectionAttempt))
+  if (mostUpToDateNode === undefined || mostUpToDateNode.state.role === 'leader' || ownSteps.some(isElectionAttempt)) {
     return undefined;
+  }
   const rejection = faultFreeSteps.find(
     ({ node, state, receivedMessage }) =>
       node === mostUpToDateNode.id &&
@@ -282,8 +286,9 @@ const detectNeedlessElection: Detector = (step, trace) => {
   if (msSinceLastHeard < timeoutMinMs && !timersSet.some(({ name }) => name === input.name)) {
     const text = `n${node} hears from its leader n${leader}. Only ${msSinceLastHeard} ms later, ${timeoutText}.`;
     const otherTimer = timersSet.find(({ delayMs }) => delayMs >= timeoutMinMs);
-    if (otherTimer === undefined)
+    if (otherTimer === undefined) {
       return createFinding(lastHeardStep, `${text} This step did not postpone that timeout.`, RULES.electionTimer);
+    }
     return createFinding(
       step,
       `${text} The message had restarted another timer, "${otherTimer.name}".`,
@@ -309,8 +314,9 @@ const detectCandidateIgnoringLeader: Detector = (step) => {
     receivedMessage?.purpose !== 'append request' ||
     state.role !== 'candidate' ||
     receivedMessage.senderState.currentTerm !== state.currentTerm
-  )
+  ) {
     return undefined;
+  }
   return createFinding(
     step,
     `n${node} hears from n${receivedMessage.from}, the leader of its own term, and stays a candidate.`,
@@ -343,12 +349,13 @@ export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violat
   const commandStep = trace.steps.findLast(({ input }) => input.kind === 'command' && input.command === command);
   if (commandStep === undefined) return undefined;
   if (leader.state.role !== 'leader') return explainLostLeader(trace);
-  if (index === 0)
+  if (index === 0) {
     return createFinding(
       commandStep,
       `n${leader.id} gets the command ${command} from a client, and adds no entry for it. Its log is ${formatLog(leader.state)}.`,
       RULES.clientCommand,
     );
+  }
   const laterSteps = trace.steps.slice(trace.steps.indexOf(commandStep));
   const requests = laterSteps.filter(
     (step) => step.node === node.id && step.receivedMessage?.purpose === 'append request',
@@ -358,12 +365,13 @@ export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violat
   if (leader.state.commitIndex < index) {
     const responses = laterSteps.filter((step) => step.node === leader.id);
     const lastResponse = responses.findLast((step) => step.receivedMessage?.senderState.log[index - 1] !== undefined);
-    if (lastResponse === undefined)
+    if (lastResponse === undefined) {
       return createFinding(
         commandStep,
         `All running nodes store ${command}, but none responds to n${leader.id}.`,
         RULES.respond,
       );
+    }
     const peer = lastResponse.receivedMessage?.from ?? 0;
     const matchIndex = leader.state.matchIndex?.[peer];
     const text = `All running nodes store ${command} at index ${index} and respond, but the commitIndex of their leader n${leader.id} stays ${leader.state.commitIndex}.`;

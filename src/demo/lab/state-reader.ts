@@ -55,17 +55,20 @@ export class StateReader {
   /** @param previousState the node's last state, whose unchanged log entries are reused */
   read(node: StudentNode, peers: readonly number[], previousState: NodeState | undefined, limitFactor = 1): NodeState {
     const { role, currentTerm, votedFor, log, commitIndex, matchIndex } = node;
-    if (!isNatural(currentTerm))
+    if (!isNatural(currentTerm)) {
       throw this.#createFieldError('currentTerm', currentTerm, 'Keep it a whole number, and start at 0.');
-    if (typeof commitIndex !== 'number' || !isNatural(commitIndex + 1))
+    }
+    if (typeof commitIndex !== 'number' || !isNatural(commitIndex + 1)) {
       throw this.#createFieldError(
         'commitIndex',
         commitIndex,
         'Keep it a whole number. Start at 0, or at -1 if your first entry has index 0.',
       );
+    }
     const vote = Number(votedFor ?? 0);
-    if (!Number.isInteger(vote))
+    if (!Number.isInteger(vote)) {
       throw this.#createFieldError('votedFor', votedFor, 'Keep it the id of a node, or null.');
+    }
     const state = {
       role: this.#readRole(role),
       currentTerm,
@@ -103,12 +106,13 @@ export class StateReader {
         if (role === undefined) continue;
         const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
         spellings.set(role, expected);
-        if (spelling !== expected)
+        if (spelling !== expected) {
           throw createConventionError(
             `The role '${expected}' is spelled '${spelling}' here.`,
             `Write '${role}' everywhere.`,
             location,
           );
+        }
       }
     }
   }
@@ -124,8 +128,9 @@ export class StateReader {
         remedy: 'Look for entries that are appended again and again.',
       });
     }
-    if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm))
+    if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm)) {
       throw this.#createFieldError('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
+    }
     // Some solutions start with an empty array and store their first entry at index 1, which leaves a hole at index 0.
     const firstIndex = 0 in log ? this.#placeholderCount : 1;
     let entries: Entry[] | undefined;

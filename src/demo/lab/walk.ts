@@ -22,15 +22,17 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
     const step = simulation.execute({ id: steps.length, node, trigger, randomValue: random.fraction(), idleShare });
     // A crash after the last write equals a crash after the step together with the loss of messages.
     const lastWriteOffset = step === undefined ? 0 : listCalls(step).findLastIndex(({ kind }) => kind === 'persist');
-    if (lastWriteOffset > 0 && random.chance(probabilities.crashInStep))
+    if (lastWriteOffset > 0 && random.chance(probabilities.crashInStep)) {
       takeStep(node, { kind: 'restart', callCount: random.int(1, lastWriteOffset + 1) });
+    }
   };
   const inFlight: Message[] = [];
   const takeRandomStep = (): void => {
     const leaders = nodes.filter(({ state }) => state.role === 'leader');
     const isRepeated = random.chance(probabilities.repeatedCommand);
-    if (leaders.length > 0 && random.chance(probabilities.command))
+    if (leaders.length > 0 && random.chance(probabilities.command)) {
       return takeStep(random.pick(leaders).id, { kind: 'command', isRepeated });
+    }
     if (random.chance(probabilities.restart)) return takeStep(random.pick(nodes).id, { kind: 'restart' });
     if (!random.chance(probabilities.earlyTimer)) {
       const isOld = sentMessages.length > 0 && random.chance(probabilities.redelivery);

@@ -35,8 +35,9 @@ function findDeadEnd(level: Level, executor: Executor, progressMs: number): read
   const [trace, quietMs] = [executor.time.trace(), executor.clock.nowMs() - progressMs];
   const { servers = [], links = [], pending = [] } = trace.at(-1) ?? {};
   const delayMs = Math.max(0, ...pending.map(({ message: { sentMs, dueMs = sentMs } }) => dueMs - sentMs));
-  if (quietMs < SETTLE_MS + 2 * delayMs || executor.isWaiting || links.some(({ fault }) => fault === 'lossy'))
+  if (quietMs < SETTLE_MS + 2 * delayMs || executor.isWaiting || links.some(({ fault }) => fault === 'lossy')) {
     return undefined;
+  }
   const running = servers.filter(({ status }) => status === 'running');
   const heartbeats = trace
     .slice(trace.findLastIndex(({ atMs }) => atMs < progressMs + quietMs / 2) + 1)

@@ -41,12 +41,15 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   const server = frame.servers.find((each) => each.id === to);
   const { status, selector, lacksHandshake } = frame.pending.find((each) => each.message.id === id) ?? {};
   if (status === 'lost') return createUndeliverablePreview(`n${to} will never receive it`, 'The message was lost');
-  if (server === undefined || server.status === 'crashed')
+  if (server === undefined || server.status === 'crashed') {
     return createUndeliverablePreview(`n${to} will not receive it`, `n${to} is down`);
-  if (server.faults.includes('failed disk'))
+  }
+  if (server.faults.includes('failed disk')) {
     return createUndeliverablePreview(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
-  if (lacksHandshake === true)
+  }
+  if (lacksHandshake === true) {
     return createUndeliverablePreview(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
+  }
   const checks: DeliveryPreview['checks'][number][] = [];
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
@@ -59,8 +62,9 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   const hasLeaderStickiness = context.extensions?.includes('stickiness') ?? true;
   const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
-  if (isCut && status === 'inFlight' && selector !== undefined)
+  if (isCut && status === 'inFlight' && selector !== undefined) {
     return createUndeliverablePreview(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
+  }
   return {
     summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
     checks,
@@ -123,8 +127,9 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
       server.role === 'leader'
         ? 'It is the leader itself'
         : 'It has heard from the leader within the minimum election timeout';
-    if (!check(!hasLeader, noLeaderText, liveLeaderText, !hasLeader || !isRuleOn))
+    if (!check(!hasLeader, noLeaderText, liveLeaderText, !hasLeader || !isRuleOn)) {
       return isPreVote ? rejectionText : 'ignore the request';
+    }
   }
   const prefix = isPreVote ? '' : describeNewTerm(message, server);
   const candidateLastEntry = {
@@ -133,16 +138,18 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
   };
   const mayLackLostEntries =
     server.lostLog !== undefined && !rules.canVoteAfterLoss(server.lostLog, candidateLastEntry);
-  if (mayLackLostEntries && !check(false, '', 'It may have lost entries that the candidate lacks'))
+  if (mayLackLostEntries && !check(false, '', 'It may have lost entries that the candidate lacks')) {
     return prefix + rejectionText;
+  }
   const votedFor = term > currentTerm ? 0 : (server.votedFor ?? 0);
   const canVoteText = votedFor === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
   const alreadyVotedText = `It has already voted for n${votedFor} in term ${term}`;
   if (
     !isPreVote &&
     !check(RULES.canGrantVote(votedFor, from), canVoteText, alreadyVotedText, rules.canGrantVote(votedFor, from))
-  )
+  ) {
     return prefix + rejectionText;
+  }
   const ownLastEntry = findLogEnd(server);
   const comparisonText =
     candidateLastEntry.term === ownLastEntry.term
@@ -157,8 +164,9 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
       failText,
       rules.isUpToDate(candidateLastEntry, ownLastEntry),
     )
-  )
+  ) {
     return prefix + rejectionText;
+  }
   return isPreVote ? 'grant the pre-vote' : `${prefix}grant its vote`;
 }
 
@@ -234,8 +242,9 @@ function predictInstall({ message, server, rules, check }: DeliveryContext): str
   const { commitIndex } = server;
   const passText = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
   const failText = `It has already committed index ${index}`;
-  if (!check(index > commitIndex, passText, failText, rules.shouldInstallSnapshot(index, commitIndex)))
+  if (!check(index > commitIndex, passText, failText, rules.shouldInstallSnapshot(index, commitIndex))) {
     return 'keep its own state';
+  }
   return message.fields.some(({ name, value }) => name === 'done' && value === 'true')
     ? 'install the snapshot'
     : 'wait for the rest of the snapshot';
@@ -256,8 +265,9 @@ function predictReply(delivery: DeliveryContext, predictIfAccepted: (delivery: D
   }
   const passText = `The reply is of term ${term}, as expected`;
   const failText = `The reply is of term ${term}, not of term ${expectedTerm}`;
-  if (!check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm)))
+  if (!check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm))) {
     return 'ignore the reply';
+  }
   const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
   const roleText = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
   return check(server.role === role, `It is still ${roleText}`, `It is no longer ${roleText}`)
@@ -283,8 +293,9 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
       `It has counted n${from} already`,
       isNewVoter || isCountingDuplicates,
     )
-  )
+  ) {
     return 'ignore the reply';
+  }
   const voters = listVoters(frame);
   // The frame lists each voter only once, so the tally is unknown if duplicates are counted.
   if (voters === undefined || isCountingDuplicates) return 'count the vote';
@@ -292,8 +303,9 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
   const voteCountText = `With this reply it has received ${votes.length} of ${voters.length} votes`;
   const hasWon = rules.electionResult([voters], votes.map(createGrantedVote)) === 'won';
   const isMajority = votes.length >= majority(voters.length);
-  if (!check(isMajority, `${voteCountText}, a majority`, `${voteCountText}, not a majority`, hasWon))
+  if (!check(isMajority, `${voteCountText}, a majority`, `${voteCountText}, not a majority`, hasWon)) {
     return 'count the vote';
+  }
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }
 
@@ -330,8 +342,9 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
       `${copiesText}, not a majority`,
       replicatedIndex > server.commitIndex,
     )
-  )
+  ) {
     return updateText;
+  }
   const term = findTerm(server, index) ?? 0;
   const passText = `That entry is of its current term ${term}`;
   const failText = `That entry is of term ${term}, not of its current term`;

@@ -130,7 +130,7 @@ export function describeElection(history: History, leader: ServerState): readonl
   const moreUpToDateVoter = voters.find(
     ({ term, index }) => (term - leaderLastEntry.term || index - leaderLastEntry.index) > 0,
   );
-  if (moreUpToDateVoter !== undefined)
+  if (moreUpToDateVoter !== undefined) {
     return [
       {
         ...step,
@@ -138,6 +138,7 @@ export function describeElection(history: History, leader: ServerState): readonl
         breaksRule: true,
       },
     ];
+  }
   const laterTermText = `${winText}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
   return [
     {
@@ -168,8 +169,9 @@ export function describeFirstAppend(history: History, entry: LogEntry): readonly
   if (origin === undefined) return [];
   const step = { ...origin, label: `${entry.command} at index ${entry.index}` };
   const entryText = `${formatInlineCode(entry.command)} at index ${entry.index}`;
-  if (origin.frameIndex === 0 || !isLeading(origin.server))
+  if (origin.frameIndex === 0 || !isLeading(origin.server)) {
     return [{ ...step, text: `has ${entryText}, from term ${entry.term}.` }];
+  }
   if (laterAppends.length === 0) return [{ ...step, text: `appends ${entryText}. No other server has it.` }];
   const copies = laterAppends.filter(
     ({ server }) => server.id !== origin.server.id && server.currentTerm === entry.term,
@@ -187,7 +189,7 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const { server } = commit;
   const [step, command] = [{ ...commit, label: `commits ${entry.command}` }, formatInlineCode(entry.command)];
   const followers = server.progress.filter(({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index);
-  if (followers.length === 0)
+  if (followers.length === 0) {
     return [
       {
         ...step,
@@ -195,6 +197,7 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
         deliveries: listTriggeringRequests(history, commit),
       },
     ];
+  }
   const replies = listReplies(history, 'AppendEntries', commit);
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
@@ -269,13 +272,14 @@ export function describeDoubleVote(history: History, elections: readonly ServerA
   const { from, to, term } = second.message;
   const createFaultyStep = (frameIndex: number, id: number, label: string, text: string): readonly Step[] =>
     createStepAt(history, frameIndex, id, { label, text, breaksRule: true });
-  if (first.message.to === to)
+  if (first.message.to === to) {
     return createFaultyStep(
       second.receivedFrame,
       to,
       `the vote of n${from} again`,
       `receives the same vote from n${from} more than once.`,
     );
+  }
   const restartWithoutVote = history.events.find(
     ({ kind, frameIndex, server }) =>
       kind === 'restarted' &&

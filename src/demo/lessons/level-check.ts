@@ -45,8 +45,9 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
       yield { hasPassed: true, text: `The solution ${describePlayResult(result)}` };
       yield* checkVariants(level, executor);
     }
-    for (const [i, { actions }] of wrongAttempts.entries())
+    for (const [i, { actions }] of wrongAttempts.entries()) {
       yield* checkWrongAttempt(level, actions, at(lineNumbers.wrongAttempts, i), executor);
+    }
   } catch (error) {
     if (!(error instanceof OxideError)) throw error;
     yield { hasPassed: false, text: `The level cannot be played: ${error.message}` };
@@ -57,11 +58,12 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
 async function* checkVariants(level: Level, executor: Executor): AsyncGenerator<LevelCheckResult> {
   const { mutantName, ...levelWithAllRules } = level;
   const { solution, lineNumbers } = level;
-  if (mutantName !== undefined)
+  if (mutantName !== undefined) {
     yield checkUnsolved(
       `With the rule on (without "${mutantName}"), the solution`,
       await playLevel(levelWithAllRules, solution, executor),
     );
+  }
   for (const [i, text] of solution.entries()) {
     if (!actsOnCluster(text)) continue;
     const result = await playLevel(level, solution.toSpliced(i, 1), executor);
@@ -140,10 +142,12 @@ function* checkCommandsAreAllowed(
   commands: readonly string[],
   lineNumbers: readonly number[],
 ): Generator<LevelCheckResult> {
-  for (const [i, text] of commands.entries())
-    if (actsOnCluster(text) && !allowedCommands.some((tool) => matchesCommand(tool, text)))
+  for (const [i, text] of commands.entries()) {
+    if (actsOnCluster(text) && !allowedCommands.some((tool) => matchesCommand(tool, text))) {
       yield {
         hasPassed: false,
         text: `line ${lineNumbers[i]}: "${text}": "# tools" does not offer this command`,
       };
+    }
+  }
 }

@@ -53,11 +53,12 @@ export async function playLevel(level: Level, lines: readonly string[], executor
   await startLesson({ ...level, prelude: [] }, executor);
   for (const line of level.prelude) await playLine(line, (action) => performAction(action, executor));
   const goals = parseGoals(level);
-  if (executor.findEvidence(goals) !== undefined)
+  if (executor.findEvidence(goals) !== undefined) {
     throw new OxideError(
       'bad_request',
       `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the student does anything`,
     );
+  }
   const startMs = executor.clock.nowMs();
   for (const [i, line] of [...lines, `run ${FINAL_RUN_MS}ms`].entries()) {
     const isLast = !lines.slice(i).some(actsOnCluster);

@@ -77,8 +77,9 @@ const ANSWERS_MAX = 6;
  * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
  */
 export function parseLevel(source: string): Level {
-  if (source.length > LEVEL_CHARACTERS_MAX)
+  if (source.length > LEVEL_CHARACTERS_MAX) {
     throw new ScriptFailure(1, `A level has at most ${LEVEL_CHARACTERS_MAX} characters`);
+  }
   // After this step, the lines contain no control characters.
   const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
@@ -93,11 +94,12 @@ export function parseLevel(source: string): Level {
     return parts.has(name);
   };
   const missingHeader = REQUIRED_HEADERS.find((name) => !parts.has(name));
-  if (missingHeader !== undefined)
+  if (missingHeader !== undefined) {
     throw new ScriptFailure(
       lines.length,
       `The line "# ${missingHeader}${missingHeader === 'solution' ? '' : ': …'}" is missing`,
     );
+  }
   const mutantNames = MUTANTS.map(({ name }) => name);
   const [mutantName] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
   const question = parseQuestion(getLines('question'), getLines('answer'));
@@ -157,17 +159,19 @@ function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]
 
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
 function checkPrelude({ nodes, prelude }: Level, lineNumber: number): void {
-  if (nodes + prelude.filter((text) => /^add\b/.test(text)).length > NODES_MAX)
+  if (nodes + prelude.filter((text) => /^add\b/.test(text)).length > NODES_MAX) {
     throw new ScriptFailure(
       lineNumber,
       `At most ${NODES_MAX} nodes are allowed, including those added before "# solution"`,
     );
+  }
   // A `run until` counts with its full timeout, because its condition may never hold.
   const preludeMs = prelude
     .map(parseAction)
     .reduce((sum, action) => sum + (action.kind === 'runFor' ? action.ms : 0), 0);
-  if (preludeMs > PRELUDE_MS_MAX)
+  if (preludeMs > PRELUDE_MS_MAX) {
     throw new ScriptFailure(lineNumber, 'At most ten minutes may pass before "# solution"');
+  }
 }
 
 /** Converts a title to a name for links. For example, `Schroedinger's write` becomes `schroedingers-write`. */
@@ -211,8 +215,9 @@ function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed'
     nodeCountText === undefined ||
     seed > SEED_MAX ||
     timeoutOrder.some((id, i) => id > nodes || timeoutOrder.indexOf(id) < i)
-  )
+  ) {
     throw createSyntaxError(lineNumber, 'cluster: 5 nodes, seed 27, n3 n1 first');
+  }
   return { nodes, seed, timeoutOrder };
 }
 
@@ -222,8 +227,9 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
   if (firstLine === undefined) return undefined;
   const choices = answers.map(({ value }) => value);
   const isComplete = questions.length > 0 && choices.length >= 2 && choices.length <= ANSWERS_MAX;
-  if (isComplete && choices.filter((choice) => CORRECT_ANSWER_SUFFIX.test(choice)).length === 1)
+  if (isComplete && choices.filter((choice) => CORRECT_ANSWER_SUFFIX.test(choice)).length === 1) {
     return createQuestion(questions.map(({ value }) => value).join(' '), ...choices);
+  }
   throw new ScriptFailure(
     firstLine.lineNumber,
     `A question needs a "# question: …" line and 2 to ${ANSWERS_MAX} "# answer: …" lines, exactly one of which ends with "(right)"`,
@@ -248,11 +254,12 @@ function validateGoal(goal: Line): string {
 /** Parses the value of a `# try` header, which has the form `command; command => condition; condition => feedback`. */
 function parseWrongAttempt({ value, lineNumber }: Line): Required<Feedback> {
   const [actions = '', conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '')
+  if (text === '') {
     throw createSyntaxError(
       lineNumber,
       'try: crash n1; heal => leader n2 => n2 leads now. (The text is shown only while the conditions in the middle hold.)',
     );
+  }
   return {
     actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, lineNumber })),
     ...parseNearMiss({ value: `${conditions} => ${text}`, lineNumber }),

@@ -68,8 +68,9 @@ export function watchForPause(
       (each) => isLeading(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`),
     );
     const electionText = newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
-    if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act')
+    if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act') {
       return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
+    }
     if (electionText !== undefined) return electionText;
     // Conditions are slow to evaluate, and most slices of playback change nothing that they depend on.
     const state = [servers, executor.time.trace().length, executor.lastRequestStatus];
@@ -91,8 +92,9 @@ export function watchForPause(
 export function getPauseText(level: Level, executor: Executor, commands: StudentCommands, reason: string): string {
   const advice = [DEAD_END_REASON, LONG_RUN_REASON, GOOD_MOMENT_HINT].find((each) => reason.endsWith(each));
   const feedback = findFeedback(level, executor, commands);
-  if (feedback === undefined)
+  if (feedback === undefined) {
     return advice !== undefined || reason === '' || reason === CONTINUE_HINT ? reason : `${reason} ${CONTINUE_HINT}`;
+  }
   const [election = '', leader = ''] = /^(n\d+) has been elected .*?\./.exec(reason) ?? [];
   const text = feedback.text.includes(leader) ? feedback.text : `${election} ${feedback.text}`;
   if (/Go back|Reset/.test(text) && (advice ?? GOOD_MOMENT_HINT) === GOOD_MOMENT_HINT) return text;
@@ -116,8 +118,11 @@ export function findFeedback(level: Level, executor: Executor, commands: Student
 function statesAllExceptions({ conditions, text }: Feedback, { time }: Executor): boolean {
   const servers = time.trace().at(-1)?.servers ?? [];
   const isStated = (pattern: string): boolean => conditions.some((each) => new RegExp(`^${pattern}$`).test(each));
-  if (servers.some(({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`)))
+  if (
+    servers.some(({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`))
+  ) {
     return false;
+  }
   const leaders = servers.filter(isLeading);
   if (leaders.length <= (isStated('two leaders') ? 2 : isStated('(leader|not two leaders)') ? 1 : 0)) return true;
   return leaders.every(({ id }) => isStated(`leader n${id}( in term \\d+)?`));
@@ -161,8 +166,9 @@ function findNextSolutionStep(
     } else if (
       matchedCount === commands.length &&
       (step.until === undefined ? elapsedMs < step.ms : !executor.isConditionMet(step.until))
-    )
+    ) {
       return 'wait';
+    }
   }
   return undefined;
 }

@@ -85,8 +85,9 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
           replayedStep.key === key &&
           Math.abs(replayedStep.atMs - stepMs) <= TIME_TOLERANCE_MS,
       )
-    )
+    ) {
       continue;
+    }
     const pastFrames = trace.filter(({ atMs }) => atMs <= stepMs + TIME_TOLERANCE_MS);
     // Several frames may have the same timestamp as the step, because the student's next command, such as a crash, can follow at
     // the same instant.
@@ -107,9 +108,11 @@ function listSteps(trace: Trace): readonly ServerStep[] {
   const steps: ServerStep[] = [];
   const requestTextById = new Map<number, string>();
   for (const [i, { atMs, servers, events }] of trace.entries()) {
-    for (const server of servers)
-      for (const [key, explain] of listChanges(findServer(trace[i - 1], server.id) ?? server, server))
+    for (const server of servers) {
+      for (const [key, explain] of listChanges(findServer(trace[i - 1], server.id) ?? server, server)) {
         steps.push({ serverId: server.id, key, atMs, explain });
+      }
+    }
     for (const each of events) {
       if (each.kind === 'request') requestTextById.set(each.id, each.text);
       if (each.kind !== 'response' || each.outcome !== 'ok') continue;
@@ -125,30 +128,35 @@ function listSteps(trace: Trace): readonly ServerStep[] {
 function* listChanges(before: ServerState, after: ServerState): Generator<[key: string, ServerStep['explain']]> {
   const { id, currentTerm: term, votedFor, role, commitIndex } = after;
   const isNewVote = votedFor !== before.votedFor || term !== before.currentTerm;
-  if (isNewVote && votedFor !== undefined && votedFor !== id)
+  if (isNewVote && votedFor !== undefined && votedFor !== id) {
     yield [
       `votes for n${votedFor} in ${term}`,
       (voter, frame, trace) => explainVote(voter, findServer(frame, votedFor), term, trace),
     ];
-  if (role === 'leader' && before.role !== 'leader')
+  }
+  if (role === 'leader' && before.role !== 'leader') {
     yield [`leads ${term}`, (candidate, frame) => explainElection(candidate, term, frame)];
+  }
   const committedEntry = findEntry(after, commitIndex);
-  if (role === 'leader' && commitIndex > before.commitIndex && committedEntry !== undefined)
+  if (role === 'leader' && commitIndex > before.commitIndex && committedEntry !== undefined) {
     yield [`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committedEntry, frame)];
+  }
   const previousLastEntry = before.log.at(-1);
   if (previousLastEntry === undefined || after.log === before.log) return;
-  if (previousLastEntry.index > (after.log.at(-1)?.index ?? 0))
+  if (previousLastEntry.index > (after.log.at(-1)?.index ?? 0)) {
     yield [`deletes ${previousLastEntry.index}`, (server) => explainKeptEntry(server, previousLastEntry, after)];
+  }
   const appendedTerm = findTerm(after, previousLastEntry.index + 1);
   if (
     role === 'follower' &&
     appendedTerm !== undefined &&
     findTerm(after, previousLastEntry.index) === previousLastEntry.term
-  )
+  ) {
     yield [
       `appends ${appendedTerm} after ${previousLastEntry.index} of ${previousLastEntry.term}`,
       (_, frame) => explainRejection(id, previousLastEntry, frame),
     ];
+  }
 }
 
 function explainVote(
@@ -161,19 +169,23 @@ function explainVote(
   const isWiped = trace.some(({ events }) =>
     events.some((each) => each.kind === 'command' && each.text === `wipe n${voter.id}`),
   );
-  if (isWiped)
+  if (isWiped) {
     return `n${voter.id} has lost its persistent state, so the others no longer accept it as a member. n${candidate.id} does not get its vote.`;
+  }
   if (voter.currentTerm !== term) return undefined;
   const rejectionText = `n${voter.id} refuses to vote for n${candidate.id}`;
-  if (voter.votedFor !== undefined)
+  if (voter.votedFor !== undefined) {
     return `${rejectionText}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
+  }
   const [voterLastEntry, candidateLastEntry] = [voter.log.at(-1), candidate.log.at(-1)];
   if (voterLastEntry === undefined || candidateLastEntry === undefined) return undefined;
   const reason = `${rejectionText}, because its own log is more up-to-date`;
-  if (voterLastEntry.term > candidateLastEntry.term)
+  if (voterLastEntry.term > candidateLastEntry.term) {
     return `${reason}: it ends in term ${voterLastEntry.term}, and the candidate’s in term ${candidateLastEntry.term}.`;
-  if (voterLastEntry.term < candidateLastEntry.term || voterLastEntry.index <= candidateLastEntry.index)
+  }
+  if (voterLastEntry.term < candidateLastEntry.term || voterLastEntry.index <= candidateLastEntry.index) {
     return undefined;
+  }
   return `${reason}: both end in term ${voterLastEntry.term}, but its own last index is ${voterLastEntry.index} and the candidate’s is ${candidateLastEntry.index}.`;
 }
 
@@ -189,8 +201,9 @@ function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame)
   if (role !== 'leader' || status === 'crashed' || commitIndex >= entry.index) return undefined;
   const copyCount = servers.filter((server) => findTerm(server, entry.index) === entry.term).length;
   const prefix = `n${id} does not commit ${describeEntry(entry)}`;
-  if (copyCount < majority(servers.length))
+  if (copyCount < majority(servers.length)) {
     return `${prefix}: only ${copyCount} of ${servers.length} servers store it, and a majority is ${majority(servers.length)}.`;
+  }
   if (entry.term === currentTerm) return undefined;
   return `${prefix}, although ${copyCount} of ${servers.length} servers store it: the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}. An uncommitted entry may still be overwritten.`;
 }
@@ -218,8 +231,9 @@ function explainResponse(request: string, server: ServerState, trace: Trace): st
   if (requestEvent?.kind !== 'request') return undefined;
   const response = traceEvents.find((each) => each.kind === 'response' && each.id === requestEvent.id);
   const { id, currentTerm, commitIndex } = server;
-  if (request.endsWith('(retry)') && response !== undefined)
+  if (request.endsWith('(retry)') && response !== undefined) {
     return `n${id} recognizes the serial number of the retry. It does not execute the command again, and repeats the first response: \`${response.text}\`.`;
+  }
   if (!request.startsWith('get') || response !== undefined) return undefined;
   return findTerm(server, commitIndex) === currentTerm
     ? `n${id} does not answer \`${request}\`: no majority has replied to its heartbeats, so it may have been deposed.`

@@ -44,11 +44,13 @@ export class CommandRunner {
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
     const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
-    if (parsedAction.kind === 'tour')
+    if (parsedAction.kind === 'tour') {
       return { action: parsedAction, response: this.tour.open() ? '' : 'The tour is already open' };
+    }
     if (parsedAction.kind === 'request' || parsedAction.kind === 'change') {
-      if (this.#pendingCount >= PENDING_COMMANDS_MAX)
+      if (this.#pendingCount >= PENDING_COMMANDS_MAX) {
         return { failure: `${PENDING_COMMANDS_MAX} commands are still waiting. Try again later.` };
+      }
       onWait();
     }
     this.#pendingCount += 1;

@@ -85,10 +85,12 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};
   if (uiState.input !== undefined) return editInput(key, uiState.input);
-  if (key.startsWith(PASTED))
+  if (key.startsWith(PASTED)) {
     return createWarningResult('Pasted text is ignored here. Press : first to paste a command.');
-  if (dashboard.controls.unavailableKeys.includes(key === 'return' ? 'Enter' : key))
+  }
+  if (dashboard.controls.unavailableKeys.includes(key === 'return' ? 'Enter' : key)) {
     return createWarningResult('This key does nothing here. Press ? for the list of keys.');
+  }
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
   const eventStep = uiState.page === 'events' ? EVENT_STEPS[key] : undefined;
@@ -129,10 +131,11 @@ function handleHotkey(key: string, context: ActionContext): KeyResult | undefine
   if (hotkey !== undefined) return startAction(hotkey, context);
   const timeKey = TIME_KEYS.find((each) => each.key === key);
   if (timeKey === undefined) return undefined;
-  if (context.summary.time === undefined)
+  if (context.summary.time === undefined) {
     return createWarningResult(
       `This cluster runs in real time. To ${timeKey.label}, start "oxide-kv demo --simulated".`,
     );
+  }
   return { commands: key === ' ' && context.summary.time.isRunning ? ['stop'] : timeKey.toCommands(context) };
 }
 
@@ -201,8 +204,9 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       };
     case 'escape':
       if (uiState.page !== undefined) return { page: undefined };
-      if (tour === undefined && uiState.filter === '' && uiState.scrollOffset === 0)
+      if (tour === undefined && uiState.filter === '' && uiState.scrollOffset === 0) {
         return createWarningResult('There is nothing to close. Press q to quit.');
+      }
       return { filter: '', scrollOffset: 0, tourAction: 'leave' };
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };

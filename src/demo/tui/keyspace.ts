@@ -134,8 +134,9 @@ export class KeyspaceWindowReader {
   async #readValues(replica: Replica, keys: readonly string[]): Promise<Replica & ReplicaValues> {
     const { id, revision } = replica;
     const page = await this.#readReplica(replica, { keys });
-    if (page !== undefined)
+    if (page !== undefined) {
       this.#lastRead.set(id, { revision, values: new Map(keys.map((key, i) => [key, page.values[i]])) });
+    }
     return { ...replica, values: new Map(), ...this.#findLastRead(replica) };
   }
 
@@ -165,8 +166,9 @@ export class KeyspaceWindowReader {
       while (start !== undefined && bytes < LISTING_BYTES_MAX) {
         const page = await this.#readReplica(replica, { keys: [], list: { start, filter } });
         if (page === undefined) {
-          for (const [key, value] of this.#findLastRead(replica)?.values ?? [])
+          for (const [key, value] of this.#findLastRead(replica)?.values ?? []) {
             if (value !== undefined && key.includes(filter)) keys.add(key);
+          }
           break;
         }
         for (const key of page.keys) {

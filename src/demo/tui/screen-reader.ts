@@ -49,14 +49,19 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   };
   const runCommand = async (command: string): Promise<void> => {
     const outcome = await commandRunner.run(command, (reason) => {
-      if (reason !== undefined) printSentence(`${command} ${reason}`);
-      else if (cluster.view().time?.isRunning === false)
+      if (reason !== undefined) {
+        printSentence(`${command} ${reason}`);
+      } else if (cluster.view().time?.isRunning === false) {
         printLine('Time is paused, so there is no answer until you type run.');
+      }
     });
-    if ('failure' in outcome) printSentence(outcome.failure);
-    else if (outcome.action.kind === 'share') printLine(`oxide-kv replay "${outcome.response}"`);
-    else if (outcome.action.kind !== 'tour')
+    if ('failure' in outcome) {
+      printSentence(outcome.failure);
+    } else if (outcome.action.kind === 'share') {
+      printLine(`oxide-kv replay "${outcome.response}"`);
+    } else if (outcome.action.kind !== 'tour') {
       printSentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
+    }
   };
 
   const kind = cluster.time === undefined ? 'real' : 'simulated';
@@ -70,8 +75,9 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   const unsubscribeFromEvents = cluster.onEvent((event) => {
     const line = describeEvent(event);
     // The user's own actions are skipped here, because `runCommand` reports their results.
-    if (line !== undefined && line.tone !== 'action')
+    if (line !== undefined && line.tone !== 'action') {
       printSentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
+    }
   });
   const inputEnded = readLines(input, printLine, (line) => {
     if (line === 'tour') lastPage = undefined;

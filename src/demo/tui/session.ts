@@ -71,8 +71,9 @@ export class DashboardSession {
       this.#addEvent(text, 'warning');
       this.#showNotice(text, 'warning');
     });
-    if (this.#uiState.notice?.text === makePrintable(`${command} …`))
+    if (this.#uiState.notice?.text === makePrintable(`${command} …`)) {
       this.#uiState = { ...this.#uiState, notice: undefined };
+    }
     if ('failure' in outcome) {
       // The notice does not last, but what became of a request must remain readable.
       if (hasWaited) this.#addEvent(outcome.failure, 'bad');

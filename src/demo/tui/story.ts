@@ -107,8 +107,9 @@ export class Story {
 
   /** Waits until the condition holds or the story must end. Resolves with whether the story goes on. */
   async #waitFor(subject: string, condition: () => boolean): Promise<boolean> {
-    if (!(await this.#poll(() => this.#endReason !== undefined || condition())))
+    if (!(await this.#poll(() => this.#endReason !== undefined || condition()))) {
       this.#endReason ??= `it has waited ${WAIT_MS_MAX / 1000} s for ${subject}`;
+    }
     return this.#endReason === undefined;
   }
 
@@ -128,8 +129,9 @@ export class Story {
     if (event.kind === FIRST_CLIENT_EVENT.kind) this.#endReason ??= `another program has connected to n${event.node}`;
     const kind = detail.kind === 'role' ? detail.cause.kind : event.kind;
     const text = EXPLAINING_KINDS.has(kind) && atMs >= this.#stepStartMs ? describeEvent(event)?.text : undefined;
-    if (text !== undefined && this.#lines.filter((line) => line.kind === kind).length < 5)
+    if (text !== undefined && this.#lines.filter((line) => line.kind === kind).length < 5) {
       this.#lines.push({ atMs, kind, text: formatPlainLine({ ...event, text }) });
+    }
   }
 
   /** Prints the lines of the step that has ended, and then `texts`. */

@@ -120,8 +120,9 @@ class AlternateScreen {
       this.#listen(process, 'SIGCONT', () => {
         if (this.#suspension === undefined) this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE);
       });
-      for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'])
+      for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) {
         this.#listen(process, signal, () => this.#cancelSuspension());
+      }
       // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away from Ink.
       stdin.pause();
       // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may include npx.

@@ -33,8 +33,9 @@ export function listRunningVoters(view: ClusterViewWithTime): readonly NodeView[
  */
 export function findLeader(view: ClusterViewWithTime): NodeView['status'] {
   const status = findNode(view, view.leader)?.status;
-  if (status === undefined || listVoters(view).some((node) => (node.status?.raft.term ?? 0) > status.raft.term))
+  if (status === undefined || listVoters(view).some((node) => (node.status?.raft.term ?? 0) > status.raft.term)) {
     return undefined;
+  }
   const { term, commit, last } = status.raft;
   // The last entry may already have been compacted into a snapshot, in which case `terms` does not cover it.
   return (commit === last.index ? last.term : findTerm(status.local.terms, commit)) === term ? status : undefined;
@@ -56,28 +57,33 @@ export function findFaultPrompt(
   { view, executor }: TourInput,
   nodesAllowedDown: readonly NodeView[] = [],
 ): Prompt | undefined {
-  if (view.links.length > 0)
+  if (view.links.length > 0) {
     return {
       text: 'Some links are cut, slow or lossy. Heal the network to go on.',
       command: 'heal',
       hotkeys: 'h',
     };
+  }
   const wipedNode = executor.cluster.nodes.find(
     ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
   );
   for (const { id, state, hardware, status } of listVoters(view).filter((node) => node.id !== wipedNode?.id)) {
-    if (hardware.disk !== 'healthy')
+    if (hardware.disk !== 'healthy') {
       return { text: `The disk of n${id} is ${hardware.disk}. Repair it.`, command: `disk n${id} healthy` };
-    if (hardware.clock !== 'normal')
+    }
+    if (hardware.clock !== 'normal') {
       return {
         text: `The clock of n${id} runs at the wrong rate. Repair it.`,
         command: `clock n${id} normal`,
       };
+    }
     if (state === 'frozen') return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
-    if (state === 'running' && status?.storage === 'failed')
+    if (state === 'running' && status?.storage === 'failed') {
       return createNodePrompt(`n${id} has stopped after a failed write. Restart it.`, `restart n${id}`, id, 'r');
-    if ((state === 'crashed' || state === 'stopped') && !nodesAllowedDown.some((node) => node.id === id))
+    }
+    if ((state === 'crashed' || state === 'stopped') && !nodesAllowedDown.some((node) => node.id === id)) {
       return createNodePrompt(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
+    }
   }
   return (
     wipedNode && {
@@ -103,11 +109,12 @@ export function findUnhealthyClusterPrompt(
   const voters = listVoters(view);
   const isGrowing = view.nodes.some(({ memberRole }) => memberRole === 'none' || memberRole === 'promoting');
   if (view.isJoint || (voters.length < 3 && isGrowing)) return { text: 'Waiting for a membership change to finish.' };
-  if (voters.length < 3)
+  if (voters.length < 3) {
     return {
       text: `The tour needs at least 3 voting nodes, and this cluster has ${voters.length}.`,
       command: 'add',
     };
+  }
   const laggingVoters = voters.filter(
     ({ state, status }) =>
       state === 'starting' ||

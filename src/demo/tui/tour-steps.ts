@@ -117,8 +117,9 @@ function explainLeader({ view }: TourInput): StepProgress {
 }
 
 function promptToWrite({ executor }: TourInput): Prompt {
-  if (executor.workload.rate > WRITES_PER_SECOND_MAX)
+  if (executor.workload.rate > WRITES_PER_SECOND_MAX) {
     return { text: 'At this load a single write is hard to follow. Lower it first.', command: 'load 2' };
+  }
   return { text: 'Write the value 1 to the key x, and watch the logs.', command: 'set x 1' };
 }
 
@@ -156,8 +157,9 @@ function checkElection(previousView: ClusterViewWithTime, input: TourInput): Ste
   const oldLeader = findNode(input.view, previousView.leader);
   if (oldLeader?.state !== 'crashed') return undefined;
   const preconditionPrompt = findUnhealthyClusterPrompt(input, [oldLeader]);
-  if (preconditionPrompt !== undefined)
+  if (preconditionPrompt !== undefined) {
     return { ...preconditionPrompt, text: `n${oldLeader.id} sends no more heartbeats. ${preconditionPrompt.text}` };
+  }
   const { id, term } = defined(findLeader(input.view), 'the leader of a healthy cluster').raft;
   const skippedTermText =
     term > previousView.term + 1 ? ` Term ${previousView.term + 1} had no leader, or lost it again.` : '';
@@ -177,17 +179,19 @@ function checkElection(previousView: ClusterViewWithTime, input: TourInput): Ste
 function checkRestart(previousView: ClusterViewWithTime, input: TourInput): StepProgress {
   const { id, status } = at(listCrashed(previousView), 0);
   const node = findNode(input.view, id);
-  if (node?.state === 'crashed')
+  if (node?.state === 'crashed') {
     return createNodePrompt(
       `n${id} has lost its memory, but not its disk. Restart it, and watch its log.`,
       `restart n${id}`,
       id,
       'r',
     );
+  }
   const preconditionPrompt = findUnhealthyClusterPrompt(input);
   const [raftBeforeCrash, raft] = [status?.raft, node?.status?.raft];
-  if (preconditionPrompt !== undefined || raftBeforeCrash === undefined || raft === undefined)
+  if (preconditionPrompt !== undefined || raftBeforeCrash === undefined || raft === undefined) {
     return preconditionPrompt ?? { text: `n${id} is gone.` };
+  }
   return {
     pages: [
       `n${id} started as a follower, and read its persistent state from disk: its term, its vote and its log (Figure 2). It had crashed in ` +
@@ -221,15 +225,17 @@ function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput):
   const hasKeptRunning =
     oldLeader.state === 'running' && oldLeader.stateMs + CLOCK_SLACK_MS >= view.atMs - previousView.atMs;
   if (!hasKeptRunning || term !== previousView.term) return undefined;
-  if (listRunningVoters(view).filter((node) => !isInMinority(view, node)).length < view.quorum)
+  if (listRunningVoters(view).filter((node) => !isInMinority(view, node)).length < view.quorum) {
     return {
       text: `No side has a majority of ${view.quorum} nodes. Heal the network to try again.`,
       command: 'heal',
       hotkeys: 'h',
     };
+  }
   const leader = findLeader(view)?.raft;
-  if (role === 'leader' || leader === undefined)
+  if (role === 'leader' || leader === undefined) {
     return { text: `Waiting for n${oldLeader.id} to step down, and for the others to elect a leader.` };
+  }
   const entriesText =
     last.index > commit
       ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has not acknowledged those writes. ` +
@@ -247,8 +253,9 @@ function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput):
 
 function checkHeal(previousView: ClusterViewWithTime, input: TourInput): StepProgress {
   const { view } = input;
-  if (view.links.length > 0)
+  if (view.links.length > 0) {
     return { text: 'Heal the network, and watch the logs of the minority.', command: 'heal', hotkeys: 'h' };
+  }
   const preconditionPrompt = findUnhealthyClusterPrompt(input);
   if (preconditionPrompt !== undefined) return preconditionPrompt;
   const rejoinedNodes = listRunningVoters(previousView).filter((node) => isInMinority(previousView, node));
@@ -292,8 +299,9 @@ function checkIsolatedRead(previousView: ClusterViewWithTime, { view }: TourInpu
   const node = findNode(view, previousView.leader);
   if (node?.state !== 'running' || !isInMinority(view, node)) return undefined;
   const { id } = node;
-  if (listWaitingReads(node, 'x').length === 0)
+  if (listWaitingReads(node, 'x').length === 0) {
     return { text: `n${id} is cut off, but it still has the data. Ask it for x.`, command: `get x via n${id}` };
+  }
   const roleText = node.status?.raft.role === 'leader' ? 'It still believes that it leads' : 'It has stepped down';
   return {
     pages: [
@@ -337,8 +345,9 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
   const lastIndex = statusBefore.raft.last.index;
   // The follower may have stored a few more entries after its last report, so a longer log alone does not mean it has caught up.
   const compactedIndex = defined(findLeader(previousView), 'the leader of a healthy cluster').raft.first - 1;
-  if (node.status === undefined || node.status.raft.last.index < compactedIndex)
+  if (node.status === undefined || node.status.raft.last.index < compactedIndex) {
     return findFaultPrompt(input) ?? { text: `Waiting for n${id} to catch up.` };
+  }
   // Another node may have become the leader and sent the entries from its own log. They would then be in the follower's log.
   const { first } = node.status.raft;
   if (first <= lastIndex + 1) return findUnhealthyClusterPrompt(input);
@@ -395,8 +404,9 @@ function checkRecovery(previousView: ClusterViewWithTime, input: TourInput): Ste
   }
   const index = findCommitIndex(previousView);
   const leader = findLeader(view)?.raft;
-  if (leader === undefined || leader.commit < index)
+  if (leader === undefined || leader.commit < index) {
     return findFaultPrompt(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
+  }
   return {
     pages: [
       `A majority is back, and n${leader.id} became leader in term ${leader.term}. The log was committed up to index ${index} before the outage, and ` +

@@ -70,8 +70,9 @@ export class Tour {
       const isLast = this.#stepIndex === STEPS.length - 1 && this.#pages.length === 1;
       return { title, text: at(this.#pages, 0), nextAction: isLast ? 'finish' : 'next' };
     }
-    if (progress.command !== undefined || view.time?.isRunning !== false)
+    if (progress.command !== undefined || view.time?.isRunning !== false) {
       return { ...progress, title, nextAction: 'skip' };
+    }
     return {
       title,
       text: `${progress.text} Time is paused.`,

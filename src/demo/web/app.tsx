@@ -222,8 +222,9 @@ export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
       key === '' ||
       handler === undefined ||
       (target instanceof Element && target.closest(keyConsumerSelector) !== null)
-    )
+    ) {
       return;
+    }
     event.preventDefault();
     handler();
   });

@@ -79,9 +79,11 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
 /** Returns the time that a full circle stands for. All election timers share this scale, so the shortest arc ends first. */
 function findLongestTimeoutMs(trace: Trace): number {
   let longestMs = 0;
-  for (const { servers } of trace)
-    for (const { electionTimer: timer } of servers)
+  for (const { servers } of trace) {
+    for (const { electionTimer: timer } of servers) {
       if (timer !== undefined) longestMs = Math.max(longestMs, timer.deadlineMs - timer.startMs);
+    }
+  }
   return longestMs;
 }
 

@@ -73,8 +73,9 @@ export function Dialog(props: { name: DialogName | 'contents'; onClose: () => vo
         if (
           target === currentTarget ||
           (target instanceof Element && target.closest('.levels a, .contents a, .close') !== null)
-        )
+        ) {
           currentTarget.close();
+        }
       }}
     >
       <div className="dialog-title">

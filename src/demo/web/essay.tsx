@@ -102,8 +102,9 @@ function Place(props: {
       // A link may have been followed a moment ago, before the page has reacted to it.
       const { top = 0, bottom = 0 } = ref.current?.getBoundingClientRect() ?? {};
       if (top > innerHeight / 2 || bottom < innerHeight / 2) return;
-      if (location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1)))
+      if (location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1))) {
         history.replaceState(null, '', `#${name}`);
+      }
       onEnter(name);
     };
     const timer = isHere ? setTimeout(enter, SETTLE_MS) : undefined;

@@ -94,13 +94,16 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
 /** Describes what a server is doing or waiting for. */
 function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean): string {
   const { id, status, role, membership, votes, commitIndex, progress } = server;
-  if (status === 'crashed')
+  if (status === 'crashed') {
     return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log. The rest is volatile (Figure 2).';
+  }
   if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
-  if (role === 'preCandidate')
+  if (role === 'preCandidate') {
     return 'Before it increments its term, it asks the others whether it could win an election.';
-  if (role === 'candidate')
+  }
+  if (role === 'candidate') {
     return `It has counted the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority. So far it has ${describeAgreement(frame, id, votes)}.`;
+  }
   if (role === 'follower') {
     if (membership === 'learner') return 'A learner receives the log, but does not count towards a majority.';
     if (membership === 'none') return 'It is not in the configuration of the cluster.';

@@ -25,9 +25,11 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
     // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been solved.
-    if (isSolved && notice === '') scrollTo(0, 0);
-    else if (!isDiagramShown && (notice !== '' || hintCount > 0))
+    if (isSolved && notice === '') {
+      scrollTo(0, 0);
+    } else if (!isDiagramShown && (notice !== '' || hintCount > 0)) {
       feedbackRef.current?.scrollIntoView({ block: 'nearest' });
+    }
   }, [notice, hintCount, isSolved, isDiagramShown]);
   const { kind, lesson } = scene;
   const { question, hints, explanation } = lesson;
@@ -78,10 +80,11 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
 }
 
 function describeScene({ lesson }: Scene, diagram: DiagramContent | undefined): string {
-  if (diagram !== undefined)
+  if (diagram !== undefined) {
     return diagram.violatedProperty === undefined
       ? 'Space-time diagram'
       : `Safety check failed · Raft ${diagram.violatedProperty.section}`;
+  }
   if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
   return 'A simulated cluster';
 }

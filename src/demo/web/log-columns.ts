@@ -38,8 +38,9 @@ export function findRemovedEntries(trace: Trace, frameIndex: number): readonly R
       if (earlierState === undefined) break;
       const cause = earlierState.status === 'crashed' || laterState.status === 'crashed' ? 'lost' : 'overwritten';
       for (const entry of earlierState.log === laterState.log ? [] : earlierState.log) {
-        if (lacksEntry(laterState, entry) && lacksEntry(server, entry) && !removedByIndex.has(entry.index))
+        if (lacksEntry(laterState, entry) && lacksEntry(server, entry) && !removedByIndex.has(entry.index)) {
           removedByIndex.set(entry.index, { ...entry, server: server.id, cause });
+        }
       }
       laterState = earlierState;
     }

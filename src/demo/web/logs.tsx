@@ -210,8 +210,9 @@ function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { 
   const removedEntry = removedEntries.find((each) => each.index === index);
   const outlineClass = incomingEntries.some((each) => each.index === index) ? 'arriving' : '';
   const isCommitted = index <= server.commitIndex && server.status !== 'crashed';
-  if (entry === undefined && removedEntry === undefined)
+  if (entry === undefined && removedEntry === undefined) {
     return <div className={`cell ${outlineClass}`}>{outlineClass && <span>in flight</span>}</div>;
+  }
   return (
     <>
       {entry !== undefined && (

@@ -60,7 +60,8 @@ async function animate(): Promise<void> {
 player.subscribe(() => {
   if (player.view.isPlaying && !isAnimating) void animate();
 });
-for (const event of ['pointerdown', 'pointermove', 'keydown', 'wheel'])
+for (const event of ['pointerdown', 'pointermove', 'keydown', 'wheel']) {
   addEventListener(event, () => player.resetIdleTimer(), { passive: true });
+}
 addEventListener('hashchange', openCurrentUrl);
 openCurrentUrl();

@@ -53,8 +53,9 @@ function isRepeating(trace: Trace, atMs: number): boolean {
   const getServers = (agoMs: number): Frame['servers'] => trace[findFrameIndex(trace, atMs - agoMs)]?.servers ?? [];
   const [present, recent, earlier] = [getServers(0), getServers(SKIP_AFTER_MS), getServers(2 * SKIP_AFTER_MS)];
   const frames = trace.slice(findFrameIndex(trace, atMs - SKIP_AFTER_MS) + 1, findFrameIndex(trace, atMs) + 1);
-  if (summarizeProgress(present) !== summarizeProgress(recent) || frames.some(({ events }) => events.length > 0))
+  if (summarizeProgress(present) !== summarizeProgress(recent) || frames.some(({ events }) => events.length > 0)) {
     return false;
+  }
   const wasStalled = summarizeProgress(recent) === summarizeProgress(earlier);
   return present.every(({ role, currentTerm, electionTimer }, i) => {
     const wasFailing = wasStalled && (role === 'preCandidate' || recent[i]?.currentTerm !== earlier[i]?.currentTerm);
@@ -77,12 +78,14 @@ export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): nu
     const flightMs = Math.min(...messages.map(({ dueMs = 0, sentMs }) => Math.max(2, dueMs - sentMs)));
     return Math.min(EMPTY_NETWORK_FACTOR, flightMs / FLIGHT_MS / DEFAULT_SPEED);
   };
-  if (!messagesInFlight.every(isRoutine))
+  if (!messagesInFlight.every(isRoutine)) {
     return chosenSpeed * chooseFactor(messagesInFlight.filter((each) => !isRoutine(each)));
+  }
   const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
   // A message counts when it arrives, so that retries across a cut link do not slow playback down.
   const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable({ ...frame, sent: [] }, recentFrames[i - 1]));
-  if (messagesInFlight.length > 0)
+  if (messagesInFlight.length > 0) {
     return chosenSpeed * (isQuiet ? EMPTY_NETWORK_FACTOR : Math.max(1, chooseFactor(messagesInFlight)));
+  }
   return chosenSpeed * (isQuiet ? QUIET_FACTOR : EMPTY_NETWORK_FACTOR);
 }

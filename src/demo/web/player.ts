@@ -155,8 +155,9 @@ export class Player {
     return this.#withRun(async (currentRun, scene) => {
       const action = parseStudentCommand(command);
       const { nowMs, isPlaying } = this.view;
-      if (!isAllowed(scene, command))
+      if (!isAllowed(scene, command)) {
         throw new OxideError('bad_request', 'That command is not available in this lesson');
+      }
       if (nowMs < currentRun.preludeEndMs) {
         this.#update({ nowMs: currentRun.preludeEndMs });
         throw new OxideError(
@@ -165,8 +166,9 @@ export class Player {
         );
       }
       const commands = currentRun.commands.filter(({ atMs }) => atMs <= nowMs);
-      if (commands.length >= COMMANDS_MAX)
+      if (commands.length >= COMMANDS_MAX) {
         throw new OxideError('too_large', 'This run has reached its limit of moves. Reset it to continue');
+      }
       const run = nowMs < currentRun.nowMs ? await this.#load(scene, { commands, endMs: nowMs }) : currentRun;
       this.#update({ lastOutcome: '' });
       const level = isLevel(scene.lesson) && !this.view.isSolved ? scene.lesson : undefined;
@@ -211,12 +213,14 @@ export class Player {
       const hasMetGoals = (): boolean => this.#meetsGoals(run, scene);
       for (const action of [...solution, 'run 3s'].map(parseAction)) {
         if (hasMetGoals() || (action.kind !== 'runFor' && run.commands.length >= hintCount - hints.length)) break;
-        if (action.kind !== 'runFor') await this.#perform(run, action);
-        else
+        if (action.kind !== 'runFor') {
+          await this.#perform(run, action);
+        } else {
           await run.advance(
             action.ms,
             () => hasMetGoals() || (action.until !== undefined && run.executor.isConditionMet(action.until)),
           );
+        }
       }
       const moves = run.commands.map(({ text }) => `\`${text}\``).join(', ');
       this.#showLatestState(run, { notice: `The solution begins: ${moves}.` });
@@ -236,8 +240,9 @@ export class Player {
       await this.#load(restoreDisabledRule(scene), { commands, endMs }, { notice, isOwnRun: false });
       // The student may have made a move `EVENT_MARGIN_MS` after the event that the notice describes, and that move would hide
       // the event's effect. The view therefore stops halfway between the event and the move.
-      if (ruleEffect !== undefined)
+      if (ruleEffect !== undefined) {
         this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + EVENT_MARGIN_MS / 2) });
+      }
     });
   }
 
@@ -304,8 +309,9 @@ export class Player {
   tick(elapsedMs: number, budgetMs = TICK_MS_MAX / 4): Promise<void> {
     return this.#withRun(async (run, scene) => {
       this.#idleMs += elapsedMs;
-      if (this.#idleMs >= IDLE_MS)
+      if (this.#idleMs >= IDLE_MS) {
         return this.#update({ isPlaying: false, notice: 'Paused after a minute without input.' });
+      }
       const deadlineMs = performance.now() + budgetMs;
       for (let remainingMs = Math.min(elapsedMs, TICK_MS_MAX); remainingMs > 0.01 && this.view.isPlaying;) {
         const speed = chooseSpeed(this.view.trace, this.view.nowMs, this.view.speed);
@@ -328,10 +334,12 @@ export class Player {
   async #advance(run: Run, scene: Scene, ms: number): Promise<void> {
     const { nowMs, endMs, isSolved } = this.view;
     if (nowMs < endMs) return this.#update({ nowMs: Math.min(endMs, nowMs + ms) });
-    if (nowMs + STEP_MS_MAX >= RUN_MS_MAX)
+    if (nowMs + STEP_MS_MAX >= RUN_MS_MAX) {
       return this.#update({ isPlaying: false, notice: 'This run has reached its time limit. Reset it to continue.' });
-    if (isLevel(scene.lesson) && !isSolved)
+    }
+    if (isLevel(scene.lesson) && !isSolved) {
       this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
+    }
     let reason: string | undefined;
     // Evaluating goals is slow. They were unmet when the present state was shown, unless a stop has held that state back.
     const mayBeSolved = (): boolean => !isSolved && (run.nowMs > endMs || this.view.stop !== undefined);

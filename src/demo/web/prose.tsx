@@ -23,12 +23,13 @@ export function formatText(text: string): ReactNode {
     if (i % 2 === 0) return part;
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
-    if (!/^term/i.test(part))
+    if (!/^term/i.test(part)) {
       return (
         <a key={i} target="_blank" rel="noreferrer" {...(part.startsWith('thesis') ? THESIS : PAPER)}>
           {part}
         </a>
       );
+    }
     return (
       <span key={i} className="term" style={createTermStyle(Number(part.slice('term '.length)))}>
         {part}

@@ -35,11 +35,12 @@ const EFFECT_SLICE_MS = 0.5;
 export function parseStudentCommand(text: string): Action {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
-  if (isOmittedFromCommandLog(parsed.action))
+  if (isOmittedFromCommandLog(parsed.action)) {
     throw new OxideError(
       'bad_request',
       'Only commands that change the cluster are allowed here. Use the timeline to control time',
     );
+  }
   return parsed.action;
 }
 
@@ -150,8 +151,9 @@ export class Run {
       });
     }
     const advanceTo = async (atMs: number): Promise<void> => {
-      while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted)
+      while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted) {
         await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
+      }
       signal.throwIfAborted();
     };
     for (const { atMs, text } of playthrough.commands) {
@@ -180,13 +182,15 @@ function showsEffect(action: Action, frames: Trace): boolean {
   }
   if (kind === 'timeout') return servers.some((server, i) => server.id === action.node && server !== start.servers[i]);
   // A message that is delivered by hand is due at once, and stays pending until its receiver has processed it.
-  if (kind === 'message')
+  if (kind === 'message') {
     return !pending.some(({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) <= start.atMs);
+  }
   if (kind !== 'request' && kind !== 'change') return true;
   if (frames.some(({ events }) => events[0]?.kind === 'response')) return true;
   // A read adds no entry. The server asks the leader, or the leader asks the followers.
-  if (kind === 'request' && action.request.kind === 'get')
+  if (kind === 'request' && action.request.kind === 'get') {
     return frames.some(({ sent }) => sent.some((message) => message.kind === 'request'));
+  }
   return servers.some(({ role, log, snapshot }, i) => {
     const before = start.servers[i];
     const hasNewSnapshot = snapshot?.lastIncludedIndex !== before?.snapshot?.lastIncludedIndex;

@@ -63,13 +63,15 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     action.kind === 'command' ? [{ atMs: position.atMs, text: action.text }] : [],
   );
   const endMs = recordedRun.position.atMs;
-  if (commands.length > COMMANDS_MAX || endMs > RUN_MS_MAX)
+  if (commands.length > COMMANDS_MAX || endMs > RUN_MS_MAX) {
     throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
-  if (!isRunWithoutScene)
+  }
+  if (!isRunWithoutScene) {
     return {
       scene: recordedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
       sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment),
     };
+  }
   const { extensions: _, ...freePlay } = FREE_PLAY;
   const { position: _end, ...runSetup } = recordedRun;
   const lesson = { ...freePlay, ...runSetup, title: 'A shared run' };
@@ -117,8 +119,9 @@ export function restoreDisabledRule(scene: Scene): Scene {
 
 async function findScene(urlFragment: string): Promise<Scene> {
   if (urlFragment === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson: FREE_PLAY };
-  if (isLevelFragment(urlFragment))
+  if (isLevelFragment(urlFragment)) {
     return { kind: 'level', name: LINKED_LEVEL_NAME, urlFragment, lesson: await parseLevelFragment(urlFragment) };
+  }
 
   const section = SECTIONS.find(({ name }) => name === urlFragment);
   if (section !== undefined) {
@@ -129,7 +132,8 @@ async function findScene(urlFragment: string): Promise<Scene> {
   }
 
   const lesson = LEVELS.find(({ name }) => name === urlFragment);
-  if (lesson === undefined)
+  if (lesson === undefined) {
     throw new OxideError('bad_request', `There is no page or level "${urlFragment.slice(0, 40)}"`);
+  }
   return { kind: 'level', name: lesson.name, urlFragment: lesson.name, lesson };
 }

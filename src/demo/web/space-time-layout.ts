@@ -122,9 +122,11 @@ function collectLaneEvents(
       else bands.set(id, (getOrCreateEvent(frameIndex, id).band = { kind, firstTerm, lastTerm: firstTerm }));
     }
   }
-  for (const entry of entries)
-    for (const { frameIndex, server } of listEvents(history, 'appended', entry))
+  for (const entry of entries) {
+    for (const { frameIndex, server } of listEvents(history, 'appended', entry)) {
       if (frameIndex >= startFrame) getOrCreateEvent(frameIndex, server.id).entryBoxes.push({ entry, position: 0 });
+    }
+  }
   const serverIds = [...bands.keys()].toSorted((a, b) => a - b);
   const callouts = steps.map((step, i) => {
     const nearestSide = Math.sign(serverIds.indexOf(step.server.id) - (serverIds.length - 1) / 2);
@@ -203,7 +205,8 @@ export function layOutDiagram(
   const parts = collectLaneEvents(content, deliveries);
   // A binary search finds the widest gap that fits.
   let gap = 2;
-  for (let step = 32; step >= 0.25; step /= 2)
+  for (let step = 32; step >= 0.25; step /= 2) {
     if (placeLaneEvents(parts, gap + step, isVertical) <= length) gap += step;
+  }
   return { ...parts, length: Math.max(length, placeLaneEvents(parts, gap, isVertical)) };
 }

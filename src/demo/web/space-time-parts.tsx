@@ -107,7 +107,7 @@ function LaneBand(props: {
 }): ReactNode {
   const { geometry, id, band, start, end, labelLength } = props;
   const { toPoint, isPhone } = geometry;
-  if (band.kind === 'crashed')
+  if (band.kind === 'crashed') {
     return (
       <g>
         <Line from={toPoint(id, start + 22)} to={toPoint(id, end)} className="down" />
@@ -119,6 +119,7 @@ function LaneBand(props: {
         )}
       </g>
     );
+  }
   const [isLeader, isRange, terms] = [band.kind === 'leader', band.firstTerm !== band.lastTerm, formatTerms(band)];
   const offset = (isLeader ? 23 : 7) + (isPhone ? 4 : 0);
   const fullLabel = `${isRange ? 'terms' : 'term'} ${terms}`;
@@ -252,7 +253,7 @@ export function FinalLogs({
             )}
             {logIndexes.map((index) => {
               const [entry, point] = [findEntry(server, index), toPoint(id, getCellPosition(index))];
-              if (entry === undefined)
+              if (entry === undefined) {
                 return (
                   index <= snapshotIndex && (
                     <Label key={index} at={point}>
@@ -260,6 +261,7 @@ export function FinalLogs({
                     </Label>
                   )
                 );
+              }
               const box = { point, width, term: entry.term, command: shortenCommand(entry.command, isPhone) };
               return <EntryBox key={index} {...box} height={38} isCommitted={index <= commitIndex} />;
             })}

@@ -101,13 +101,15 @@ function SymbolLegend({ arrows, laneEvents }: DiagramGeometry): ReactNode {
   const symbols = new Map<string, ReactNode>();
   symbols.set('currentTerm', <text className="in-color">2</text>);
   symbols.set('leader', <SvgIcon name="leader" color="var(--c)" />);
-  for (const { message } of arrows)
+  for (const { message } of arrows) {
     if (message.kind === 'request') symbols.set(message.rpc, <SmallGlyph {...message} at={[0, 0]} />);
+  }
   symbols.set('reply', <path d="M-10 0H10" className="line reply" />);
   symbols.set('new entry', <Box width={20} height={14} rx={4} className="chip" />);
   symbols.set('known there as committed', <Box width={20} height={14} rx={4} fill="var(--c)" />);
-  if (laneEvents.some(({ cutPeers }) => cutPeers !== undefined))
+  if (laneEvents.some(({ cutPeers }) => cutPeers !== undefined)) {
     symbols.set('cut links', <path d="M-10 0H10" className="line cut" />);
+  }
   return Array.from(symbols, ([name, symbol]) => (
     <span key={name}>
       <InlineSvg>{symbol}</InlineSvg>

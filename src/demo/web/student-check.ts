@@ -70,11 +70,12 @@ export async function* checkAsStudent(
       () => 'the solution',
       () => playScript(player, level, level.solution),
     );
-    for (const [i, { actions, text }] of level.wrongAttempts.entries())
+    for (const [i, { actions, text }] of level.wrongAttempts.entries()) {
       yield await check(
         () => `the attempt in line ${level.lineNumbers.wrongAttempts[i]}`,
         () => playScript(player, level, actions, text),
       );
+    }
     const random = new Random(level.name);
     await player.open(fragment);
     const sample = <T>(items: readonly T[], part: number): T[] => items.filter(() => random.chance(part));
@@ -121,8 +122,9 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
         throw new StudentProblem(`ends without ${expectation}: "${player.view.notice || 'Solved'}"`);
       }
       waitMs += await pressRun(player, pauseAtMs);
-      if (waitMs > WAIT_MS_MAX)
+      if (waitMs > WAIT_MS_MAX) {
         throw new StudentProblem(`makes the student wait more than ${WAIT_MS_MAX / 1000} s for ${expectation}`);
+      }
       longestWaitMs = Math.max(longestWaitMs, waitMs);
       checkNotice(player, level);
     }
@@ -131,8 +133,9 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
     const action = parseAction(line);
     const { view } = player;
     if (view.isSolved) break;
-    if (action.kind !== 'runFor') await makeMove(player, level, line);
-    else {
+    if (action.kind !== 'runFor') {
+      await makeMove(player, level, line);
+    } else {
       const { until, ms } = action;
       const isOver = (): boolean =>
         until === undefined
@@ -154,8 +157,9 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
 /** Plays `moves`, and then presses Run until the run has ended. If `moves` is empty, random moves are added to it and played. */
 async function playMoves(player: Player, level: Level, moves: string[], random: Random): Promise<string> {
   const runOnce = async (): Promise<void> => {
-    if ((await pressRun(player)) > SILENCE_MS_MAX)
+    if ((await pressRun(player)) > SILENCE_MS_MAX) {
       throw new StudentProblem(`runs for ${SILENCE_MS_MAX / 1000} s without a word`);
+    }
     checkNotice(player, level);
   };
   const count = moves.length > 0 ? moves.length : random.pick([4, 6, 8, 10]);
@@ -164,8 +168,9 @@ async function playMoves(player: Player, level: Level, moves: string[], random: 
     await (move === RUN_ONCE ? runOnce() : makeMove(player, level, move));
   }
   for (let i = 0; !player.view.isSolved && !hasEnded(player); i++) {
-    if (i === PAUSES_MAX)
+    if (i === PAUSES_MAX) {
       throw new StudentProblem(`pauses ${PAUSES_MAX} times without ending: "${player.view.notice}"`);
+    }
     await runOnce();
   }
   await checkDeadEnd(player, level);
@@ -189,8 +194,9 @@ async function pressRun(player: Player, pauseAtMs = Infinity): Promise<number> {
     player.setPlaying(true);
     player.view.isPlaying && player.view.nowMs < pauseAtMs && waitMs <= SILENCE_MS_MAX;
     waitMs += FRAME_MS
-  )
+  ) {
     await player.tick(FRAME_MS, Infinity);
+  }
   return waitMs;
 }
 
@@ -205,17 +211,21 @@ export function checkNotice(
   const shownText = isSolved ? level.explanation : notice;
   for (const [, id, rest = ''] of shownText.replaceAll(/\*\*| (?:still|now)\b/g, '').matchAll(STATEMENT)) {
     const server = trace.at(-1)?.servers.find((each) => each.id === Number(id));
-    for (const [claim, holds] of CLAIMS)
-      if (claim.test(rest) && (server === undefined || !holds(server, claim.exec(rest)?.[1])))
+    for (const [claim, holds] of CLAIMS) {
+      if (claim.test(rest) && (server === undefined || !holds(server, claim.exec(rest)?.[1]))) {
         throw new StudentProblem(`shows "${shownText}" while "n${id} ${rest}" is false`);
+      }
+    }
   }
   if (isSolved) return;
   const feedback = [...level.wrongAttempts, ...level.nearMisses].filter(({ text }) => notice.includes(text));
-  if (needsAdvice && feedback.length === 0 && !/\bmove\b/.test(notice) && !notice.endsWith(GOOD_MOMENT_HINT))
+  if (needsAdvice && feedback.length === 0 && !/\bmove\b/.test(notice) && !notice.endsWith(GOOD_MOMENT_HINT)) {
     throw new StudentProblem(`pauses without saying what to do next: "${notice}"`);
+  }
   const isMet = (goals: readonly string[]): boolean => parseGoals({ goals }).every((it) => executor.isConditionMet(it));
-  if (feedback.length > 0 && !feedback.some(({ conditions }) => isMet(conditions)))
+  if (feedback.length > 0 && !feedback.some(({ conditions }) => isMet(conditions))) {
     throw new StudentProblem(`shows "${notice}" while its conditions do not hold`);
+  }
 }
 
 /** If the page has announced a dead end, runs on, and checks that the goals stay unmet and that nobody is elected. */
@@ -234,8 +244,9 @@ async function checkDeadEnd({ view: { notice }, executor }: Player, level: Level
   if (
     (await executor.time.runFor(RUN_ON_MS, () => describeState() !== state || (isElecting() && isSolved()))) ||
     isSolved()
-  )
+  ) {
     throw new StudentProblem(
       `shows "${notice}", but running on ${isSolved() ? 'solves the level' : 'changes a leader or a log'}`,
     );
+  }
 }

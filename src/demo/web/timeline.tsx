@@ -147,8 +147,9 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
       const { id, role, status, currentTerm: term } = server;
       const previousState = previousFrame?.servers.find((each) => each.id === id) ?? server;
       if (term > (terms.at(-1)?.term ?? 0)) terms.push({ term, atMs });
-      if (role === 'leader' && previousState.role !== 'leader')
+      if (role === 'leader' && previousState.role !== 'leader') {
         markers.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
+      }
       if (status === previousState.status) continue;
       if (status === 'crashed') markers.push({ atMs, icon: 'cross', text: `n${id} crashes` });
       else if (status === 'frozen') markers.push({ atMs, icon: 'pause', text: `n${id} freezes` });
@@ -171,9 +172,11 @@ function spreadMarkers(
   for (const marker of markers) {
     const last = placedMarkers.at(-1);
     const positionMs = Math.max(marker.atMs, (last?.positionMs ?? -Infinity) + gapMs);
-    if (last === undefined || positionMs <= Math.min(maxMs, marker.atMs + gapMs * 1.01))
+    if (last === undefined || positionMs <= Math.min(maxMs, marker.atMs + gapMs * 1.01)) {
       placedMarkers.push({ ...marker, positionMs });
-    else placedMarkers[placedMarkers.length - 1] = { ...last, text: `${last.text}; ${marker.text}` };
+    } else {
+      placedMarkers[placedMarkers.length - 1] = { ...last, text: `${last.text}; ${marker.text}` };
+    }
   }
   return placedMarkers;
 }

@@ -127,14 +127,16 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
     const isOptional = field.kind === 'optional';
     const value = compile(isOptional ? field.value : field);
     readers[name] = { ...value, value };
-    if (field.kind === 'bit') bitFieldNames.push(name);
-    else
+    if (field.kind === 'bit') {
+      bitFieldNames.push(name);
+    } else {
       valueFields.push({
         name,
         encoding: value,
         presenceBit: isOptional ? nextPresenceBit : 0,
         alwaysHasKey: !isOptional || field.missingAs === 'undefined',
       });
+    }
     if (isOptional) nextPresenceBit *= 2;
   }
   const optionalFields = valueFields.filter(({ presenceBit }) => presenceBit > 0);
@@ -152,8 +154,9 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
         for (const { name, presenceBit } of optionalFields) if (value[name] !== undefined) presentBits |= presenceBit;
         writer.byte(presentBits);
       }
-      for (const { name, encoding, presenceBit } of valueFields)
+      for (const { name, encoding, presenceBit } of valueFields) {
         if ((presentBits & presenceBit) === presenceBit) encoding.write(writer, value[name]);
+      }
       if (bitFieldMask === 0) return;
       let setBits = 0;
       for (let i = 0; i < bitFieldNames.length; i++) if (value[at(bitFieldNames, i)] === true) setBits |= 1 << i;

@@ -76,8 +76,9 @@ export function convertInteger(
   integer: number | bigint,
 ): unknown {
   if (schema.kind === 'natural') return integer >= schema.min && integer <= schema.max ? integer : undefined;
-  if (schema.kind === 'bigInteger')
+  if (schema.kind === 'bigInteger') {
     return schema.isSigned ? BigInt.asIntN(64, BigInt(integer)) : BigInt.asUintN(64, BigInt(integer));
+  }
   if (schema.kind === 'enumeration') {
     const number = typeof integer === 'number' ? integer | 0 : Number(BigInt.asIntN(32, integer));
     return schema.names[number] ?? (schema.isOpen ? number : undefined);

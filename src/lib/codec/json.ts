@@ -171,9 +171,11 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
 
 /** Yields the JSON text of a value in pieces. Only a piece that is a single string can be large. */
 export function* stringifyInPieces(schema: SchemaNode, value: unknown): Generator<string, void, undefined> {
-  if (!isLarge(value)) yield JSON.stringify(compile(schema).toJson(value));
-  else if (schema.kind === 'recursive') yield* stringifyInPieces(schema.inner(), value);
-  else if (schema.kind === 'array' && Array.isArray(value)) {
+  if (!isLarge(value)) {
+    yield JSON.stringify(compile(schema).toJson(value));
+  } else if (schema.kind === 'recursive') {
+    yield* stringifyInPieces(schema.inner(), value);
+  } else if (schema.kind === 'array' && Array.isArray(value)) {
     let text = '[';
     for (const [i, item] of value.entries()) {
       if (i > 0) text += ',';
@@ -192,7 +194,9 @@ export function* stringifyInPieces(schema: SchemaNode, value: unknown): Generato
       yield* stringifyInPieces(valueSchema, value[name]);
     }
     yield '}';
-  } else yield JSON.stringify(compile(schema).toJson(value));
+  } else {
+    yield JSON.stringify(compile(schema).toJson(value));
+  }
 }
 
 export interface JsonCodec<T> {

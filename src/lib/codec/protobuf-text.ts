@@ -63,8 +63,9 @@ function formatFields(schema: SchemaNodeOfKind<'struct'>, scope: Scope): readonl
   return describeFields(schema).descriptors.map(
     ({ name, number, valueSchema, repeatedSchema, defaultValue, isRequired }) => {
       const suffix = ` ${toSnakeCase(name)} = ${number};`;
-      if (repeatedSchema !== undefined)
+      if (repeatedSchema !== undefined) {
         return `repeated ${compileType(repeatedSchema.item)(name.replace(/s$/, ''), scope)}${suffix}`;
+      }
       const label = defaultValue === undefined && !isRequired ? 'optional ' : '';
       return `${label}${compileType(valueSchema)(name, scope)}${suffix}`;
     },

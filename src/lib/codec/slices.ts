@@ -23,10 +23,13 @@ function estimateBytes(value: unknown): number {
   if (typeof value !== 'object' || value === null) return typeof value === 'string' ? value.length : 0;
   if (ArrayBuffer.isView(value)) return value.byteLength;
   let bytes = 0;
-  if (Array.isArray(value))
+  if (Array.isArray(value)) {
     for (let i = 0; i < value.length && bytes <= LARGE_BYTES; i++) bytes += FIELD_BYTES + estimateBytes(value[i]);
+  }
   // This loop is several times faster than `Object.values`, and every response passes through it.
-  else if (isObject(value)) for (const name in value) bytes += FIELD_BYTES + estimateBytes(value[name]);
+  else if (isObject(value)) {
+    for (const name in value) bytes += FIELD_BYTES + estimateBytes(value[name]);
+  }
   if (bytes > LARGE_BYTES) largeValues.add(value);
   return bytes;
 }

@@ -240,8 +240,9 @@ export class Http2Connection {
     checkProtocol(bytes.length <= FIELDS_BYTES_MAX, Http2Code.enhanceYourCalm, 'Field block is too large');
     const firstFrameFlags = partialBlock?.flags ?? flags;
     this.#partialBlock = (flags & Flag.endHeaders) === 0 ? { id, flags: firstFrameFlags, bytes } : undefined;
-    if (this.#partialBlock === undefined)
+    if (this.#partialBlock === undefined) {
       this.#handleFields(id, (firstFrameFlags & Flag.endStream) !== 0, this.#fieldReader.read(bytes));
+    }
   }
 
   /** Handles the header fields or trailers of a request or a response. */

@@ -58,8 +58,9 @@ export class FieldReader {
     for (const cached of this.#cache) if (equalBytes(cached.block, block)) return cached.fields;
     const fields = this.#decodeBlock(block);
     const { length } = this.#cache;
-    if (this.#isCacheable && block.length <= CACHED_BLOCK_BYTES_MAX)
+    if (this.#isCacheable && block.length <= CACHED_BLOCK_BYTES_MAX) {
       this.#cache[length < CACHED_BLOCKS_MAX ? length : 0] = { block: Uint8Array.from(block), fields };
+    }
     return fields;
   }
 
@@ -124,8 +125,9 @@ export class FieldReader {
   }
 
   #evict(): void {
-    while (this.#tableBytes > this.#tableBytesMax)
+    while (this.#tableBytes > this.#tableBytesMax) {
       this.#tableBytes -= getFieldSize(defined(this.#table.shift(), 'oldest field'));
+    }
   }
 
   /** Reads an integer with a prefix of `bits` bits (§5.1). */

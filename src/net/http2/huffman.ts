@@ -12,10 +12,13 @@ const END_OF_STRING = 256;
 /** Maps each code, as a string of 0 and 1, to its byte. The code is canonical, that is, ordered by length and then by byte. */
 const BYTE_BY_CODE: Map<string, number> = new Map();
 let code = 0;
-for (let bits = 1; bits <= 30; bits++, code *= 2)
-  for (let byte = 0; byte <= END_OF_STRING; byte++)
-    if (Number.parseInt(CODE_LENGTHS.charAt(byte), 36) === bits)
+for (let bits = 1; bits <= 30; bits++, code *= 2) {
+  for (let byte = 0; byte <= END_OF_STRING; byte++) {
+    if (Number.parseInt(CODE_LENGTHS.charAt(byte), 36) === bits) {
       BYTE_BY_CODE.set((code++).toString(2).padStart(bits, '0'), byte);
+    }
+  }
+}
 
 /** Each state of the decoder is an incomplete code. This maps the incomplete code to the number of its state. */
 const STATES: Map<string, number> = new Map([['', 0]]);
@@ -24,7 +27,7 @@ const STATES: Map<string, number> = new Map([['', 0]]);
  * state` if no code is complete. Four bits never complete two codes.
  */
 const TRANSITIONS: number[] = [];
-for (const prefix of STATES.keys())
+for (const prefix of STATES.keys()) {
   for (let bits = 0; bits < 16; bits++) {
     let [pendingBits, byte] = [prefix, -1];
     for (const bit of bits.toString(2).padStart(4, '0')) {
@@ -35,6 +38,7 @@ for (const prefix of STATES.keys())
     if (!STATES.has(pendingBits)) STATES.set(pendingBits, STATES.size);
     TRANSITIONS.push(512 * (STATES.get(pendingBits) ?? 0) + byte + 1);
   }
+}
 /** The states in which a string may end. The last byte of a string is padded with up to seven 1 bits. */
 const FINAL_STATES = ['', '1', '11', '111', '1111', '11111', '111111', '1111111'].map((ones) => STATES.get(ones));
 

@@ -195,8 +195,9 @@ export class Http2Stream {
    */
   #copyRestOfFirstChunk(): void {
     const [firstChunk] = this.#unsentChunks;
-    if (firstChunk !== undefined && firstChunk.byteOffset > firstChunk.length)
+    if (firstChunk !== undefined && firstChunk.byteOffset > firstChunk.length) {
       this.#unsentChunks[0] = new Uint8Array(firstChunk);
+    }
   }
 
   #notifyEnd(): void {

@@ -145,7 +145,8 @@ export class Checkpoints {
 /** @throws CorruptionError if the configuration in the checkpoint is invalid */
 export function parseSnapshotConfig(meta: SnapshotFields): Config {
   const config = tryValidate(CONFIG_VALIDATOR, meta['config']);
-  if (config === undefined)
+  if (config === undefined) {
     throw new CorruptionError(`Cannot read snapshot ${meta.index}: its configuration is invalid`);
+  }
   return config;
 }

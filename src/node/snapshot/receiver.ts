@@ -94,8 +94,9 @@ export class SnapshotReceiver {
     const incoming = this.incoming;
     if (incoming === undefined || incoming.isVerified) return undefined;
     const { checkpoint, position } = incoming;
-    if (!view.needsSnapshot(position.index)) this.discardUnverified();
-    else if (checkpoint.isComplete) {
+    if (!view.needsSnapshot(position.index)) {
+      this.discardUnverified();
+    } else if (checkpoint.isComplete) {
       const { kind } = checkpoint.verify();
       if (kind === 'valid') {
         this.incoming = { ...incoming, isVerified: true };
@@ -151,8 +152,9 @@ export class SnapshotReceiver {
     if (
       currentSnapshot?.isVerified === true ||
       (currentSnapshot?.term === term && currentSnapshot.transferId > transferId)
-    )
+    ) {
       return undefined;
+    }
     this.suspend();
     const checkpoint = this.#checkpoints.receive(identity);
     this.incoming = { from, term, transferId, position, checkpoint, isVerified: false };

@@ -189,8 +189,9 @@ export class SnapshotSender {
       outgoing.isInstalled = true;
       return;
     }
-    if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_TRANSFERS_MAX)
+    if (end.outcome === 'damaged' && ++outgoing.damagedCount < DAMAGED_TRANSFERS_MAX) {
       return this.#restart(outgoing, nowMs);
+    }
     outgoing.rejection = { reason: REJECTION_REASONS[end.outcome], untilMs: nowMs + REJECTION_DELAY_MS };
   }
 

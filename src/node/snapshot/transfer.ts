@@ -75,8 +75,11 @@ export class SnapshotTransfer {
       const result = this.receiver.advance(this.#receiverView);
       if (result === undefined) {
         if (this.receiver.isVerifying) this.#node.env.wake();
-      } else if ('verified' in result) this.#passToCore(result.verified, nowMs);
-      else this.#sendEnd(result);
+      } else if ('verified' in result) {
+        this.#passToCore(result.verified, nowMs);
+      } else {
+        this.#sendEnd(result);
+      }
     });
   }
 
@@ -111,12 +114,13 @@ export class SnapshotTransfer {
     const { term, first } = raft.status;
     const snapshot = { position, logBase: first - 1, open: () => checkpoints.openSource() };
     this.#trySending(() => {
-      if (this.sender.start(peer, term, snapshot, nowMs))
+      if (this.sender.start(peer, term, snapshot, nowMs)) {
         this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`, {
           kind: 'snapshotSent',
           to: peer,
           index: position.index,
         });
+      }
     });
   }
 
@@ -135,8 +139,9 @@ export class SnapshotTransfer {
     // accepts log entries (replicate mode).
     const laggingPeers = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
     // A follower that accepts entries has installed its snapshot, even if its `snapshotEnd` message has not arrived yet.
-    for (const [peer, index] of this.sender.indexesBeingSent)
+    for (const [peer, index] of this.sender.indexesBeingSent) {
       if (!laggingPeers.has(peer)) this.#retention.recordSnapshotInstalled(peer, index, nowMs);
+    }
     const isNeeded = (peer: NodeId, transferTerm: number): boolean => transferTerm === term && laggingPeers.has(peer);
     const { parts, endedTransfers } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
@@ -188,8 +193,9 @@ export class SnapshotTransfer {
       this.#node.logEvent(1, 'storage', `writes a new snapshot to replace a damaged one: ${error.message}`);
     }
     this.sender.clear();
-    for (const { id, mode } of raft.status.peers)
+    for (const { id, mode } of raft.status.peers) {
       if (mode === 'snapshot') raft.step(nowMs, { kind: 'snapshotSent', peer: id, ok: false });
+    }
   }
 
   #handlePart(from: NodeId, part: EnvelopeOf<'snapshotPart'>, nowMs: number): void {

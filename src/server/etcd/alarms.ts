@@ -28,9 +28,10 @@ export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, 
     memberIds = [memberID];
   } else if (action === 'DEACTIVATE') {
     if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) memberIds = [memberID];
-  } else if (alarm === 'NONE' || alarm === 'NOSPACE')
+  } else if (alarm === 'NONE' || alarm === 'NOSPACE') {
     return readStatus(context, output, ({ raft, storage }) =>
       respondWith([...new Set([...(raisedAlarms ?? []), ...(storage === 'full' ? [BigInt(raft.id)] : [])])]),
     );
+  }
   respondWith(memberIds);
 });

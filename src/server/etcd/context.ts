@@ -201,9 +201,11 @@ export class Context {
     const { timeoutMs, isInternal } = caller;
     const options = { forward: this.forward, timeoutMs, retryInNodeSession: this.forward, isInternal };
     const onReply = (reply: Reply): void => {
-      if (reply.kind === 'done')
+      if (reply.kind === 'done') {
         this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, onResult);
-      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
+      } else {
+        caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
+      }
     };
     if (caller.admission === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
     else caller.admission.submit(this.service, createWriteRequest(operation), options, onReply, operation);
@@ -218,9 +220,11 @@ export class Context {
   ): void {
     const request: Request = isSerializable ? { kind: 'query', query, serializable: true } : { kind: 'query', query };
     const onReply = (reply: Reply): void => {
-      if (reply.kind === 'read')
+      if (reply.kind === 'read') {
         this.#deliverResult<QueryResult, Q['kind']>(query.kind, reply.result, caller, onResult);
-      else caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
+      } else {
+        caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
+      }
     };
     const options = this.getSubmitOptions(caller);
     if (caller.admission === undefined) this.service.submit(request, options, onReply);

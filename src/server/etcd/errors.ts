@@ -67,8 +67,9 @@ export function toEtcdError({ code, message }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':
       // etcd has no limit for keys, so its own message would not explain this one.
-      if (message.startsWith('Key '))
+      if (message.startsWith('Key ')) {
         return new EtcdError('invalidArgument', `etcdserver: key is too large: ${message}`);
+      }
       return new EtcdError('invalidArgument', 'etcdserver: request is too large');
     case 'bad_request':
       return new EtcdError('invalidArgument', `etcdserver: ${message}`);
@@ -107,7 +108,8 @@ export function toEtcdError({ code, message }: ErrorReply): EtcdError {
 /** Converts an error that a client's message has caused. Any other error is a bug, and is rethrown. */
 export function toClientError(error: unknown): EtcdError {
   if (error instanceof EtcdError) return error;
-  if (error instanceof OxideError)
+  if (error instanceof OxideError) {
     return new EtcdError(error.code === 'too_large' ? 'resourceExhausted' : 'invalidArgument', error.message);
+  }
   throw error;
 }

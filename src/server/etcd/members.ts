@@ -67,13 +67,16 @@ export const Cluster = {
     const address = parsePeerUrls(peerURLs);
     readStatus(context, output, (status) => {
       const member = status.members.find(({ id }) => BigInt(id) === ID);
-      if (member === undefined) output.fail(MEMBER_NOT_FOUND);
-      else if (member.address !== address) output.fail(ADDRESS_CANNOT_CHANGE);
-      else
+      if (member === undefined) {
+        output.fail(MEMBER_NOT_FOUND);
+      } else if (member.address !== address) {
+        output.fail(ADDRESS_CANNOT_CHANGE);
+      } else {
         respond(output, {
           header: context.createHeader(0),
           members: status.members.map((each) => toEtcdMember(context, each)),
         });
+      }
     });
   }),
   MemberPromote: unary(m.MemberRequest, m.MembersResponse, (context, { ID }, output) =>

@@ -26,9 +26,11 @@ export function readRange(context: Context, query: RangeQuery, isLocal: boolean,
     admission: output.admission,
     wrapped: output,
     fail(error) {
-      if (error === ETCD_ERROR_BY_REASON.rangeTooLarge && isInKeyOrder(query))
+      if (error === ETCD_ERROR_BY_REASON.rangeTooLarge && isInKeyOrder(query)) {
         readInPages(context, query, isLocal, output);
-      else output.fail(error);
+      } else {
+        output.fail(error);
+      }
     },
   };
   context.read(query, isLocal, caller, ({ revision, keyValues, more, count }) => {

@@ -358,10 +358,11 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const { encoding, concurrent } = isObject(body) ? body : {};
   const isBase64 = encoding === 'base64';
   const validator = lookUp(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
-  if (validator === undefined)
+  if (validator === undefined) {
     return reject(
       `unknown operation ${describeValue(operation)}, expected one of ${Object.keys(OPERATIONS.text).join(', ')}`,
     );
+  }
   try {
     const decoded = validator(body, operation);
     if ('watch' in decoded) return decoded;
@@ -383,8 +384,9 @@ function splitTag(value: unknown): { readonly operation: string; readonly body: 
   if (typeof value === 'string') return { operation: value, body: {} };
   if (!isObject(value)) return reject('expected an object with one operation');
   const [first, ...others] = Object.entries(value);
-  if (first === undefined || others.length > 0)
+  if (first === undefined || others.length > 0) {
     return reject(`expected one operation, found ${Object.keys(value).length}`);
+  }
   return { operation: first[0], body: first[1] };
 }
 

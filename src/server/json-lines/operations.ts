@@ -62,8 +62,9 @@ export function createParsedWrite(
 function encodeResult(result: OperationResult | TxnStepResult, index: number, isBase64: boolean): string {
   if (result.kind === 'rejected') return encodeError(createRejectionError(result, 'write'));
   if (result.kind === 'range') return encodeValue(result.keyValues[0]?.value, isBase64);
-  if (result.kind === 'put' && result.isConditionUnmet === true)
+  if (result.kind === 'put' && result.isConditionUnmet === true) {
     return encodeCasFailure(result.previous?.value, isBase64);
+  }
   const okPrefix = `{"status":"ok","index":${index},"revision":${result.revision}`;
   if (result.kind === 'deleteRange') return `${okPrefix},"existed":${result.deleted > 0}}`;
   if (result.kind !== 'txn') return `${okPrefix}}`;

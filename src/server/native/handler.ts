@@ -50,10 +50,11 @@ export class NativeHandler {
 
   #handleItem(item: ClientItem): void {
     const { id } = item;
-    if (item.kind === 'request')
+    if (item.kind === 'request') {
       return this.#service.submit(item.request, this.#submitOptions, (reply) =>
         this.enqueue({ kind: 'reply', id, reply }),
       );
+    }
     if (item.kind === 'watch') return this.#openWatch(id, item.watch);
     const watch = this.#watches.get(id);
     if (watch === undefined) return;

@@ -108,8 +108,9 @@ export function applyChange(content: FileContent, change: DataChange): UndoRecor
   const offset = change.kind === 'truncate' ? change.size : change.offset;
   const replacedByteCount = change.kind === 'truncate' ? size - offset : change.bytes.length;
   const undo = { size, holeStart, offset, bytes: readRange(content, offset, Math.max(0, replacedByteCount)) };
-  if (change.kind === 'truncate') resize(content, change.size);
-  else if (change.bytes.length > 0) {
+  if (change.kind === 'truncate') {
+    resize(content, change.size);
+  } else if (change.bytes.length > 0) {
     resize(content, Math.max(size, offset + change.bytes.length));
     content.bytes.set(change.bytes, offset);
     content.holeStart = Math.max(holeStart, offset + change.bytes.length);

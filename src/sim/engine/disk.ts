@@ -182,8 +182,9 @@ export class CrashFileSystem implements FileSystem {
     this.#isPoweredOff = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
     const keepRatio = mode === 'loseAll' ? 0 : mode === 'keepAll' ? 1 : random.fraction();
-    for (const changes of this.#pendingDirectoryChanges)
+    for (const changes of this.#pendingDirectoryChanges) {
       if (random.chance(keepRatio)) makeDirectoryChangesDurable(changes);
+    }
     const survivors = new Map<DiskFile, DiskFile>();
     return this.#copyDisk('durable', (file) => {
       // If one rename is lost and a later one kept, a file may have two names.
@@ -201,8 +202,9 @@ export class CrashFileSystem implements FileSystem {
   #copyDisk(view: 'cached' | 'durable', copyFile: (file: DiskFile) => DiskFile): CrashFileSystem {
     const copyTree = (source: Directory): Directory => {
       const entries: Directory['durable'] = new Map();
-      for (const [name, node] of source[view])
+      for (const [name, node] of source[view]) {
         entries.set(name, node.kind === 'directory' ? copyTree(node) : copyFile(node));
+      }
       return createDirectory(entries);
     };
     const image = { root: copyTree(this.#root), pendingDirectoryChanges: [] };
@@ -223,10 +225,11 @@ export class CrashFileSystem implements FileSystem {
   }
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
-    if (mode !== 'create')
+    if (mode !== 'create') {
       return this.#runCall('open', path, () =>
         this.#createHandle(path, this.#getFile(path, 'open'), mode === 'readWrite'),
       );
+    }
     return this.#runCall('create', path, () => {
       const { directory, name } = this.#getParent(path, 'create');
       if (directory.cached.has(name)) throw createErrnoError('create', path, 'EEXIST');
@@ -265,8 +268,9 @@ export class CrashFileSystem implements FileSystem {
       const target = this.#getParent(to, 'rename');
       const inode = source.directory.cached.get(source.name);
       if (inode === undefined) throw createErrnoError('rename', from, 'ENOENT');
-      if (target.directory.cached.get(target.name)?.kind === 'directory')
+      if (target.directory.cached.get(target.name)?.kind === 'directory') {
         throw createErrnoError('rename', to, 'EISDIR');
+      }
       this.#applyDirectoryChanges([
         { ...source, inode: undefined },
         { ...target, inode },
@@ -332,8 +336,9 @@ export class CrashFileSystem implements FileSystem {
     const checkAllowed = <K extends CallKind>(kind: K): K => {
       if (!isOpen) throw new StorageError(`Cannot ${kind} "${path}": the file is closed`);
       // Windows also refuses to sync a file that is open only for reading.
-      if (!isWritable && (kind === 'write' || kind === 'truncate' || kind === 'sync'))
+      if (!isWritable && (kind === 'write' || kind === 'truncate' || kind === 'sync')) {
         throw createErrnoError(kind, path, 'EBADF');
+      }
       return kind;
     };
     return {
@@ -384,9 +389,11 @@ export class CrashFileSystem implements FileSystem {
   /** Returns what is left of a file after a power cut. */
   #crashFile(inode: DiskFile, random: Random, keepRatio: number, mode: CrashMode): DiskFile {
     const content = computeContentAfterPowerCut(inode, (change, survivingContent) => {
-      if (random.chance(keepRatio)) applyChange(survivingContent, change);
-      else if (change.kind === 'write' && mode === 'random' && random.chance(0.5))
+      if (random.chance(keepRatio)) {
+        applyChange(survivingContent, change);
+      } else if (change.kind === 'write' && mode === 'random' && random.chance(0.5)) {
         this.#applyTornWrite(survivingContent, change, random);
+      }
     });
     return createFileFromContent(content);
   }

@@ -147,8 +147,9 @@ export class Network {
     const link = this.#getLink(from, to);
     const { random, quality } = link;
     const frameNumber = link.nextFrameNumber++;
-    if (link.cutCount > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.lossChance))
+    if (link.cutCount > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.lossChance)) {
       return { frameNumber, arrivals: [] };
+    }
     const arrivals: FrameArrival[] = [{ atMs: planArrivalMs(link, nowMs), bytes }];
     if (quality.duplicateChance > 0 && random.chance(quality.duplicateChance)) {
       const duplicable = extractDuplicableMessages(bytes);
@@ -156,8 +157,9 @@ export class Network {
     }
     if (quality.replayChance > 0) {
       const oldFrame = link.replayFrames[random.int(0, REPLAY_FRAMES_MAX - 1)];
-      if (oldFrame !== undefined && random.chance(quality.replayChance))
+      if (oldFrame !== undefined && random.chance(quality.replayChance)) {
         arrivals.push({ atMs: nowMs + random.fraction() * 10 * quality.jitterMs, bytes: oldFrame });
+      }
       if (random.chance(0.1)) rememberForReplay(link, bytes);
     }
     link.framesInFlight += arrivals.length;

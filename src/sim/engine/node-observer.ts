@@ -82,8 +82,9 @@ export class NodeObserver {
       while (
         lastUnchangedIndex >= from &&
         !isSameEntry(at(tail, lastUnchangedIndex - from), at(this.#entries, lastUnchangedIndex - this.#firstIndex))
-      )
+      ) {
         lastUnchangedIndex -= 1;
+      }
       if (lastUnchangedIndex >= from) return lastUnchangedIndex;
       step *= 4;
     }

@@ -213,8 +213,9 @@ export class ScheduledNodes {
     for (const { observation } of this.currentNodes) {
       if (observation === undefined || observation.raft.config.voters.length === 0) continue;
       if (observation.raft.id === leader) return observation.raft.config;
-      if (newestStatus === undefined || observation.raft.configIndex > newestStatus.configIndex)
+      if (newestStatus === undefined || observation.raft.configIndex > newestStatus.configIndex) {
         newestStatus = observation.raft;
+      }
     }
     return newestStatus?.config;
   }

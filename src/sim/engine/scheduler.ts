@@ -461,10 +461,12 @@ export class Scheduler {
     const isTimersOnly = node.wasPaused && this.#timing.runsTimersFirst && node.hasInput;
     node.wasPaused = false;
     const call = isTimersOnly ? node.buildTimersOnlyTurn(this.nowMs) : node.takeFullTurn(this.nowMs);
-    if (isTimersOnly)
+    if (isTimersOnly) {
       this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, 'resumes and runs its timers before reading its input'));
-    for (const peer of call.connectedPeers)
+    }
+    for (const peer of call.connectedPeers) {
       this.#trace?.(formatTraceLine(this.nowMs, `n${node.id}`, `has a new connection to n${peer}`));
+    }
     this.#finishTurn(node, this.#host.call(node.id, call));
   }
 

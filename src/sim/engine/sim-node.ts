@@ -197,10 +197,12 @@ export class SimNode {
       if (envelope.kind !== 'raft') continue;
       this.#output.messageCount += 1;
       const { message } = envelope;
-      if (message.kind === 'voteReply' && message.granted && !message.isPreVote)
+      if (message.kind === 'voteReply' && message.granted && !message.isPreVote) {
         this.#output.sentVotes.push({ term: message.term, candidate: message.to });
-      if (message.kind === 'vote' && !message.isPreVote)
+      }
+      if (message.kind === 'vote' && !message.isPreVote) {
         this.#output.sentVotes.push({ term: message.term, candidate: message.from });
+      }
     }
   }
 

@@ -34,14 +34,16 @@ export function formatFrame(bytes: Uint8Array): string {
 /** Formats a message as its kind, followed by the names and values of its fields. */
 export function formatMessage(message: { readonly kind: string }): string {
   const parts: string[] = [];
-  for (const [name, value] of Object.entries(message))
+  for (const [name, value] of Object.entries(message)) {
     parts.push(name === 'kind' ? message.kind : `${name} ${formatValue(value)}`);
+  }
   return parts.join(' ');
 }
 
 function formatValue(value: unknown): string {
-  if (value instanceof Uint8Array)
+  if (value instanceof Uint8Array) {
     return value.length > SHOWN_BYTES_MAX ? `${value.length} bytes` : decodeUtf8Lossy(value);
+  }
   if (Array.isArray(value)) return `[${value.length}]`;
   if (typeof value !== 'object' || value === null) return String(value);
   if ('index' in value && 'term' in value) return `${String(value.index)}@${String(value.term)}`;

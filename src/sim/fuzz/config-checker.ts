@@ -50,16 +50,18 @@ export class ConfigChecker {
       this.#checkSameConfigAtPosition(raft, hash);
       if (previous !== undefined) this.#checkTransition(observation, previous, commit);
     }
-    if (raft.role === 'leader' && raft.term >= this.leaderConfig.term)
+    if (raft.role === 'leader' && raft.term >= this.leaderConfig.term) {
       this.leaderConfig = { term: raft.term, config: raft.config };
+    }
     // A node may commit one configuration and append the next in the same turn, so the previous configuration is considered too.
     // It is skipped if a snapshot has replaced its entry, because that entry may never have been committed.
     const isInLog =
       previous !== undefined &&
       isConfigStillInLog(previous, observation) &&
       previous.raft.configIndex > observation.base.index;
-    for (const { configIndex: index, config } of isInLog ? [previous.raft, raft] : [raft])
+    for (const { configIndex: index, config } of isInLog ? [previous.raft, raft] : [raft]) {
       if (index <= raft.commit && index > this.committedConfig.index) this.committedConfig = { index, config };
+    }
   }
 
   /** Checks that equal logs have the same configuration at the same position. */
@@ -68,23 +70,26 @@ export class ConfigChecker {
     const position = `${configIndex}/${hash}`;
     const text = formatConfig(config);
     const knownText = this.#configsByPosition.get(position);
-    if (knownText === undefined) this.#configsByPosition.set(position, text);
-    else if (knownText !== text)
+    if (knownText === undefined) {
+      this.#configsByPosition.set(position, text);
+    } else if (knownText !== text) {
       fail(
         'configuration safety',
         `n${id} has the configuration ${text} at index ${configIndex}, but another node with the same log has ${knownText}`,
       );
+    }
   }
 
   #checkTransition(observation: Observation, previous: Observation, commit: LogIndex): void {
     const current = observation.raft;
     const before = previous.raft;
     if (current.configIndex <= before.configIndex || !isConfigStillInLog(previous, observation)) return;
-    if (before.configIndex > commit)
+    if (before.configIndex > commit) {
       fail(
         'configuration safety',
         `n${current.id} has two uncommitted configurations, at indexes ${before.configIndex} and ${current.configIndex}`,
       );
+    }
     // The transition is checked only on a leader, and only if there can be no other configuration between the two.
     const isDirectSuccessor = current.configIndex === before.last.index + 1 || current.commit <= before.last.index;
     const isSameLeader = current.role === 'leader' && before.role === 'leader' && current.term === before.term;

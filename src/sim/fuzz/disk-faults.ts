@@ -93,8 +93,9 @@ export class DiskFaults {
       bitRot: (id) => (this.#tryMarkDamaged(id, 'corrupt') ? this.#corrupt(id, 'flip') : undefined),
       corruptLog: (id) => {
         // A log may be damaged again while it is being repaired.
-        if (!scheduler.node(id).isUp || !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt')))
+        if (!scheduler.node(id).isUp || !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt'))) {
           return undefined;
+        }
         return this.#corrupt(id, 'flipRecent');
       },
       corruptSeveral: (_, random) => {

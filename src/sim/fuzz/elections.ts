@@ -23,9 +23,11 @@ export class ElectionChecker {
     const votes = this.#votes.get(term) ?? [];
     if (votes.length === 0) this.#votes.set(term, votes);
     const earlierVote = votes.find((vote) => vote.id === id && vote.diskGeneration === diskGeneration);
-    if (earlierVote === undefined) votes.push({ id, diskGeneration, candidate });
-    else if (earlierVote.candidate !== candidate)
+    if (earlierVote === undefined) {
+      votes.push({ id, diskGeneration, candidate });
+    } else if (earlierVote.candidate !== candidate) {
       fail('one vote per term', `n${id} votes for n${earlierVote.candidate} and n${candidate} in term ${term}`);
+    }
   }
 
   /**
@@ -40,8 +42,9 @@ export class ElectionChecker {
   ): void {
     const winner = `n${id}, boot ${winnerBootId}`;
     const knownLeader = this.#leaders.get(term);
-    if (knownLeader !== undefined && knownLeader !== winner)
+    if (knownLeader !== undefined && knownLeader !== winner) {
       fail('election safety', `term ${term} is led by ${knownLeader} and by ${winner}`);
+    }
     this.#leaders.set(term, winner);
     const voters = new Set<NodeId>();
     for (const vote of this.#votes.get(term) ?? []) if (vote.candidate === id) voters.add(vote.id);

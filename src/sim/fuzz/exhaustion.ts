@@ -140,8 +140,9 @@ class ExhaustionMonitor {
 
   /** Checks that no request is still pending. Unlike the time limit in `run()`, this also applies if the leader may change. */
   checkAllResponded(): void {
-    for (const { description } of this.#pendingRequests.values())
+    for (const { description } of this.#pendingRequests.values()) {
       fail(INVARIANT, `a ${description} never got a response`);
+    }
   }
 
   /**
@@ -157,16 +158,20 @@ class ExhaustionMonitor {
   }
 
   #check(nowMs: number): void {
-    for (const { id, observation } of this.#nodes)
+    for (const { id, observation } of this.#nodes) {
       if (observation === undefined || observation.storage === 'failed') fail(INVARIANT, `n${id} has stopped`);
+    }
     if (this.#expectedLeader === undefined) return;
     const { node, term } = this.#expectedLeader;
     const raft = node.observation?.raft;
-    if (raft?.role !== 'leader' || raft.term !== term)
+    if (raft?.role !== 'leader' || raft.term !== term) {
       fail(INVARIANT, `n${node.id} no longer leads term ${term}, although no other node can write`);
+    }
     const withinMs = RESPONSE_LIMIT_IN_TIMEOUTS * this.#run.plan.electionMs;
-    for (const { description, sentMs } of this.#pendingRequests.values())
-      if (nowMs - sentMs > withinMs)
+    for (const { description, sentMs } of this.#pendingRequests.values()) {
+      if (nowMs - sentMs > withinMs) {
         fail(INVARIANT, `a ${description} has no response after ${Math.round(withinMs)} ms`);
+      }
+    }
   }
 }

@@ -151,18 +151,20 @@ export class InvariantChecker {
     if (raft.role === 'leader') this.#elections.recordVote(tracked, raft.term, tracked.id);
     for (const { term, candidate } of sentVotes) {
       this.#elections.recordVote(tracked, term, candidate);
-      if (term > raft.term || (term === raft.term && raft.vote !== candidate))
+      if (term > raft.term || (term === raft.term && raft.vote !== candidate)) {
         fail(
           'durable before reply',
           `n${tracked.id} announced its vote for n${candidate} in term ${term} but has voted for n${raft.vote} in term ${raft.term}`,
         );
+      }
     }
   }
 
   /** Handles a node whose disk has failed. The contents of the disk are observed at the next start. */
   #handleFailedDisk(tracked: TrackedNode, observation: Observation): void {
-    if (observation.raft.role === 'leader')
+    if (observation.raft.role === 'leader') {
       fail('durable before reply', `n${tracked.id} is still the leader, although its disk has failed`);
+    }
     tracked.isAssumedToHaveCommittedEntries = true;
     tracked.observation = undefined;
   }
@@ -211,8 +213,9 @@ export class InvariantChecker {
       !observation.isAbstaining &&
       observation.base.index <= index &&
       log.at(index) !== previousHash
-    )
+    ) {
       fail('committed is durable', `n${tracked.id} lost entry ${index}, which it had on its disk`);
+    }
   }
 
   #updateLog(tracked: TrackedNode, observation: Observation): void {
@@ -222,13 +225,16 @@ export class InvariantChecker {
     if (base.index !== log.firstIndex) {
       const hash = this.#verifyAndGetBaseHash(tracked, observation);
       // A snapshot from a peer may end at an entry that conflicts with this node's log.
-      if (log.at(base.index) === hash) log.compactBefore(base.index);
-      else if (base.index < log.firstIndex || log.lastIndex <= base.index) log.reset(base.index, hash);
-      else
+      if (log.at(base.index) === hash) {
+        log.compactBefore(base.index);
+      } else if (base.index < log.firstIndex || log.lastIndex <= base.index) {
+        log.reset(base.index, hash);
+      } else {
         fail(
           'log matching',
           `n${tracked.id} installed a snapshot at index ${base.index} that conflicts with its log, but kept the later entries`,
         );
+      }
     }
     this.#recordAppended(tracked, observation);
   }
@@ -239,14 +245,16 @@ export class InvariantChecker {
    */
   #verifyAndGetBaseHash({ id }: TrackedNode, { base }: Observation): number {
     const hash = this.#hashesByPosition.get(encodePosition(base.term, base.index));
-    if (hash === undefined)
+    if (hash === undefined) {
       fail('log matching', `n${id} has compacted its log up to an entry that never existed in any log`);
+    }
     const committedHash = this.#committedEntries.get(base.index)?.hash;
-    if (committedHash !== undefined && committedHash !== hash)
+    if (committedHash !== undefined && committedHash !== hash) {
       fail(
         'committed is immutable',
         `n${id} has compacted its log up to index ${base.index}, but its entry there differs from the committed entry`,
       );
+    }
     return hash;
   }
 
@@ -257,9 +265,11 @@ export class InvariantChecker {
       log.push(hash);
       const position = encodePosition(term, index);
       const knownHash = this.#hashesByPosition.get(position);
-      if (knownHash === undefined) this.#hashesByPosition.set(position, hash);
-      else if (knownHash !== hash)
+      if (knownHash === undefined) {
+        this.#hashesByPosition.set(position, hash);
+      } else if (knownHash !== hash) {
         fail('log matching', `n${id} and another log both have entry ${index}@${term}, but differ up to that entry`);
+      }
     }
     assert(
       log.lastIndex === raft.last.index && (appendedEntries.at(-1)?.term ?? raft.last.term) === raft.last.term,
@@ -269,11 +279,12 @@ export class InvariantChecker {
 
   /** Checks Leader Append-Only: a leader never truncates its log. */
   #checkAppendOnly({ id, log }: TrackedNode, { truncatedAfter, raft }: Observation): void {
-    if (truncatedAfter !== undefined && truncatedAfter < log.lastIndex)
+    if (truncatedAfter !== undefined && truncatedAfter < log.lastIndex) {
       fail(
         'leader append-only',
         `n${id} truncated its log after index ${truncatedAfter} as leader of term ${raft.term}`,
       );
+    }
   }
 
   /** Checks Election Safety and Leader Completeness. */
@@ -291,8 +302,9 @@ export class InvariantChecker {
     while (index > 0 && (this.#committedEntries.get(index)?.term ?? Infinity) >= term) index -= 1;
     const committedEntry = this.#committedEntries.get(index);
     if (committedEntry === undefined || index < log.firstIndex) return;
-    if (log.at(index) !== committedEntry.hash)
+    if (log.at(index) !== committedEntry.hash) {
       fail('leader completeness', `n${id} leads term ${term} without entry ${index}`);
+    }
   }
 
   /**
@@ -322,19 +334,22 @@ export class InvariantChecker {
     for (let index = from + 1; index <= commit; index++) {
       const hash = defined(log.at(index), 'hash of a committed entry');
       const committedEntry = this.#committedEntries.get(index);
-      if (committedEntry === undefined) this.#committedEntries.set(index, { hash, term });
-      else if (committedEntry.hash !== hash)
+      if (committedEntry === undefined) {
+        this.#committedEntries.set(index, { hash, term });
+      } else if (committedEntry.hash !== hash) {
         fail(
           'committed is immutable',
           `n${id} commits an entry at index ${index} that differs from the entry committed there earlier`,
         );
+      }
     }
     const hasAdvanced = commit > this.#commitIndex;
     this.#commitIndex = Math.max(this.#commitIndex, commit);
     this.#configs.checkNode(observation, previous, log.at(observation.raft.configIndex), this.#commitIndex);
     if (hasAdvanced || previous === undefined || observation.truncatedAfter !== undefined) this.#checkDurable();
-    if (observation.raft.role === 'leader' && previous !== undefined && commit > previous.raft.commit)
+    if (observation.raft.role === 'leader' && previous !== undefined && commit > previous.raft.commit) {
       this.#checkCommitQuorum(previous, observation);
+    }
   }
 
   /** Checks that the last committed entry is on the disks of a majority. */
@@ -375,23 +390,27 @@ export class InvariantChecker {
     const hash = this.#committedEntries.get(index)?.hash;
     if (hash === undefined) return undefined;
     const nodesWithEntry = new Set<NodeId>();
-    for (const tracked of this.#nodes.values())
+    for (const tracked of this.#nodes.values()) {
       if (hasDurableEntry(tracked, index, hash)) nodesWithEntry.add(tracked.id);
+    }
     return nodesWithEntry;
   }
 
   /** Checks that state machines are equal at equal applied indexes. */
   #checkStateMachine(tracked: TrackedNode, previous: Observation | undefined, observation: Observation): void {
     const { applied } = observation.raft;
-    if (previous !== undefined && previous.raft.applied === applied && previous.stateHash === observation.stateHash)
+    if (previous !== undefined && previous.raft.applied === applied && previous.stateHash === observation.stateHash) {
       return;
+    }
     const knownHash = this.#stateHashes.get(applied);
-    if (knownHash === undefined) this.#stateHashes.set(applied, observation.stateHash);
-    else if (knownHash !== observation.stateHash)
+    if (knownHash === undefined) {
+      this.#stateHashes.set(applied, observation.stateHash);
+    } else if (knownHash !== observation.stateHash) {
       fail(
         'equal states',
         `n${tracked.id} has state hash ${observation.stateHash} at applied index ${applied}, but ${knownHash} was observed there before`,
       );
+    }
   }
 }
 
@@ -415,8 +434,9 @@ export function checkMonotonic(before: MonotonicState, current: MonotonicState):
   if (current.term < before.term) failDecrease('term', before.term, current.term);
   if (current.commit < before.commit) failDecrease('commit index', before.commit, current.commit);
   if (current.applied < before.applied) failDecrease('applied index', before.applied, current.applied);
-  if (current.term === before.term && before.vote !== 0 && current.vote !== before.vote)
+  if (current.term === before.term && before.vote !== 0 && current.vote !== before.vote) {
     failDecrease(`vote in term ${current.term}`, before.vote, current.vote);
+  }
 }
 
 /** Checks that the state that a node shows to clients never goes back, even across restarts. */

@@ -33,8 +33,9 @@ export class LeaderChecker {
     const lastLed = this.#lastLedTerms.get(node.id);
     if (lastLed?.term === raft.term && lastLed.bootId === node.bootId) return this.#checkSlowDisk(node, turn);
     this.#lastLedTerms.set(node.id, { term: raft.term, bootId: node.bootId });
-    for (const { id, observation, clock } of others)
+    for (const { id, observation, clock } of others) {
       if (id !== node.id) checkLease({ winner: node.id, term: raft.term }, observation?.raft, clock.read(nowMs));
+    }
   }
 
   /**

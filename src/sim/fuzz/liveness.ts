@@ -112,8 +112,9 @@ function pickMajority(run: RunState, random: Random): readonly NodeId[] {
     !doMembersAgree ||
     firstConfig.outgoing.length > 0 ||
     firstConfig.promoting.length > 0
-  )
+  ) {
     return undamaged;
+  }
   const majority = Math.floor(firstConfig.voters.length / 2) + 1;
   const voters = undamaged.filter((id) => firstConfig.voters.includes(id));
   return random.toShuffled(voters).slice(0, majority);
@@ -131,8 +132,9 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
   for (const { id, isUp } of scheduler.nodes) {
     scheduler.healDisk(id);
     if (isUp) scheduler.resume(id);
-    if (healthyIds.includes(id)) ensureRunning(run, id, random.fraction() * 20);
-    else {
+    if (healthyIds.includes(id)) {
+      ensureRunning(run, id, random.fraction() * 20);
+    } else {
       const picked = random.pick(MINORITY_FAULTS);
       // Without pre-vote and check-quorum, a node that can send but not receive prevents the majority from making progress (Raft
       // thesis §6.2, §9.6). In such runs, the node is fully isolated instead.
@@ -316,8 +318,9 @@ function awaitConvergence(run: RunState, failureMessage: string): readonly Sched
   const isDone = scheduler.run(untilMs, hasConverged);
   const members = findLeaderAndMembers(run, run.recoverableNodes);
   const suffix = workload.isIdle ? '' : '; clients are still waiting';
-  if (!isDone || members === undefined)
+  if (!isDone || members === undefined) {
     fail('liveness', `${failureMessage}: ${describeNodes(scheduler.nodes)}${suffix}`);
+  }
   return members;
 }
 

@@ -102,9 +102,11 @@ export class Nemesis {
   /** Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported, too. */
   #reportRefusals(random: Random, falseChance: number): string {
     const { plan, scheduler } = this.#target;
-    for (const peer of scheduler.nodes.filter(({ isUp }) => !isUp || random.chance(falseChance)))
-      for (const { id } of scheduler.nodes)
+    for (const peer of scheduler.nodes.filter(({ isUp }) => !isUp || random.chance(falseChance))) {
+      for (const { id } of scheduler.nodes) {
         if (id !== peer.id && random.chance(0.7)) scheduler.reportRefusal(id, peer.id);
+      }
+    }
     this.schedule.after((random.fraction() * plan.electionMs) / 2, () => this.#reportRefusals(random, falseChance));
     return `report refused connections${falseChance > 0 ? ', some of them falsely' : ''}`;
   }
@@ -145,13 +147,14 @@ export class Nemesis {
       lossyLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }, random) => {
         const lossChance = random.fraction() * 0.3;
         const jitterMs = random.fraction() * plan.electionMs;
-        for (const [from, to] of pairs)
+        for (const [from, to] of pairs) {
           network.setQuality(from, to, {
             ...plan.faultyLinks,
             lossChance,
             jitterMs,
             duplicateChance: random.fraction() * 0.3,
           });
+        }
         this.schedule.after(durationMs, () => {
           for (const [from, to] of pairs) network.setQuality(from, to, plan.faultyLinks);
         });
@@ -216,15 +219,17 @@ export class Nemesis {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
     const { nodes, electionMs } = plan;
-    if (leader !== 0 && random.chance(0.5)) scheduler.crash(leader);
-    else if (leader !== 0) {
+    if (leader !== 0 && random.chance(0.5)) {
+      scheduler.crash(leader);
+    } else if (leader !== 0) {
       const pairs = generatePartition(random.chance(0.5) ? 'isolate' : 'halves', nodes, leader, random);
       this.#cutLinks(pairs, electionMs * (0.5 + 2 * random.fraction()));
     }
-    if (count > 1)
+    if (count > 1) {
       this.schedule.after(electionMs * (0.5 + 2.5 * random.fraction()), () =>
         this.#failSuccessiveLeaders(count - 1, random),
       );
+    }
   }
 
   #createNodeFaults(): Injectors<

@@ -50,23 +50,26 @@ export class ResponseChecker {
     if (request === undefined) fail('one response', `request ${id} was answered twice, or was never sent`);
     this.#requests.delete(id);
     if (reply.kind === 'error') {
-      if (!isErrorCode(reply.code))
+      if (!isErrorCode(reply.code)) {
         fail('classified errors', `request ${id} ended with "${String(reply.code)}": ${reply.message}`);
+      }
       return;
     }
     const command = decodeWriteOperation(request);
     const kind = command?.kind ?? request.kind;
-    if (reply.kind !== RESPONSE_KINDS[kind])
+    if (reply.kind !== RESPONSE_KINDS[kind]) {
       fail('one response', `a request of kind ${kind} got a response of kind ${reply.kind}`);
+    }
     if (reply.kind !== 'done') return;
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : describeCommand(session);
     const earlierWrite = this.#writesByIndex.get(reply.index);
-    if (earlierWrite !== undefined && earlierWrite !== write)
+    if (earlierWrite !== undefined && earlierWrite !== write) {
       fail(
         'exactly once',
         `${write} was acknowledged with index ${reply.index}, which already belongs to ${earlierWrite}`,
       );
+    }
     this.#writesByIndex.set(reply.index, write);
     if (session !== undefined) this.#checkSameResponse(session, reply);
   }
@@ -79,9 +82,11 @@ export class ResponseChecker {
       return value instanceof Uint8Array ? Buffer.from(value).toString('latin1') : value;
     });
     const earlierResponse = responses.get(session.seq);
-    if (earlierResponse === undefined) responses.set(session.seq, text);
-    else if (earlierResponse !== text)
+    if (earlierResponse === undefined) {
+      responses.set(session.seq, text);
+    } else if (earlierResponse !== text) {
       fail('exactly once', `${describeCommand(session)} was answered with ${earlierResponse}, then with ${text}`);
+    }
   }
 }
 

@@ -28,6 +28,7 @@ export function countSeeds(ranges: readonly SeedRange[]): number {
 
 /** Splits ranges into parts of at most `size` seeds, in order. */
 export function* splitIntoBatches(ranges: readonly SeedRange[], size: number): Generator<SeedRange> {
-  for (const { from, to } of ranges)
+  for (const { from, to } of ranges) {
     for (let start = from; start <= to; start += size) yield { from: start, to: Math.min(to, start + size - 1) };
+  }
 }

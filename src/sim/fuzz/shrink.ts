@@ -42,8 +42,9 @@ export function shrink(
     const { script } = shortestFailure;
     const chunkSize = Math.ceil(script.length / chunkCount);
     let isShorter = false;
-    for (let start = 0; start < script.length && !isShorter; start += chunkSize)
+    for (let start = 0; start < script.length && !isShorter; start += chunkSize) {
       isShorter = tryWithout(script.slice(start, start + chunkSize));
+    }
     if (isShorter) chunkCount = Math.max(2, chunkCount - 1);
     else if (chunkSize === 1) break;
     else chunkCount = Math.min(script.length, chunkCount * 2);

@@ -222,8 +222,9 @@ export class Simulation implements RunState, SchedulerObserver {
   onNodeDown(node: NodeId, result: StoppedNodeResult, isMidTurn: boolean): void {
     const { cause, reason } = result;
     const isDamaged = this.nemesis.diskFaults.damagedNodes.has(node);
-    if (cause === 'corruption' && !isDamaged)
+    if (cause === 'corruption' && !isDamaged) {
       fail('durability', `n${node} reports corruption on an undamaged disk: ${reason}`);
+    }
     if (this.#isChecked(node)) this.#invariants.recordDown(node, result, isMidTurn);
     else if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
     this.#paths.add(`is down: ${cause}${isMidTurn ? ' in a turn' : ''}`);
@@ -252,8 +253,9 @@ export class Simulation implements RunState, SchedulerObserver {
     const untilMs = 40 * plan.electionMs + 1000;
     const initialMembers = plan.nodeSettings.voters.map((id) => scheduler.node(id));
     const isReady = (): boolean => initialMembers.every(({ observation }) => (observation?.raft.applied ?? 0) >= 1);
-    if (!scheduler.run(untilMs, isReady))
+    if (!scheduler.run(untilMs, isReady)) {
       fail('liveness', `no leader in the first ${untilMs} ms, although there were no faults`);
+    }
   }
 
   #runFaultPhase(): void {

@@ -79,8 +79,9 @@ export class SteadyRun {
 
   checkTurn(id: NodeId, { observation, diskMs, events }: Extract<HostResult, { readonly kind: 'up' }>): void {
     const { term, role } = observation.raft;
-    if (id === this.#leader && role !== 'leader')
+    if (id === this.#leader && role !== 'leader') {
       fail('stable leader', `n${id} has stepped down, although nothing has failed`);
+    }
     if (term > this.#term) fail('stable leader', `n${id} is in term ${term}, although nothing has failed`);
     if (diskMs > SYNC_MS_MAX / 2) this.#observe('a slow disk blocked a node');
     if (observation.pausedReadCount > 0) this.#observe('a list took several turns');
@@ -143,8 +144,9 @@ export class SteadyRun {
       if (scheduler.nowMs - renewedMs >= TTL_MS / 6) renew(scheduler.nowMs);
     });
     this.#repeat(TTL_MS / 100, () => {
-      if (scheduler.nowMs - renewedMs >= (TTL_MS * 2) / 3)
+      if (scheduler.nowMs - renewedMs >= (TTL_MS * 2) / 3) {
         fail('availability', `the lock at n${id} is lost, because it could not be renewed in time`);
+      }
     });
   }
 
@@ -153,8 +155,9 @@ export class SteadyRun {
     this.#write(id, { kind: 'leaseGrant', id: 1n, ttlSeconds: TTL_MS / 1000 });
     this.#repeat(TTL_MS / 3, () =>
       this.#write(id, { kind: 'leaseKeepAlive', id: 1n }, (result) => {
-        if (result.kind !== 'leaseKeepAlive' || result.ttlSeconds === 0)
+        if (result.kind !== 'leaseKeepAlive' || result.ttlSeconds === 0) {
           fail('time to live', `the lease that is renewed at n${id} has expired`);
+        }
       }),
     );
   }
@@ -223,12 +226,13 @@ export class SteadyRun {
         const count = random.int(10, 40);
         let pendingCount = count;
         this.#suspend(Infinity, 'burst');
-        for (let i = 0; i < count; i++)
+        for (let i = 0; i < count; i++) {
           this.#write(id, createPut('large', 'v'.repeat(20_000)), () => {
             if (--pendingCount > 0) return;
             this.#suspend(0, 'burst');
             this.#observe('a burst of large writes was applied');
           });
+        }
         return `write ${count} values of 20 KB at n${id}`;
       },
     };

@@ -52,11 +52,13 @@ export function corruptDeposedLeader(run: RunState): void {
     // An idle node may have stopped its election timer (quiescence). A request restarts the timer.
     scheduler.submit(other, { kind: 'query', query: { kind: 'get', key: 'tampered' } });
   }
-  for (let i = 0; i < 4 * WRITE_COUNT; i++)
+  for (let i = 0; i < 4 * WRITE_COUNT; i++) {
     scheduler.submit(id, createWriteRequest(createPut('tampered', `never committed ${i}`)));
+  }
   const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
-  if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader)))
+  if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader))) {
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
+  }
   scheduler.network.heal(plan.healthyLinks);
   performWrites(run);
   awaitConvergence(run, `n${id} was deposed`);
@@ -68,8 +70,9 @@ export function corruptDeposedLeader(run: RunState): void {
   // up with the leader.
   const { commit } = observeLeader(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
-  if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp))
+  if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp)) {
     fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
+  }
 }
 
 function restoreOldCopy(run: RunState, id: NodeId): void {
@@ -90,8 +93,9 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   scheduler.crash(id);
   scheduler.start(id);
   performWrites(run);
-  if (getMatchIndex(run, id) !== matchIndex)
+  if (getMatchIndex(run, id) !== matchIndex) {
     fail('durability', `the leader accepted n${id}, although it runs on an old copy of its disk`);
+  }
   scheduler.crash(id);
   scheduler.tamperWithDisk(id, { kind: 'swap' });
   run.uncheckedNodes.delete(id);
@@ -107,8 +111,9 @@ function truncateLog(run: RunState, id: NodeId, random: Random): void {
   scheduler.annotate(`${scheduler.tamperWithDisk(id, { kind: 'damage', method: 'cut' })} of n${id}`);
   scheduler.start(id);
   awaitConvergence(run, `n${id} has lost the end of its log`);
-  if (observeLeader(run).raft.term !== leader.raft.term)
+  if (observeLeader(run).raft.term !== leader.raft.term) {
     fail('availability', `n${id} lost the end of its log, and that caused a new election`);
+  }
   const others = random.toShuffled(plan.nodes.filter((other) => other !== id));
   const toleratedFailures = Math.floor((plan.nodes.length - 1) / 2);
   for (const other of others.slice(0, toleratedFailures)) scheduler.crash(other);
@@ -130,8 +135,9 @@ function awaitConvergence({ scheduler, plan }: RunState, situation: string): voi
     );
   };
   const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
-  if (!scheduler.run(scheduler.nowMs + withinMs, hasConverged))
+  if (!scheduler.run(scheduler.nowMs + withinMs, hasConverged)) {
     fail('liveness', `${situation}, and after ${withinMs} ms the nodes have not converged`);
+  }
 }
 
 /** Sends writes to the leader one after another, until `WRITE_COUNT` of them have succeeded. */
@@ -148,8 +154,9 @@ function performWrites({ scheduler, plan }: RunState): void {
   };
   sendNextWrite();
   const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs + 2 * plan.nodeSettings.requestTimeoutMs;
-  if (!scheduler.run(scheduler.nowMs + withinMs, () => successCount === WRITE_COUNT))
+  if (!scheduler.run(scheduler.nowMs + withinMs, () => successCount === WRITE_COUNT)) {
     fail('liveness', `only ${successCount} of ${WRITE_COUNT} writes succeeded in ${withinMs} ms`);
+  }
 }
 
 function observeLeader({ scheduler }: RunState): NonNullable<ScheduledNode['observation']> {

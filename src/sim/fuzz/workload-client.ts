@@ -126,8 +126,9 @@ export class WorkloadClient {
     if (percentile < 36 && options.hasScans) return createScan(keys, new Map());
     if (percentile < 46) return { kind: 'delete', key, existed: undefined };
     const value = this.#context.nextValue();
-    if (percentile < 66)
+    if (percentile < 66) {
       return { kind: 'cas', key, value, expected: this.#lastSeenValues.get(key), swapped: undefined };
+    }
     return { kind: 'set', key, value };
   }
 
@@ -200,8 +201,11 @@ export class WorkloadClient {
     if (response === 'lost') {
       pendingOperation.mayHaveApplied = true;
       this.#retry(pendingOperation);
-    } else if (response.kind === 'error') this.#handleError(pendingOperation, response);
-    else this.#handleSuccess(pendingOperation, response);
+    } else if (response.kind === 'error') {
+      this.#handleError(pendingOperation, response);
+    } else {
+      this.#handleSuccess(pendingOperation, response);
+    }
   }
 
   #handleError(pendingOperation: PendingOperation, reply: Extract<Reply, { kind: 'error' }>): void {
@@ -220,9 +224,11 @@ export class WorkloadClient {
       !isWrite(pendingOperation.action) ||
       !pendingOperation.mayHaveApplied ||
       decodeWriteOperation(pendingOperation.request)?.session !== undefined;
-    if (isRetrySafe && (pendingOperation.isFinalRead || pendingOperation.attempts < ATTEMPTS_MAX))
+    if (isRetrySafe && (pendingOperation.isFinalRead || pendingOperation.attempts < ATTEMPTS_MAX)) {
       this.deadlineMs = this.#context.nowMs + this.#random.int(0, BACKOFF_MS_MAX);
-    else this.#giveUp(pendingOperation);
+    } else {
+      this.#giveUp(pendingOperation);
+    }
   }
 
   #handleSuccess(pendingOperation: PendingOperation, reply: Reply): void {
@@ -247,8 +253,9 @@ export class WorkloadClient {
       const keyValue = keyValues.find(({ key }) => key === action.key);
       return this.#endRead(pendingOperation, action.key, keyValue);
     }
-    if (action.kind === 'get' && result?.kind === 'get')
+    if (action.kind === 'get' && result?.kind === 'get') {
       return this.#endRead(pendingOperation, action.key, result.keyValue);
+    }
     if (action.kind === 'cas' && result?.kind === 'put' && result.isConditionUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
       this.#endRead(pendingOperation, action.key, result.previous);

@@ -193,13 +193,16 @@ function formatOperation(operation: Operation): string {
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
   const [firstCompare] = operation.compares;
   const [firstStep] = operation.success;
-  if (firstCompare?.kind !== 'createRevision' || firstStep === undefined)
+  if (firstCompare?.kind !== 'createRevision' || firstStep === undefined) {
     return operation.success.map(formatTxnStep).join(', ');
+  }
   const lockName = formatData(firstCompare.range.start);
-  if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start)
+  if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start) {
     return firstCompare.operand === 0 ? `locks ${lockName}` : '';
-  if (firstStep.kind === 'deleteRange' && firstStep.range.start === firstCompare.range.start)
+  }
+  if (firstStep.kind === 'deleteRange' && firstStep.range.start === firstCompare.range.start) {
     return `frees ${lockName}`;
+  }
   return `${operation.success.map(formatTxnStep).join(', ')} with ${lockName}`;
 }
 

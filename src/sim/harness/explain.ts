@@ -26,12 +26,14 @@ export async function explainFailure(
   { rerun, resourceLocations, hasSingleFault }: RerunContext,
 ): Promise<unknown> {
   const secondRun = await rerun(undefined, hasSingleFault);
-  if (secondRun.log.structureHash !== failedRun.log.structureHash)
+  if (secondRun.log.structureHash !== failedRun.log.structureHash) {
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, secondRun, resourceLocations));
+  }
   const minimalRun = hasSingleFault ? secondRun : await rerun(await minimizeFaults(failedRun, rerun), true);
   // The rerun can pass if the failure depended on global state that earlier runs left behind.
-  if (!minimalRun.hasFailed)
+  if (!minimalRun.hasFailed) {
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, minimalRun, resourceLocations));
+  }
   const { error, atMs, failureTrace, injectedFaults, encodeRecording } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
   const [count, total] = [injectedFaults.size, failedRun.injectedFaults.size];
@@ -68,8 +70,9 @@ async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']
     for (let end = neededFaults.length; end > 0; end -= chunkSize) {
       const fewerFaults = [...neededFaults.slice(0, Math.max(0, end - chunkSize)), ...neededFaults.slice(end)];
       const result = await rerun(new Set(fewerFaults));
-      if (result.hasFailed && findErrorOrigin(result.error) === findErrorOrigin(failedRun.error))
+      if (result.hasFailed && findErrorOrigin(result.error) === findErrorOrigin(failedRun.error)) {
         neededFaults = fewerFaults;
+      }
     }
   }
   return new Set(neededFaults);

@@ -74,8 +74,9 @@ function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
     for (let i = insertIndex - 1; i >= 0; i--) {
       const other = at(lines, i);
       if (other.storeOrder === undefined) continue;
-      if (other.storeOrder > storeOrder) insertIndex = i;
-      else {
+      if (other.storeOrder > storeOrder) {
+        insertIndex = i;
+      } else {
         // A client sends a write again if the response is lost, but the write happens once.
         isRetry =
           Number.isInteger(storeOrder) &&

@@ -49,8 +49,9 @@ const ID_RANGE_MIN = 2 ** 32;
 /** Fills an ArrayBuffer or a view of one with random bytes. `offset` and `size` count elements, not bytes. */
 function fillRandom(env: ProcessEnvironment, buffer: unknown, offset: unknown = 0, size?: unknown): unknown {
   const isView = ArrayBuffer.isView(buffer);
-  if (!isView && !(buffer instanceof ArrayBuffer))
+  if (!isView && !(buffer instanceof ArrayBuffer)) {
     throw new TypeError('Random bytes need a typed array or an ArrayBuffer to fill');
+  }
   const elementBytes = Number(getValueAtPath(buffer, 'BYTES_PER_ELEMENT') ?? 1);
   const length = buffer.byteLength / elementBytes - Number(offset);
   const allBytes = isView

@@ -177,8 +177,9 @@ export class FaultInjector {
     const ttlMs = fault === 'isolate' ? 0 : (this.#locks.listTtls(name, this.#firstCluster.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
     const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.fraction();
-    if (fault !== 'crash' || supervised.restarts)
+    if (fault !== 'crash' || supervised.restarts) {
       this.#inject(supervised, fault, durationMs, `${name}${bootId}.${faultNumber}`);
+    }
   }
 
   /** Called before each write of a process. Returns the code with which the write must fail, if any. */
@@ -289,22 +290,25 @@ const LOCK_EXPIRY_MARGIN_MS = 2000;
 export function listSingleFaults(processes: readonly SupervisedProcess[]): readonly SingleFault[] {
   const periodMs = Math.ceil(Math.max(...processes.map(({ process }) => process.faultPoints?.periodMs ?? 0)));
   const faults: SingleFault[] = [];
-  for (const { name: processName, restarts, process } of processes)
+  for (const { name: processName, restarts, process } of processes) {
     for (const [{ number: step, label, place, sendsRequest }, ttlsMs] of process.faultPoints?.ttlsByStep ?? []) {
       const [durationMs = 0, ...fallbackDurationsMs] = [...ttlsMs, 0].map((ttlMs) => ttlMs + LOCK_EXPIRY_MARGIN_MS);
       const add = (faultKind: FaultKind, changes?: Partial<SingleFault>): void =>
         void faults.push({ processName, step, place, faultKind, durationMs, fallbackDurationsMs, ...changes });
       add('freeze');
       // A process that looks for work only rarely needs that much longer to take over an expired lock.
-      if (ttlsMs.length > 0 && periodMs > LOCK_EXPIRY_MARGIN_MS)
+      if (ttlsMs.length > 0 && periodMs > LOCK_EXPIRY_MARGIN_MS) {
         add('freeze', { durationMs: durationMs + periodMs, fallbackDurationsMs: [] });
+      }
       if (restarts) add('crash');
       // A fake acts when its timer fires. This kill falls between that action and the request that records it.
       if (restarts && label === TIMER_LABEL && sendsRequest) add('crash', { isLate: true });
       // A step that was caused by a timer has no response to lose.
-      if (label !== TIMER_LABEL)
+      if (label !== TIMER_LABEL) {
         add('isolate', { durationMs: Math.min(FAULTS.isolate.durationMsMax, durationMs), fallbackDurationsMs: [] });
+      }
     }
+  }
   return FAULT_KINDS.flatMap((kind) => faults.filter(({ faultKind }) => faultKind === kind));
 }
 

@@ -153,9 +153,11 @@ function findVitestTimers(): unknown {
 function replaceEverything(realm: object): void {
   // The mock timers of a test runner are set aside. Otherwise `syncBuiltinESMExports()` would copy them into the named imports,
   // where they would stay after the runner has reset them.
-  for (const imports of [timerImports, promiseTimerImports])
-    for (const [name, value] of Object.entries(imports))
+  for (const imports of [timerImports, promiseTimerImports]) {
+    for (const [name, value] of Object.entries(imports)) {
       if (typeof value === 'function') replaceValue(Reflect.get(imports, 'default'), name, value);
+    }
+  }
   undoSteps.push(syncBuiltinESMExports);
   const vitestTimers = findVitestTimers();
   for (const owner of [globalThis, realm, timers, ...(isObject(vitestTimers) ? [vitestTimers] : [])]) {
@@ -176,8 +178,9 @@ function replaceEverything(realm: object): void {
   replaceAll(timersPromises.scheduler, SCHEDULER_FAKES);
   replaceAll(nodeCrypto, RANDOM_FAKES);
   const performancePrototype = Reflect.getPrototypeOf(performance);
-  if (performancePrototype !== null)
+  if (performancePrototype !== null) {
     replaceProperty(performancePrototype, 'timeOrigin', (env) => env.wallMs() - env.nowMs());
+  }
   replaceDateTimeFormat(Intl.DateTimeFormat);
   replaceAll(process.getBuiltinModule('node:os'), { uptime });
   replaceAll(process.getBuiltinModule('node:http').ServerResponse.prototype, { writeHead });

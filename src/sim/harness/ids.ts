@@ -36,8 +36,9 @@ export class IdGenerator {
   }
 
   fill(bytes: Uint8Array): void {
-    for (let i = 0; i < bytes.length; i++)
+    for (let i = 0; i < bytes.length; i++) {
       bytes[i] = this.#random.int(0, 255) ^ (this.#mask[i % this.#mask.length] ?? 0);
+    }
   }
 }
 

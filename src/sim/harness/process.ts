@@ -207,8 +207,9 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     // callbacks.
     const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
     this.#deferredCallbacks = [];
-    for (const { run, isTimer } of callbacks)
+    for (const { run, isTimer } of callbacks) {
       this.firstCluster.setExternalTimer(0, () => this.#resume(run, { isStep: false, isTimer }));
+    }
   }
 
   /** Disconnects the process from the store. */
@@ -277,9 +278,11 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
       // A fault at this step may have disconnected the process, in which case the response is lost.
       if (!isTimer && !this.isConnected) return;
     }
-    if (this.#isFrozen) this.#deferredCallbacks.push({ run, isTimer });
-    else if (!this.isDead)
+    if (this.#isFrozen) {
+      this.#deferredCallbacks.push({ run, isTimer });
+    } else if (!this.isDead) {
       this.firstCluster.time.runClientCode(() => CURRENT_ENV.run(this, () => this.#runAndReportErrors(run)));
+    }
   }
 
   #runAndReportErrors(run: () => void): void {

@@ -280,8 +280,9 @@ class Run {
     run: (context: ProcessContext) => unknown,
     { restarts = false }: SpawnOptions = {},
   ): SimulatedProcess {
-    if (name === 'test' || this.#supervisedProcesses.some((supervised) => supervised.name === name))
+    if (name === 'test' || this.#supervisedProcesses.some((supervised) => supervised.name === name)) {
       throw new OxideError('bad_request', `The process name "${name}" is already in use`);
+    }
     const supervised: SupervisedProcess = new SupervisedProcess({
       name,
       restarts,
@@ -298,8 +299,9 @@ class Run {
       run: (process) => run({ name, client: createSimulatedClient(process) }),
     });
     const nowMs = (): number => this.#firstCluster.time.nowMs();
-    if (this.#options.faults.kind === 'none')
+    if (this.#options.faults.kind === 'none') {
       supervised.process.faultPoints = new FaultPoints(nowMs, () => this.#locks.listTtls(name, nowMs()));
+    }
     this.#supervisedProcesses.push(supervised);
     this.#testProcess.isLoading = false;
     return { name, done: supervised.done, ...this.#createLoggedControls(name, supervised) };

@@ -85,8 +85,9 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
     timeoutMs = DEFAULT_TIMEOUT_MS,
     ...searchOptions
   } = checkOptions('simulate()', options, OPTION_VALIDATORS);
-  if (CURRENT_ENV.getStore() !== undefined)
+  if (CURRENT_ENV.getStore() !== undefined) {
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
+  }
   // Jest gives each test file its own global object. The only way to reach that object from here is through the `Function`
   // constructor of `body`.
   const realm: unknown = await body.constructor('return globalThis')();
@@ -228,9 +229,10 @@ class SeedSearch {
   #finish(hasSeedsWithFaults: boolean): SimulationReport {
     const { processes = [], abandonedProcessNames = [] } = this.#faultFreeRun ?? {};
     const faults = Object.fromEntries(processes.map(({ name }) => [name, this.#faultCounts.get(name) ?? 0]));
-    for (const { name, process } of hasSeedsWithFaults && this.#options.faults !== false ? processes : [])
+    for (const { name, process } of hasSeedsWithFaults && this.#options.faults !== false ? processes : []) {
       if (faults[name] === 0 && !abandonedProcessNames.includes(name)) warnOfMissedCode(`${name} met no fault`);
       else if (process.isClientUsedByTest) warnOfMissedCode(`the test itself used the client of ${name}`);
+    }
     if (hasSeedsWithFaults) this.#lockCoverage.warnIfTestIsTooShort();
     if (this.#earlyCheckWarning !== undefined) process.emitWarning(this.#earlyCheckWarning);
     return { runs: this.#runCount, faults, virtualMs: this.#virtualMs, hash: this.#hash.toHex() };
@@ -253,13 +255,16 @@ class SeedSearch {
       const resourceLocations = new Set(this.#resources?.locations);
       this.#planFaults(baseline);
       if (baseline.log.structureHash === previousRun.log.structureHash) {
-        if (baseline.log.hash !== previousRun.log.hash)
+        if (baseline.log.hash !== previousRun.log.hash) {
           process.emitWarning(describeChangingValues(previousRun, baseline));
+        }
         this.#resetResourceTracking();
-        if (resourceLocations.size > 0)
+        if (resourceLocations.size > 0) {
           process.emitWarning(`The simulation uses real resources:\n${formatResourceList(resourceLocations)}`);
-        if (baseline.abandonedProcessNames.length > 0)
+        }
+        if (baseline.abandonedProcessNames.length > 0) {
           process.emitWarning(describeAbandonedProcesses(baseline.abandonedProcessNames));
+        }
         return baseline;
       }
       if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, resourceLocations));

@@ -89,10 +89,11 @@ function normalizeDelay(ms: unknown): number {
 
 /** Wraps a callback so that it is called as in Node.js, with the timer as `this`. */
 function wrapCallback(callback: unknown, args: readonly unknown[]): (this: unknown) => void {
-  if (typeof callback !== 'function')
+  if (typeof callback !== 'function') {
     throw Object.assign(new TypeError('The "callback" argument must be of type function'), {
       code: 'ERR_INVALID_ARG_TYPE',
     });
+  }
   return function () {
     Reflect.apply(callback, this, args);
   };

@@ -202,8 +202,9 @@ export class ClientHistory implements History {
       history.hasGaps ||
       history.pendingOperations.size > 0 ||
       history.endedOperations.some(({ outcome }) => outcome === 'unknown')
-    )
+    ) {
       this.#hasAllWrites = false;
+    }
   }
 
   #check(key: string, history: KeyHistory): void {
@@ -259,8 +260,9 @@ function findTrimPoint({ endedOperations, pendingOperations }: KeyHistory): Oper
     const hasNoOverlap =
       (nextStart === undefined || getEnd(operation) < nextStart) &&
       (i === 0 || getEnd(at(okOperations, i - 1)) < operation.start);
-    if (hasNoOverlap && i < okOperations.length - KEPT_OPERATIONS_MIN && isValueDetermining(operation.action))
+    if (hasNoOverlap && i < okOperations.length - KEPT_OPERATIONS_MIN && isValueDetermining(operation.action)) {
       return operation;
+    }
     nextStart = pickEarlier(nextStart, operation.start);
   }
   return undefined;

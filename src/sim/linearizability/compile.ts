@@ -116,8 +116,9 @@ function replaceTimes(operations: readonly DraftOperation[]): number {
       let next = operationsByEnd[endedCount];
       next !== undefined && next.end < operation.start;
       next = operationsByEnd[++endedCount]
-    )
+    ) {
       next.end = ++position;
+    }
     operation.start = ++position;
   }
   for (const operation of operationsByEnd.slice(endedCount)) operation.end = ++position;

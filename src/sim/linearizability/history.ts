@@ -184,11 +184,13 @@ export class HistoryReader {
   push(bytes: Uint8Array): void {
     this.#byteCount += bytes.length;
     this.#lineSplitter.push(bytes);
-    for (let line = this.#lineSplitter.next(); line !== undefined; line = this.#lineSplitter.next())
+    for (let line = this.#lineSplitter.next(); line !== undefined; line = this.#lineSplitter.next()) {
       this.#readLine(line);
+    }
     const { bytesMax, lineBytesMax } = this.#limits;
-    if (this.#lineSplitter.hasOverflowed)
+    if (this.#lineSplitter.hasOverflowed) {
       throw new HistoryError(this.#lineCount + 1, `longer than ${lineBytesMax} bytes`);
+    }
     if (this.#byteCount > bytesMax) throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in total`);
   }
 
@@ -206,10 +208,12 @@ export class HistoryReader {
     const operation = this.#parse(json);
     this.#stepCount += listSteps(operation.action).length;
     const { operationsMax, stepsMax } = this.#limits;
-    if (this.operationCount === operationsMax)
+    if (this.operationCount === operationsMax) {
       throw new HistoryError(this.#lineCount, `more than ${operationsMax} operations`);
-    if (this.#stepCount > stepsMax)
+    }
+    if (this.#stepCount > stepsMax) {
       throw new HistoryError(this.#lineCount, `more than ${stepsMax} transaction steps in total`);
+    }
     this.#operations.push(operation);
   }
 

@@ -40,8 +40,9 @@ export function checkRegister({ keys, operations, initialValueIds }: CompiledHis
     if (instruction?.kind !== 'expectEqual') continue;
     const group = groups.get(instruction.valueId);
     if (group === undefined) return { kind: 'violation', conflictingIndexes: [index] };
-    if (group.writeIndex !== undefined && operation.end < at(operations, group.writeIndex).start)
+    if (group.writeIndex !== undefined && operation.end < at(operations, group.writeIndex).start) {
       return { kind: 'violation', conflictingIndexes: [group.writeIndex, index] };
+    }
     addRead(group, index, operation, operations);
   }
   const conflictingIndexes = findConflict([...groups.values()]);
@@ -83,14 +84,16 @@ function findConflict(groups: readonly ValueGroup[]): readonly number[] | undefi
   forwardGroups.sort((a, b) => a.earliestEnd - b.earliestEnd);
   for (const [i, group] of forwardGroups.entries()) {
     const next = forwardGroups[i + 1];
-    if (next !== undefined && next.earliestEnd < group.latestStart)
+    if (next !== undefined && next.earliestEnd < group.latestStart) {
       return [...group.evidenceIndexes, ...next.evidenceIndexes];
+    }
   }
   for (const group of groups) {
     if (group.earliestEnd < group.latestStart) continue;
     const enclosingGroup = findLastBefore(forwardGroups, group.latestStart);
-    if (enclosingGroup !== undefined && group.earliestEnd < enclosingGroup.latestStart)
+    if (enclosingGroup !== undefined && group.earliestEnd < enclosingGroup.latestStart) {
       return [...group.evidenceIndexes, ...enclosingGroup.evidenceIndexes];
+    }
   }
   return undefined;
 }

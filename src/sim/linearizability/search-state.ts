@@ -76,8 +76,9 @@ export class RemainingOperations {
   listUncertainBefore(position: number): readonly number[] {
     const operationIndexes: number[] = [];
     let next = at(this.#next, this.#uncertainHead);
-    for (; next !== this.#uncertainHead && next < position; next = this.getNext(next))
+    for (; next !== this.#uncertainHead && next < position; next = this.getNext(next)) {
       operationIndexes.push(this.getOperationIndexAt(next));
+    }
     return operationIndexes;
   }
 

@@ -131,8 +131,9 @@ class Search {
         continue;
       }
       if (this.#isExhaustive) this.#recordDeadEnd(state);
-      if (!state.isKnownToFail)
+      if (!state.isKnownToFail) {
         this.#failedStates.add(state.earliestEnd, state.eligibleIndexes, this.#linearizedUncertainIndexes);
+      }
       this.#leaveState(state);
       state = stateStack.pop();
       if (state === undefined) return { kind: 'violation', steps: this.#steps };
@@ -248,13 +249,15 @@ class Search {
           this.#write(instruction.key, instruction.valueId);
           break;
         case 'writeIfEqual':
-          if (this.#canHaveValue(instruction.key, instruction.expectedValueId))
+          if (this.#canHaveValue(instruction.key, instruction.expectedValueId)) {
             this.#write(instruction.key, instruction.valueId);
+          }
           break;
         case 'expectEqual':
           if (!this.#canHaveValue(instruction.key, instruction.valueId)) return false;
-          if (this.#currentValueIds[instruction.key] === UNKNOWN_VALUE_ID)
+          if (this.#currentValueIds[instruction.key] === UNKNOWN_VALUE_ID) {
             this.#write(instruction.key, instruction.valueId);
+          }
           break;
         case 'expectNotEqual':
           if (this.#currentValueIds[instruction.key] === instruction.valueId) return false;
@@ -303,8 +306,9 @@ class Search {
   #hasLostNeededValue(undoStart: number): boolean {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const oldValueId = at(this.#undoLog, i + 1);
-      if (this.#currentValueIds[at(this.#undoLog, i)] !== oldValueId && this.#valueUsage.isUnsatisfiable(oldValueId))
+      if (this.#currentValueIds[at(this.#undoLog, i)] !== oldValueId && this.#valueUsage.isUnsatisfiable(oldValueId)) {
         return true;
+      }
     }
     return false;
   }
@@ -341,8 +345,9 @@ class Search {
   }
 
   #recordDeadEnd({ eligibleIndexes }: SearchState): void {
-    if (this.deepestDeadEnd.eligibleIndexes.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length)
+    if (this.deepestDeadEnd.eligibleIndexes.length > 0 && this.#order.length <= this.deepestDeadEnd.order.length) {
       return;
+    }
     this.deepestDeadEnd = { order: [...this.#order], eligibleIndexes, currentValueIds: [...this.#currentValueIds] };
   }
 }

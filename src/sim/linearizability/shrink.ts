@@ -147,8 +147,9 @@ class Shrinker {
       for (let end = items.length; end > 0; end -= chunkSize) {
         const chunk = new Set(items.slice(Math.max(0, end - chunkSize), end));
         const weakenedCandidates = this.candidates.map((candidate) => weaken(candidate, chunk));
-        if (weakenedCandidates.some((candidate, index) => candidate !== this.candidates[index]))
+        if (weakenedCandidates.some((candidate, index) => candidate !== this.candidates[index])) {
           this.#acceptIfViolation(weakenedCandidates);
+        }
       }
     }
   }

@@ -160,10 +160,12 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     format: ({ node }) => `timeout ${formatNode(node)}`,
     perform({ node }, { cluster, time }) {
       const { state } = cluster.node(node);
-      if (state !== 'running')
+      if (state !== 'running') {
         throw new OxideError('bad_request', `n${node} is ${state}, so its election timer is not running`);
-      if (cluster.view().nodes.find(({ id }) => id === node)?.status?.raft.role === 'leader')
+      }
+      if (cluster.view().nodes.find(({ id }) => id === node)?.status?.raft.role === 'leader') {
         throw new OxideError('bad_request', `n${node} is a leader, and a leader has no election timer`);
+      }
       time.perform({ kind: 'timeout', node });
     },
   },
@@ -319,8 +321,9 @@ export function resolveLeader(action: Action, leader: number): Action {
     return leader;
   };
   if ('node' in action && action.node === LEADER) return { ...action, node: requireLeader() };
-  if (action.kind === 'change' && 'node' in action.change && action.change.node === LEADER)
+  if (action.kind === 'change' && 'node' in action.change && action.change.node === LEADER) {
     return { ...action, change: { ...action.change, node: requireLeader() } };
+  }
   return action;
 }
 

@@ -227,8 +227,9 @@ function suggestSyntax(name: string, args: string, variants: readonly string[]):
     condition,
     CONDITIONS.map(({ syntax }) => syntax),
   );
-  if (nearestCondition !== undefined && parseCondition(condition) === undefined)
+  if (nearestCondition !== undefined && parseCondition(condition) === undefined) {
     return `There is no condition "${condition.slice(0, WORD_CHARACTERS_MAX)}": did you mean "${nearestCondition}"?`;
+  }
   if (variants.length <= 3) return `Type it like this: ${variants.join(', or ')}`;
   const nearestMatch = findNearestWord(`${name} ${args}`, variants);
   if (nearestMatch !== undefined) return `Type it like this: ${nearestMatch}`;

@@ -381,8 +381,9 @@ function findOverwritten({ traceSource, view }: ConditionContext): string | unde
       const entry = previousServer.log.find(
         (oldEntry) => !isSameEntry(oldEntry, findEntry(server, oldEntry.index) ?? oldEntry),
       );
-      if (entry !== undefined)
+      if (entry !== undefined) {
         return `n${server.id} overwrote ${entry.command} of term ${entry.term} at index ${entry.index}`;
+      }
     }
   }
   return undefined;

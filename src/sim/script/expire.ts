@@ -19,8 +19,9 @@ export async function expireLease(keyOrLeaseId: string, client: StoreClient): Pr
   const lookup = await client.query({ kind: 'get', key: textToLatin1(keyOrLeaseId) });
   if (lookup.kind !== 'get') throw createRejectionError(lookup);
   const remedy = 'name a key that has a lease, or the id of a lease, such as 77 or 0x4d';
-  if (lookup.keyValue?.lease === 0n)
+  if (lookup.keyValue?.lease === 0n) {
     throw new OxideError('bad_request', `key "${keyOrLeaseId}" has no lease: ${remedy}`);
+  }
   for (const id of lookup.keyValue === undefined ? parseLeaseIds(keyOrLeaseId) : [lookup.keyValue.lease]) {
     const result = await client.executeOperation({ kind: 'leaseRevoke', id });
     if (result.kind === 'leaseRevoke') return;

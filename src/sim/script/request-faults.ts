@@ -50,10 +50,11 @@ export class RequestFaults {
       (sum, remainingCount) => sum + remainingCount,
       this.#delayedRequests.size,
     );
-    if (affectedCount + fault.count > REQUESTS_MAX)
+    if (affectedCount + fault.count > REQUESTS_MAX) {
       throwBadRequest(
         `Pending faults can affect at most ${REQUESTS_MAX} requests: use a smaller count, or send "reset"`,
       );
+    }
     this.#pendingFaults.set({ ...fault }, fault.count);
   }
 
@@ -81,16 +82,19 @@ export class RequestFaults {
       const isExempt = options.isInternal === true || service.testControls?.isDown() === true;
       const fault = this.#pendingFaults.size === 0 || isExempt ? undefined : this.#findFault(request);
       if (fault === undefined) return service.submit(request, options, respond);
-      if (fault.effect === 'loseResponse')
+      if (fault.effect === 'loseResponse') {
         return service.submit(request, options, (reply) => {
           // If the write was not applied, the fault is kept for the next write.
           const isApplied = reply.kind === 'done' && reply.result.kind !== 'rejected';
           respond(isApplied && this.#consumeFault(fault) ? RESPONSE_LOST_REPLY : reply);
         });
+      }
       this.#consumeFault(fault);
-      if (fault.effect === 'delay')
+      if (fault.effect === 'delay') {
         this.#delay(fault.delayMs, () => service.submit(request, options, respond), respond);
-      else respond(INJECTED_FAILURE_REPLY);
+      } else {
+        respond(INJECTED_FAILURE_REPLY);
+      }
     };
   }
 
@@ -131,8 +135,9 @@ export class RequestFaults {
 
 /** Lists the keys that a call may read or write. For a transaction these are the keys of its compares and of both branches. */
 function listRanges(call: Operation | Query): readonly KeyRange[] {
-  if (call.kind === 'txn')
+  if (call.kind === 'txn') {
     return [...call.compares.map(({ range }) => range), ...[...call.success, ...call.failure].flatMap(listRanges)];
+  }
   if ('range' in call) return [call.range];
   return 'key' in call ? [createSingleKeyRange(call.key)] : [];
 }

@@ -113,27 +113,31 @@ export class RevisionHistory implements History {
     const { highestRevision } = stateAtSend;
     switch (response.kind) {
       case 'set':
-        if (highestRevision !== undefined && revision <= highestRevision.revision)
+        if (highestRevision !== undefined && revision <= highestRevision.revision) {
           this.#reportViolation(
             highestRevision,
             explanationLine,
             'The store gave #2 a revision that it had used before, so it lost a write',
           );
+        }
         this.#addPut({ revision, line: explanationLine });
         state.isUncheckable = false;
         updateKeyState(state, { revision, line: explanationLine }, response.value);
         break;
       case 'get':
-        if (highestRevision !== undefined && revision < highestRevision.revision)
+        if (highestRevision !== undefined && revision < highestRevision.revision) {
           this.#reportViolation(
             highestRevision,
             explanationLine,
             '#2 was read from an older state of the store than #1 had seen',
           );
+        }
         this.#checkValue(response, explanationLine, stateAtSend, state);
-        if (response.value !== undefined)
+        if (response.value !== undefined) {
           updateKeyState(state, { revision: modRevision, line: explanationLine }, response.value);
-        else updateKeyState(state, { revision: revision + 1, line: explanationLine }, undefined);
+        } else {
+          updateKeyState(state, { revision: revision + 1, line: explanationLine }, undefined);
+        }
         break;
       case 'delete':
       case 'cas': {
@@ -165,29 +169,35 @@ export class RevisionHistory implements History {
     const { lowerBound } = stateAtSend;
     if (lowerBound === undefined) return;
     if (value !== undefined) {
-      if (modRevision < lowerBound.revision) this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
-      else if (
+      if (modRevision < lowerBound.revision) {
+        this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
+      } else if (
         modRevision === lowerBound.revision &&
         stateAtSend.value !== undefined &&
         !isSameText(stateAtSend.value, value)
-      )
+      ) {
         this.#reportViolation(lowerBound, line, '#1 and #2 show different values at the same revision');
-    } else if (stateAtSend.value !== undefined && this.#areAllRevisionsKnownPuts(lowerBound.revision, revision))
+      }
+    } else if (stateAtSend.value !== undefined && this.#areAllRevisionsKnownPuts(lowerBound.revision, revision)) {
       this.#reportViolation(lowerBound, line, 'Nothing deleted the key between #1 and #2, so the store lost a write');
-    else if (isValueKnown(stateAtSend, state, 0)) state.isUncheckable = true;
+    } else if (isValueKnown(stateAtSend, state, 0)) {
+      state.isUncheckable = true;
+    }
   }
 
   /** Whether every revision after `afterRevision`, up to `lastRevision`, was created by one of the recorded puts. */
   #areAllRevisionsKnownPuts(afterRevision: number, lastRevision: number): boolean {
-    for (let revision = afterRevision + 1; revision <= lastRevision; revision++)
+    for (let revision = afterRevision + 1; revision <= lastRevision; revision++) {
       if (!this.#puts.has(revision)) return false;
+    }
     return true;
   }
 
   #addPut(put: RevisionEvidence): void {
     const duplicate = this.#puts.get(put.revision);
-    if (duplicate !== undefined)
+    if (duplicate !== undefined) {
       this.#reportViolation(duplicate, put.line, '#1 and #2 have the same revision, so one of them is lost');
+    }
     this.#puts.set(put.revision, put);
     dropOldest(this.#puts, PUTS_MAX);
   }

@@ -130,14 +130,17 @@ export class TestExecutor implements TestServerContext {
     if (action.kind === 'restartAll' && crashedIds.length === 0) await this.#executor.perform({ kind: 'cutPower' });
     const stopsAllNodes = action.kind === 'cutPower' || action.kind === 'crashAll';
     if (stopsAllNodes && this.isDown) throwBadRequest('no node is running');
-    if (action.kind === 'crash' && crashedIds.includes(action.node))
+    if (action.kind === 'crash' && crashedIds.includes(action.node)) {
       throwBadRequest(`n${action.node} is crashed already`);
-    if (action.kind === 'watchFault' && action.fault === 'disconnect' && this.#watchFaults.openCount === 0)
+    }
+    if (action.kind === 'watchFault' && action.fault === 'disconnect' && this.#watchFaults.openCount === 0) {
       throwBadRequest('no watch is open: wait until the program is watching');
+    }
     if (action.kind !== 'runFor') return await this.#executor.perform(action);
     const { ms, until } = action;
-    if (this.#cluster.time.nowMs() + ms > CLOCK_MS_MAX)
+    if (this.#cluster.time.nowMs() + ms > CLOCK_MS_MAX) {
       throwBadRequest('a store can skip at most ten years in total: use "expire" to end a long lease');
+    }
     const isDone = (): boolean =>
       findInterruption() !== undefined || (until !== undefined && this.#executor.isConditionMet(until));
     await this.#cluster.time.runFor(ms, isDone);

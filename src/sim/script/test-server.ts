@@ -93,8 +93,9 @@ export class TestServer {
       if (!(error instanceof ScriptFailure)) throw error;
       return Promise.resolve({ kind: 'unreadable', text: error.message });
     }
-    if (lines.every(({ action }) => action === undefined))
+    if (lines.every(({ action }) => action === undefined)) {
       return Promise.resolve({ kind: 'unreadable', text: 'The body has no command: "help" lists the commands' });
+    }
     if (lines.some(({ action }) => action?.kind === 'reset')) this.#interruptionCount += 1;
     const interruptionCount = this.#interruptionCount;
     const outcome = this.#lastScript.then(() => this.#performLines(lines, interruptionCount));

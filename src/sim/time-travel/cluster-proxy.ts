@@ -136,9 +136,11 @@ export class ClusterProxy implements NodeService {
       recordReply(reply);
       onReply(this.#toClientIds(reply));
     };
-    if (request.kind === 'write' && canAddSession(request.command))
+    if (request.kind === 'write' && canAddSession(request.command)) {
       this.#session.submit(request, options, recordAndReply);
-    else this.#enqueue(request, options, recordAndReply);
+    } else {
+      this.#enqueue(request, options, recordAndReply);
+    }
   }
 
   /** Opens a watch. Unlike a watch on a single node, it stays open while there is no leader, as in etcd. */
@@ -243,12 +245,15 @@ export class ClusterProxy implements NodeService {
     if (canServeLocally(request)) {
       if (this.#isInGracePeriod && (this.#leader === 0 || this.#lastSummary.revision < this.#highestRevision)) return;
       if (node === 0) return this.#finish(pending, ALL_DOWN_REPLY);
-    } else if (this.#leader === 0) return;
+    } else if (this.#leader === 0) {
+      return;
+    }
     const onResponse = (response: ClientResponse): void => {
       const reply = response === 'lost' ? NODE_CRASHED_REPLY : response;
       pending.attempt = undefined;
-      if (reply.kind !== 'error' || !RETRYABLE_CODES.has(reply.code) || !isRetryable(request))
+      if (reply.kind !== 'error' || !RETRYABLE_CODES.has(reply.code) || !isRetryable(request)) {
         return this.#finish(pending, reply);
+      }
       if (canServeLocally(request) && !this.#isInGracePeriod) return this.#finish(pending, reply);
       pending.mayHaveHappened ||= reply.code === 'unknown';
     };
@@ -291,7 +296,9 @@ export class ClusterProxy implements NodeService {
     } else if (event.kind === 'changes') {
       watch.position = { after: event.revision, skip: event.skip ?? 0 };
       watch.isListenerReady = false;
-    } else this.#watches.delete(watch);
+    } else {
+      this.#watches.delete(watch);
+    }
     watch.onEvent(event);
   }
 
@@ -332,8 +339,9 @@ function canServeLocally(request: Request): boolean {
  */
 function detach(watch: OpenWatch): void {
   const { nodeWatch, position } = watch;
-  if (position !== undefined && nodeWatch.revision > position.after)
+  if (position !== undefined && nodeWatch.revision > position.after) {
     watch.position = { after: nodeWatch.revision, skip: 0 };
+  }
   nodeWatch.cancel();
   watch.nodeWatch = ENDED_WATCH;
   watch.node = 0;

@@ -106,7 +106,7 @@ function applyChanges(path: string, changes: readonly DataChange[]): void {
 function applyChange(descriptor: number, change: DataChange): void {
   if (change.kind === 'truncate') return ftruncateSync(descriptor, change.size);
   let writtenBytes = 0;
-  while (writtenBytes < change.bytes.length)
+  while (writtenBytes < change.bytes.length) {
     writtenBytes += writeSync(
       descriptor,
       change.bytes,
@@ -114,6 +114,7 @@ function applyChange(descriptor: number, change: DataChange): void {
       change.bytes.length - writtenBytes,
       change.offset + writtenBytes,
     );
+  }
 }
 
 function* walkFiles(path: string, { durable }: Directory): Iterable<readonly [string, DiskFile]> {
@@ -127,9 +128,11 @@ function loadEntries(path: string): Entries {
   const entries: Entries = new Map();
   for (const entry of readdirSync(path, { withFileTypes: true })) {
     const { name } = entry;
-    if (entry.isDirectory()) entries.set(name, createDirectory(loadEntries(join(path, name))));
-    else if (entry.isFile() && !name.startsWith(LOCK_PREFIX))
+    if (entry.isDirectory()) {
+      entries.set(name, createDirectory(loadEntries(join(path, name))));
+    } else if (entry.isFile() && !name.startsWith(LOCK_PREFIX)) {
       entries.set(name, createFile(new Uint8Array(readFileSync(join(path, name)))));
+    }
   }
   return entries;
 }

@@ -178,11 +178,12 @@ export class Recording {
    * @throws OxideError if not all of them were recorded
    */
   listActionsBefore(position: Position): readonly RecordedAction[] {
-    if (position.actionCount > this.#recordedCount)
+    if (position.actionCount > this.#recordedCount) {
       throw new OxideError(
         'too_large',
         `the recording is full: it ends after ${this.#recordedCount} actions, before that moment`,
       );
+    }
     return [...this.#encodedChunks.flatMap(decodeChunk), ...this.#unencodedActions].slice(0, position.actionCount);
   }
 

@@ -79,7 +79,9 @@ export class RequestRecorder {
         endOperation(operation, 'fail', step);
         // The failed operation had no effect, so a retry counts as a new operation.
         this.#sessionOperations.delete(sessionKey ?? '');
-      } else if (sessionKey === undefined) endOperation(operation, 'unknown', step);
+      } else if (sessionKey === undefined) {
+        endOperation(operation, 'unknown', step);
+      }
       // Otherwise the operation stays open, because a retry may still get the reply.
       return step;
     };

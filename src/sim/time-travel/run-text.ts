@@ -97,8 +97,9 @@ export async function decodeRun(text: string): Promise<RecordedRun> {
   const [, format, body = '', checksum] =
     /okv(\d{1,4})\.([\w-]+)\.([0-9a-f]{8})/.exec(text.replaceAll(/[\s│|]+/g, '')) ?? [];
   if (format === undefined) throw createDecodeError('it does not look like "okv1.….…", or a part of it is missing');
-  if (format !== FORMAT_VERSION)
+  if (format !== FORMAT_VERSION) {
     throw createDecodeError(`it has format ${format}, and this version of oxide-kv knows format ${FORMAT_VERSION}`);
+  }
   if (computeChecksum(body) !== checksum) throw createDecodeError('it is damaged: its checksum is wrong');
   const bytes = await unpackBytes(body).catch((cause: unknown) => {
     throw createDecodeError('it cannot be unpacked', { cause });

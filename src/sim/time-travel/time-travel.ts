@@ -153,8 +153,9 @@ export class TimeTravel implements TimeControl {
 
   async restart(setup: RunSetup): Promise<void> {
     const { run, identity, nodes, mutantRegistry } = this.#options;
-    if (!identity.isNew)
+    if (!identity.isNew) {
       throw new OxideError('bad_request', 'a new run needs an empty store, and this one started with existing data');
+    }
     mutantRegistry?.(setup.mutantName);
     const ids = Array.from({ length: setup.nodes }, (_, i) => i + 1);
     identity.markUsed(ids.length);
@@ -174,8 +175,9 @@ export class TimeTravel implements TimeControl {
   async share(): Promise<string> {
     const { run, pastViews, identity } = this.#options;
     this.#checkRunIsRecorded();
-    if (!identity.isNew)
+    if (!identity.isNew) {
       throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
+    }
     const { nodes, quiesceAfterMs } = run.settings;
     const position = pastViews.position ?? run.position;
     return await encodeRun({
@@ -210,8 +212,9 @@ export class TimeTravel implements TimeControl {
   }
 
   #checkRunIsRecorded(): void {
-    if (this.#options.run.settings.isInstant === true)
+    if (this.#options.run.settings.isInstant === true) {
       throw new OxideError('bad_request', 'this store does not record its run: use "reset" to start over');
+    }
   }
 
   #rewindTo(target: Position, undoneCommand?: string): Promise<void> {

@@ -31,8 +31,9 @@ export class ClientTracer {
     const attempt = this.#recorder.begin(request, id);
     if (attempt === undefined) return undefined;
     this.#pendingAttempts.set(id, { server, attempt });
-    if (this.#pendingAttempts.size > PENDING_ATTEMPTS_MAX)
+    if (this.#pendingAttempts.size > PENDING_ATTEMPTS_MAX) {
       this.#pendingAttempts.delete(this.#pendingAttempts.keys().next().value ?? id);
+    }
     const text = `${formatRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
     return { kind: 'request', id, server, text };
   }
@@ -53,8 +54,9 @@ export class ClientTracer {
     const { server, attempt } = pendingAttempt;
     const completedStep = attempt.end(reply);
     const baseEvent = { kind: 'response', id, server, entry: undefined } as const;
-    if (reply === 'lost' || (reply.kind === 'error' && reply.code === 'unknown'))
+    if (reply === 'lost' || (reply.kind === 'error' && reply.code === 'unknown')) {
       return { ...baseEvent, outcome: 'unknown', text: 'outcome unknown' };
+    }
     if (reply.kind === 'error') return { ...baseEvent, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
     const entry = reply.kind === 'done' ? findEntry(server, reply.index) : undefined;
     return { ...baseEvent, outcome: 'ok', text: describeResponse(shortenStep(completedStep)), entry };

@@ -160,8 +160,9 @@ function describeRaftMessage(message: RaftMessage, senderLeader: number): Messag
       return createContent('heartbeat', 'request', term, fields, NOTES.heartbeat);
     }
     case 'heartbeatReply':
-      if (message.round === 0 && message.to === senderLeader)
+      if (message.round === 0 && message.to === senderLeader) {
         return createExtensionContent('Keep-alive', 'accepted', term, NOTES.keepAlive, { term });
+      }
       // The Raft core rejects an AppendEntries of an earlier term by sending a reply with heartbeat round 0.
       if (message.round === 0) return createContent('AppendEntries', 'rejected', term, { success: false });
       return createContent('heartbeat', 'accepted', term, { success: true });

@@ -144,8 +144,9 @@ export class TraceRecorder {
     for (const violation of this.#checker.check(frame, this.#frames.length - 1)) this.#addViolation(violation);
     const entryCount = Math.max(1, ...servers.map(({ log }) => log.length));
     const framesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount);
-    if (this.#frames.length > framesMax + this.#violations.length * FRAMES_BEFORE_VIOLATION)
+    if (this.#frames.length > framesMax + this.#violations.length * FRAMES_BEFORE_VIOLATION) {
       this.#dropOldFrames(0.75 * framesMax);
+    }
   }
 
   #addViolation(violation: Violation): void {

@@ -77,8 +77,9 @@ export class ServerTracer {
     if (observation === undefined || simNode.node === undefined) {
       // The node is down, so its state is recovered from a copy of its disk.
       const recoveredNode = simNode.recoverCopy();
-      if (recoveredNode === undefined)
+      if (recoveredNode === undefined) {
         return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };
+      }
       const log = recoveredNode.getLogTail(Infinity).map(describeEntry);
       return { ...convertRaftState(recoveredNode.getInvariantState()), lastApplied: 0, log, electionTimer: undefined };
     }
@@ -90,8 +91,9 @@ export class ServerTracer {
     const hasHeardFromLeader = received.some(
       (message) => message.to === id && message.term === term && isFromLeader(message),
     );
-    if (previousState?.currentTerm !== term || previousState.status === 'crashed' || role !== 'follower')
+    if (previousState?.currentTerm !== term || previousState.status === 'crashed' || role !== 'follower') {
       this.#leaderContactMs.delete(id);
+    }
     if (hasHeardFromLeader && role === 'follower') this.#leaderContactMs.set(id, clock.read(nowMs));
     const leaderContactMs = this.#leaderContactMs.get(id);
     const changedEntries =
@@ -138,8 +140,9 @@ function updateLog(
     changedEntries.length === 0 &&
     log.length === lastIndex - baseIndex &&
     (log.at(-1)?.index ?? lastIndex) === lastIndex
-  )
+  ) {
     return log;
+  }
   return [
     ...log.filter(({ index }) => index > baseIndex && index <= lastIndex - changedEntries.length),
     ...changedEntries,

@@ -77,11 +77,14 @@ export class MessageTracer {
     const received: Message[] = [];
     for (const vanishedMessage of previousById.values()) {
       const { message, status } = vanishedMessage;
-      if (message.to === activeServerId && this.#arrivedIds.has(message.id)) received.push(message);
-      else if (status !== 'lost') {
+      if (message.to === activeServerId && this.#arrivedIds.has(message.id)) {
+        received.push(message);
+      } else if (status !== 'lost') {
         const dueMs = message.dueMs ?? nowMs;
         pending.push({ message: { ...message, dueMs }, status: 'lost', selector: undefined });
-      } else if ((message.dueMs ?? 0) > nowMs) pending.push(vanishedMessage);
+      } else if ((message.dueMs ?? 0) > nowMs) {
+        pending.push(vanishedMessage);
+      }
     }
     this.#arrivedIds = new Set(arrivedIds);
     this.#pendingMessages = pending;
@@ -99,7 +102,9 @@ export class MessageTracer {
       this.#sentMs.set(original, sentMs);
       this.#lastId += 1;
       message = { id: this.#lastId, from, to, ...content, sentMs, dueMs };
-    } else if (message.dueMs !== dueMs) message = { ...message, dueMs };
+    } else if (message.dueMs !== dueMs) {
+      message = { ...message, dueMs };
+    }
     this.#messages.set(envelope, message);
     return message;
   }

@@ -54,8 +54,9 @@ export class TurnClassifier {
     this.#observations.set(id, observation);
     this.#highestTerm = Math.max(this.#highestTerm, raft.term);
     this.#highestCommitIndex = Math.max(this.#highestCommitIndex, raft.commit);
-    if (isNewTerm || truncatedAfter !== undefined || (previous !== undefined && previous.raft.role !== raft.role))
+    if (isNewTerm || truncatedAfter !== undefined || (previous !== undefined && previous.raft.role !== raft.role)) {
       return 'event';
+    }
     if (hasNewCommit) return 'request';
     return events.length > 0 || previous === undefined || hasChanged(previous, observation) ? 'turn' : undefined;
   }

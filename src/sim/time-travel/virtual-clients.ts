@@ -128,10 +128,11 @@ export class VirtualClients {
 
   /** Replaces the connections of a process, so that its requests in flight are lost. */
   reconnect(owner: ClientProcess): void {
-    for (const { id } of this.#run.scheduler.runningNodes)
+    for (const { id } of this.#run.scheduler.runningNodes) {
       this.#updateTransports((transport, transportOwner) => {
         if (transportOwner === owner) transport.attach(id, this.#createPort(id, owner));
       });
+    }
   }
 
   #updateTransports(update: (transport: PortTransport, owner: ClientProcess) => void): void {
@@ -212,8 +213,9 @@ export class VirtualClients {
     submit: (request: Request, onResponse: (reply: Reply) => void) => void,
   ): Watch {
     const watches = this.#watches.get(node);
-    if (watches !== undefined)
+    if (watches !== undefined) {
       return watches.open(request, (event) => this.#time.runClientCode(() => onEvent(event)), submit);
+    }
     onEvent(createErrorReply('unavailable', `Node ${node} is down`));
     return ENDED_WATCH;
   }

@@ -313,8 +313,9 @@ export class VirtualCluster implements InteractiveCluster {
   applyMessageAction(action: MessageAction, selector: Selector): boolean {
     const { heldMessages } = this.#run.scheduler.messages;
     const selectedMessages = action === 'release' ? heldMessages : this.#run.findMessages(selector);
-    if (selectedMessages.length === 0 && action !== 'hold' && action !== 'release')
+    if (selectedMessages.length === 0 && action !== 'hold' && action !== 'release') {
       throw new OxideError('bad_request', 'No such message is in flight');
+    }
     this.#run.perform({ kind: 'message', action, selector });
     for (const { from, to, envelope } of selectedMessages) {
       const leader = this.#run.scheduler.node(from).observation?.raft.leader ?? 0;

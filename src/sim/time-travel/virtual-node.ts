@@ -85,8 +85,9 @@ export class VirtualNode implements ClusterNode {
   }
 
   freeze(): void {
-    if (this.#state !== 'running')
+    if (this.#state !== 'running') {
       throw new OxideError('unavailable', `Node ${this.id} is ${this.#state}, not running`);
+    }
     this.#context.run.perform({ kind: 'freeze', node: this.id });
     this.#log('freeze');
   }
@@ -113,8 +114,9 @@ export class VirtualNode implements ClusterNode {
   }
 
   #checkNotRemoved(): void {
-    if (!this.#context.run.scheduler.nodes.some(({ id }) => id === this.id))
+    if (!this.#context.run.scheduler.nodes.some(({ id }) => id === this.id)) {
       throw new OxideError('closed', `Node ${this.id} was removed`);
+    }
   }
 
   compact(): Promise<number> {
@@ -129,8 +131,9 @@ export class VirtualNode implements ClusterNode {
     if (action.kind === 'freeze') this.#setState('frozen', 'frozen on purpose');
     if (action.kind === 'thaw') this.#setState('running', '');
     // The scheduler reports only the crash of a running node, so the crash of a starting node is handled here.
-    if (this.#state === 'starting' && (action.kind === 'crash' || action.kind === 'cutPower'))
+    if (this.#state === 'starting' && (action.kind === 'crash' || action.kind === 'cutPower')) {
       this.handleDown('crashed while it started');
+    }
     if (action.kind === 'disk') this.#hardware = { ...this.#hardware, disk: action.disk };
     if (action.kind === 'clock') this.#hardware = { ...this.#hardware, clock: action.clock };
     if (action.kind !== 'wipe') return;
@@ -156,8 +159,9 @@ export class VirtualNode implements ClusterNode {
   view(): Omit<NodeView, 'isIsolated' | 'group' | 'memberRole'> {
     if (this.#state === 'running') this.#refreshStatus();
     // The `failing` fault makes only one write fail. Once that has happened, the disk is shown as healthy again.
-    if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed')
+    if (this.#hardware.disk === 'failing' && this.#status?.storage === 'failed') {
       this.#hardware = { ...this.#hardware, disk: 'healthy' };
+    }
     return {
       id: this.id,
       state: this.#state,

@@ -166,8 +166,9 @@ export class VirtualRun {
       for (const recordedAction of actions) {
         await this.#advanceTo(recordedAction.position);
         const { action } = recordedAction;
-        if (!this.#canPerform(action))
+        if (!this.#canPerform(action)) {
           throw new OxideError('bad_request', `"${action.kind}" cannot be done in this run`);
+        }
         this.#recordAndExecute(action);
       }
       await this.#advanceTo(position);
@@ -208,11 +209,12 @@ export class VirtualRun {
       this.#sliceEndMs = performance.now() + SLICE_MS;
     }
     const { hash } = this.position;
-    if (position.hash !== '' && hash !== position.hash)
+    if (position.hash !== '' && hash !== position.hash) {
       throw new OxideError(
         'unavailable',
         `The run has diverged before ${(position.atMs / 1000).toFixed(3)} s: its hash is ${hash}, expected ${position.hash}`,
       );
+    }
   }
 
   #canPerform(action: VirtualAction): boolean {
@@ -338,9 +340,11 @@ export class VirtualRun {
   /** Applies the user's faults to the scheduler's network. */
   #applyFaults(): void {
     const { faultyLinks } = this.#networkFaults;
-    for (const { from, to } of this.#faultyLinks)
-      if (!faultyLinks.some((link) => link.from === from && link.to === to))
+    for (const { from, to } of this.#faultyLinks) {
+      if (!faultyLinks.some((link) => link.from === from && link.to === to)) {
         this.#setLink({ from, to, blocked: false, loss: 0, delayMs: 0 });
+      }
+    }
     for (const link of faultyLinks) this.#setLink(link);
     this.#faultyLinks = faultyLinks;
   }

@@ -115,8 +115,9 @@ function createService(
 ): NodeService {
   const submit: NodeService['submit'] = (request, options, onResponse) => {
     if (!time.canRespond) return onResponse({ kind: 'error', code: 'paused', message: PAUSED_MESSAGE });
-    if (getNodeSummary(id) === undefined)
+    if (getNodeSummary(id) === undefined) {
       return onResponse({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
+    }
     const reportResponse = onClientRequest(request);
     clients.submit(id, request, options, (response) => {
       reportResponse(response);

@@ -280,8 +280,9 @@ export class VirtualTime implements Clock {
     // Due events run before the requests are sent. Otherwise real time would decide which events precede a request, and a run
     // whose clock is stopped would not be repeatable.
     const runDueEvents = (): void => {
-      for (let i = 0; i < DUE_TURNS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_TOLERANCE_MS; i++)
+      for (let i = 0; i < DUE_TURNS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_TOLERANCE_MS; i++) {
         scheduler.run(scheduler.nextMs);
+      }
     };
     runDueEvents();
     this.#admitRequests();

@@ -111,8 +111,9 @@ export class BlockBuilder {
     } else {
       const previousKey = this.#previousKey;
       const sharedMax = Math.min(previousKey.length, key.length);
-      while (sharedLength < sharedMax && previousKey.charCodeAt(sharedLength) === key.charCodeAt(sharedLength))
+      while (sharedLength < sharedMax && previousKey.charCodeAt(sharedLength) === key.charCodeAt(sharedLength)) {
         sharedLength++;
+      }
     }
     this.#entriesSinceRestart++;
     this.#previousKey = key;

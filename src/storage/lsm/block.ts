@@ -157,8 +157,9 @@ export class Block {
       const tailLength = this.#readVarint();
       const suffixOffset = this.#position;
       const nextOffset = suffixOffset + suffixLength + tailLength;
-      if (!(nextOffset <= end) || sharedLength > keyLength)
+      if (!(nextOffset <= end) || sharedLength > keyLength) {
         throw this.#createError(entryOffset, 'an entry is out of bounds');
+      }
       entryOffset = nextOffset;
 
       // The first entry of an interval spells out its key, even if that is the key of the entry before it.
@@ -171,12 +172,14 @@ export class Block {
       isKeyResolved = this.#readVarint() <= revision;
 
       if (!isSameKey) {
-        if (keyBufferLength + sharedLength + suffixLength > keyBuffer.length)
+        if (keyBufferLength + sharedLength + suffixLength > keyBuffer.length) {
           growKeyBuffer(keyBufferLength + sharedLength + suffixLength);
+        }
         const keyBytes = keyBuffer;
         for (let i = 0; i < sharedLength; i++) keyBytes[keyBufferLength + i] = keyBytes[keyStart + i] ?? 0;
-        for (let i = 0; i < suffixLength; i++)
+        for (let i = 0; i < suffixLength; i++) {
           keyBytes[keyBufferLength + sharedLength + i] = this.#bytes[suffixOffset + i] ?? 0;
+        }
         keyStart = keyBufferLength;
         keyLength = sharedLength + suffixLength;
         keyBufferLength += keyLength;
@@ -215,8 +218,9 @@ export class Block {
       this.#readVarint();
       const offset = this.#readVarint();
       const bytes = this.#readVarint();
-      if (this.#position !== this.#readIntervalEnd(interval))
+      if (this.#position !== this.#readIntervalEnd(interval)) {
         throw this.#createError(this.#position, 'an entry is out of bounds');
+      }
       handles.push({ offset, bytes });
     }
     return handles;
@@ -248,8 +252,9 @@ export class Block {
         while (i < lengthMax && bytes[suffixOffset + i] === key.charCodeAt(matchedLength + i)) i++;
         matchedLength += i;
         if (i < suffixLength) {
-          if (matchedLength === key.length || (bytes[suffixOffset + i] ?? 0) > key.charCodeAt(matchedLength))
+          if (matchedLength === key.length || (bytes[suffixOffset + i] ?? 0) > key.charCodeAt(matchedLength)) {
             return undefined;
+          }
         } else if (matchedLength === key.length) {
           this.#position = suffixOffset + suffixLength;
           if (this.#readVarint() <= revision) return this.#decodeVersion(key, suffixOffset + suffixLength, nextOffset);

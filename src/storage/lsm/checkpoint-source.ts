@@ -83,16 +83,18 @@ export class LsmCheckpointSource implements SnapshotSource {
     const file = this.#openFile(outgoingFile);
     this.#verifyFile(outgoingFile, file);
     const fileOffset = offset - outgoingFile.start;
-    if (this.#cachedFile?.outgoingFile === outgoingFile)
+    if (this.#cachedFile?.outgoingFile === outgoingFile) {
       return this.#cachedFile.bytes.slice(fileOffset, fileOffset + SNAPSHOT_SLICE_BYTES);
+    }
     const sliceIndex = Math.floor(fileOffset / SNAPSHOT_SLICE_BYTES);
     const bytes = readSlice(outgoingFile, file, sliceIndex);
     const checksum = crc32(bytes, 0, bytes.length, at(outgoingFile.cumulativeChecksums, sliceIndex));
-    if (checksum !== at(outgoingFile.cumulativeChecksums, sliceIndex + 1))
+    if (checksum !== at(outgoingFile.cumulativeChecksums, sliceIndex + 1)) {
       throw createDamageError(
         outgoingFile,
         `the bytes from ${sliceIndex * SNAPSHOT_SLICE_BYTES} on have changed since they were verified`,
       );
+    }
     return bytes.subarray(fileOffset - sliceIndex * SNAPSHOT_SLICE_BYTES);
   }
 
@@ -128,11 +130,12 @@ export class LsmCheckpointSource implements SnapshotSource {
       checksums.push(crc32(bytes, 0, bytes.length, at(checksums, sliceIndex)));
     }
     const checksum = at(checksums, sliceCount);
-    if (checksum !== outgoingFile.expected.crc32)
+    if (checksum !== outgoingFile.expected.crc32) {
       throw createDamageError(
         outgoingFile,
         `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(outgoingFile.expected.crc32)}`,
       );
+    }
     for (const sliceChecksum of checksums.slice(1)) outgoingFile.cumulativeChecksums.push(sliceChecksum);
     if (fileBuffer !== undefined) this.#cachedFile = { outgoingFile, bytes: fileBuffer };
   }

@@ -66,8 +66,9 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   const stateFile = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
   const header = { index, term, stateFile, tables: [...iterateTables(levels)] };
   const json = encodeUtf8(JSON.stringify(header));
-  if (json.length > STREAM_HEADER_BYTES_MAX)
+  if (json.length > STREAM_HEADER_BYTES_MAX) {
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
+  }
   const fixedHeader = new Uint8Array(FIXED_HEADER_BYTES);
   const view = new DataView(fixedHeader.buffer);
   fixedHeader.set(MAGIC);
@@ -103,14 +104,16 @@ export function decodeHeader(
 ): { readonly kind: 'header'; readonly header: StreamHeader } | HeaderRejection {
   // The checksum is verified first, because the fields of a damaged header cannot be trusted.
   const fixedHeader = bytes.subarray(0, FIXED_HEADER_BYTES);
-  if (!equalBytes(fixedHeader.subarray(0, MAGIC.length), MAGIC))
+  if (!equalBytes(fixedHeader.subarray(0, MAGIC.length), MAGIC)) {
     return rejectAsDamaged('it does not begin with the magic bytes of a checkpoint');
+  }
   const json = bytes.subarray(FIXED_HEADER_BYTES);
   const view = new DataView(bytes.buffer, bytes.byteOffset, FIXED_HEADER_BYTES);
   const expected = view.getUint32(16, true);
   const actual = computeHeaderChecksum(fixedHeader, json);
-  if (actual !== expected)
+  if (actual !== expected) {
     return rejectAsDamaged(`header checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`);
+  }
   const format = view.getUint32(8, true);
   if (format > STREAM_FORMAT) {
     return {
@@ -121,20 +124,23 @@ export function decodeHeader(
   const header = tryValidate(HEADER_VALIDATOR, parseJson(decodeUtf8(json)));
   if (header === undefined) return rejectAsDamaged('its header has invalid fields');
   const { index, term } = header;
-  if (index !== identity.index || term !== identity.term)
+  if (index !== identity.index || term !== identity.term) {
     return rejectAsDamaged(`its header names another checkpoint: index ${index}, term ${term}`);
+  }
   const levels = applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
   if (typeof levels === 'string') return rejectAsDamaged(`its list of tables is invalid: ${levels}`);
   const files = listStreamFiles(header);
   let totalBytes = bytes.length;
   for (const file of files) totalBytes += file.bytes;
-  if (totalBytes !== identity.totalBytes)
+  if (totalBytes !== identity.totalBytes) {
     return rejectAsDamaged(`its files have ${totalBytes} bytes, expected ${identity.totalBytes}`);
+  }
   const checksum = computeStreamChecksum(bytes, files);
-  if (checksum !== identity.crc32)
+  if (checksum !== identity.crc32) {
     return rejectAsDamaged(
       `checksum of all files is ${formatHex32(checksum)}, expected ${formatHex32(identity.crc32)}`,
     );
+  }
   return { kind: 'header', header };
 }
 

@@ -200,8 +200,9 @@ export class CompactionScheduler {
 
   /** Removes the output files of a job whose result is not used. */
   #discardOutputs(job: CompactionJob): void {
-    for (let number = job.firstNumber; number <= job.lastNumber; number++)
+    for (let number = job.firstNumber; number <= job.lastNumber; number++) {
       removeQuietly(this.#tree.fs, getTablePath(job.directory, number));
+    }
   }
 
   #runOrBackOff(operation: () => boolean): boolean {

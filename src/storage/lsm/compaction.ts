@@ -39,16 +39,19 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
     if (outputs.length > 0) fs.syncDirectory(directory);
     return { kind: 'done', outputs };
   } catch (error) {
-    if (error instanceof DiskDamageError)
+    if (error instanceof DiskDamageError) {
       return { kind: 'damaged', tableNumber: failedTableNumber, message: error.message };
-    if (error instanceof CorruptionError)
+    }
+    if (error instanceof CorruptionError) {
       return { kind: 'corrupt', tableNumber: failedTableNumber, message: error.message };
-    if (error instanceof StorageError)
+    }
+    if (error instanceof StorageError) {
       return {
         kind: 'failed',
         exhaustedResource: getExhaustedResource(error),
         message: getErrorMessage(error),
       };
+    }
     throw error;
   } finally {
     for (const table of tables) table.close();

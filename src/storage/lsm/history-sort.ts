@@ -153,7 +153,8 @@ function* stripRevisionPrefix(run: Run): Run {
 function encodeRevisionPrefix({ revision, subRevision }: Version): string {
   const revisionHighWord = Math.floor(revision / 2 ** 32);
   let prefix = '';
-  for (const word of [revisionHighWord, revision, subRevision])
+  for (const word of [revisionHighWord, revision, subRevision]) {
     prefix += String.fromCharCode((word >>> 24) & 0xff, (word >>> 16) & 0xff, (word >>> 8) & 0xff, word & 0xff);
+  }
   return prefix;
 }

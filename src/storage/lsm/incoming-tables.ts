@@ -145,8 +145,9 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
     this.#completeFileCount = Math.max(0, (firstMissingIndex === -1 ? paths.length : firstMissingIndex) - 1);
     this.#files = files;
     this.receivedBytes = files.headerBytes;
-    for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFileCount))
+    for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFileCount)) {
       this.receivedBytes += bytes;
+    }
   }
 
   /** Adds bytes to an incomplete header, and returns the bytes that follow the header. */

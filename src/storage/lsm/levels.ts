@@ -82,8 +82,9 @@ export function findTablesInRange(
   tables: readonly LevelTable[],
   { start, end }: KeyRange,
 ): readonly LevelTable[] {
-  if (level === 0)
+  if (level === 0) {
     return tables.filter(({ meta }) => meta.lastKey >= start && (end === undefined || meta.firstKey < end));
+  }
   const startIndex = findTableIndex(tables, start);
   let endIndex = end === undefined ? tables.length : findTableIndex(tables, end);
   // The table that contains `end` may also contain keys before it.

@@ -236,14 +236,17 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
       checkTailIsTorn(path, bytes, { number: current.number, endOffset, durableOffset, reason: record });
       break;
     }
-    if (record.type === EDIT_RECORD) state = applyEditRecord(path, endOffset, state, record.payload);
-    else if (record.type !== SYNC_MARK_RECORD)
+    if (record.type === EDIT_RECORD) {
+      state = applyEditRecord(path, endOffset, state, record.payload);
+    } else if (record.type !== SYNC_MARK_RECORD) {
       throw createCorruptionError(path, `record at offset ${endOffset} has type ${record.type}`);
+    }
     durableOffset = Math.max(durableOffset, record.syncedOffset);
     endOffset += record.bytes;
   }
-  if (endOffset < durableOffset)
+  if (endOffset < durableOffset) {
     throw createDamageError(path, `it ends at ${endOffset}, expected ${durableOffset} bytes at least`);
+  }
   // The manifest is clean if at most one sync mark follows its durable part.
   const isTorn = endOffset < bytes.length;
   const isClean = !isTorn && endOffset - durableOffset <= RECORD_HEADER_BYTES;

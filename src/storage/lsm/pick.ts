@@ -146,8 +146,9 @@ function pickHistoryCompaction({ levels, compactedRevision, reclaimRevision }: P
   const { level } = bestTable;
   // The tables of level 0 overlap, so they can only move down together.
   const inputs = level === 0 ? at(levels, 0) : [bestTable];
-  if (level === 0 || hasOverlapInDeeperLevel(levels, level, inputs))
+  if (level === 0 || hasOverlapInDeeperLevel(levels, level, inputs)) {
     return planMergeDown(levels, level, inputs, 'history');
+  }
   return { reason: 'history', fromLevel: level, toLevel: level, inputs, isDeepest: true, isTrivialMove: false };
 }
 

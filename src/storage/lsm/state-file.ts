@@ -51,8 +51,9 @@ export function readStateFile(fs: FileSystem, directory: string, expected: State
       expectedPosition: { index, term },
     });
     while (!snapshot.verifyNext());
-    if (snapshot.totalBytes !== expected.bytes || snapshot.crc32 !== expected.crc32)
+    if (snapshot.totalBytes !== expected.bytes || snapshot.crc32 !== expected.crc32) {
       throw new CorruptionError(`Cannot open checkpoint "${path}": its size or checksum is not the expected one`);
+    }
     return { meta: snapshot.meta, state: [...snapshot.lines()] };
   });
 }

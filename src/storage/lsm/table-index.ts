@@ -25,8 +25,9 @@ export class TableIndex {
     this.prefixLength = measureCommonPrefix(range.firstKey, range.lastKey);
     this.handles = block.decodeHandles();
     this.#abbreviatedKeys = new Float64Array(this.handles.length);
-    for (let i = 0; i < this.handles.length; i++)
+    for (let i = 0; i < this.handles.length; i++) {
       this.#abbreviatedKeys[i] = abbreviateKey(block.readFirstKey(i), this.prefixLength);
+    }
   }
 
   /**
@@ -47,8 +48,9 @@ export class TableIndex {
     }
     if (low === abbreviatedKeys.length || abbreviatedKeys[low] !== abbreviatedKey) return low;
     let end = low + 1;
-    for (let stride = 1; end < abbreviatedKeys.length && abbreviatedKeys[end] === abbreviatedKey; stride *= 2)
+    for (let stride = 1; end < abbreviatedKeys.length && abbreviatedKeys[end] === abbreviatedKey; stride *= 2) {
       end += stride;
+    }
     return this.#block.lowerBound(key, revision, this.prefixLength, low, Math.min(end, abbreviatedKeys.length));
   }
 
@@ -64,8 +66,9 @@ export class TableIndex {
 /** Packs the bytes of `key` that follow its prefix into a number that sorts like the key. */
 function abbreviateKey(key: string, prefixLength: number): number {
   let value = 0;
-  for (let i = prefixLength; i < prefixLength + ABBREVIATED_KEY_BYTES; i++)
+  for (let i = prefixLength; i < prefixLength + ABBREVIATED_KEY_BYTES; i++) {
     value = value * 0x100 + (i < key.length ? key.charCodeAt(i) : 0);
+  }
   return value;
 }
 

@@ -20,8 +20,9 @@ export function readFooter(file: File, path: string, size: number): Footer {
   if (footerOffset <= 0) throw createDamageError(path, 0, `it has only ${size} bytes`);
   const bytes = file.read(footerOffset, FOOTER_BYTES);
   if (bytes.length !== FOOTER_BYTES) throw createDamageError(path, footerOffset, 'its footer is cut off');
-  if (!equalBytes(bytes.subarray(40), TABLE_MAGIC))
+  if (!equalBytes(bytes.subarray(40), TABLE_MAGIC)) {
     throw createDamageError(path, footerOffset + 40, 'it does not end with the magic bytes of a table');
+  }
   const view = createView(bytes);
   const expected = view.getUint32(36, true);
   const actual = computeBlockChecksum(bytes, 0, 36, footerOffset);
@@ -40,8 +41,9 @@ export function readFooter(file: File, path: string, size: number): Footer {
   const indexOffset = readUint64(view, 8);
   const propertiesOffset = readUint64(view, 16);
   const isOrdered = filterOffset < indexOffset && indexOffset < propertiesOffset && propertiesOffset < footerOffset;
-  if (!isOrdered || readUint64(view, 24) !== size)
+  if (!isOrdered || readUint64(view, 24) !== size) {
     throw createCorruptionError(path, footerOffset, 'the offsets or the file size in its footer are invalid');
+  }
   return { filterOffset, indexOffset, propertiesOffset, footerOffset };
 }
 
@@ -57,8 +59,9 @@ export function checkHandles(
     if (offset !== expectedOffset) throw createCorruptionError(path, indexOffset, 'its data blocks are not contiguous');
     expectedOffset += bytes;
   }
-  if (expectedOffset !== filterOffset)
+  if (expectedOffset !== filterOffset) {
     throw createCorruptionError(path, indexOffset, 'its data blocks do not end where the filter block begins');
+  }
 }
 
 /**

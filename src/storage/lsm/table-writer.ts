@@ -100,10 +100,11 @@ export function* writeTables(
       }
       if (writer === undefined) {
         const number = firstNumber + metas.length;
-        if (number > lastNumber)
+        if (number > lastNumber) {
           throw new StorageError(
             `Cannot write to "${directory}": the output needs more file numbers than were reserved`,
           );
+        }
         writer = new TableFileWriter({ ...options, fs, fileNumber: number });
         stepStartBytes = 0;
       }

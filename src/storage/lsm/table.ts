@@ -183,8 +183,9 @@ export class Table {
       checksum = crc32(rawBytes, 0, rawBytes.length, checksum);
       for (const version of block.decodeVersions()) {
         if (!collector.add(version)) throw createCorruptionError(this.#path, offset, 'its versions are out of order');
-        if (!mayContain(filter, version.key))
+        if (!mayContain(filter, version.key)) {
           throw createCorruptionError(this.#path, offset, 'one of its keys is not in its Bloom filter');
+        }
       }
       if (offset < stepEnd) continue;
       stepEnd = offset + VERIFY_BYTES_PER_STEP;
@@ -265,8 +266,9 @@ export class Table {
   #readIndexAndFilter(file: File): OpenTable {
     const path = this.#path;
     const size = file.size();
-    if (size !== this.meta.bytes)
+    if (size !== this.meta.bytes) {
       throw createDamageError(path, size, `it has ${size} bytes, expected ${this.meta.bytes}`);
+    }
     const footer = readFooter(file, path, size);
     const { filterOffset, indexOffset, propertiesOffset, footerOffset } = footer;
     const rawBytes = this.#read(file, filterOffset, footerOffset - filterOffset);
@@ -278,8 +280,9 @@ export class Table {
     const properties = PROPERTIES_CODEC.decodeIfValid(
       extractBlock(BLOCK_KINDS.properties, propertiesOffset, footerOffset),
     );
-    if (properties === undefined)
+    if (properties === undefined) {
       throw createCorruptionError(path, propertiesOffset, 'its properties block is invalid');
+    }
     const block = new Block(extractBlock(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
     const index = new TableIndex(block, properties);
     checkHandles(index.handles, filterOffset, path, indexOffset);

@@ -110,14 +110,16 @@ export function applyTreeEdit(state: TreeState, edit: TreeEdit): TreeState | str
   const levels = applyLevelsEdit(state.levels, edit);
   if (typeof levels === 'string') return levels;
   const { checkpoint = state.checkpoint, compactedRevision = state.compactedRevision, nextFileNumber } = edit;
-  if (compactedRevision < state.compactedRevision)
+  if (compactedRevision < state.compactedRevision) {
     return `it moves the compacted revision back to ${compactedRevision}`;
+  }
   if (nextFileNumber < state.nextFileNumber) return `it moves the next file number back to ${nextFileNumber}`;
   const numbers = edit.added.map(({ meta }) => meta.fileNumber);
   if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.fileNumber);
   const unreservedNumber = numbers.find((number) => number >= nextFileNumber);
-  if (unreservedNumber !== undefined)
+  if (unreservedNumber !== undefined) {
     return `it names file ${unreservedNumber}, but the next free file number is ${nextFileNumber}`;
+  }
   return { levels, checkpoint, compactedRevision, nextFileNumber };
 }
 

@@ -167,8 +167,9 @@ export class Tree {
       write();
     } catch (error) {
       for (const { meta } of edit.added) this.#failedEditPaths.push(getTablePath(this.directory, meta.fileNumber));
-      if (edit.checkpoint !== undefined)
+      if (edit.checkpoint !== undefined) {
         this.#failedEditPaths.push(getStatePath(this.directory, edit.checkpoint.fileNumber));
+      }
       throw error;
     }
   }
@@ -202,8 +203,9 @@ export class Tree {
       this.#addedEpochs.set(meta.fileNumber, epoch);
     }
     const { checkpoint } = state;
-    if (checkpoint !== undefined && !this.#addedEpochs.has(checkpoint.fileNumber))
+    if (checkpoint !== undefined && !this.#addedEpochs.has(checkpoint.fileNumber)) {
       this.#addedEpochs.set(checkpoint.fileNumber, epoch);
+    }
   }
 
   /** Returns and forgets the epoch in which a file became part of the tree. */
@@ -236,8 +238,9 @@ export class Tree {
       ...incoming.flatMap((files) => listIncomingPaths(directory, files)),
     ]);
     const foreignName = names.find((name) => !referencedPaths.has(`${directory}/${name}`) && !isTreeFile(name));
-    if (foreignName !== undefined)
+    if (foreignName !== undefined) {
       throw new StorageError(`Cannot open tree "${directory}": "${foreignName}" does not belong there; move it away`);
+    }
     this.#orphans = [...presentPaths].filter((path) => !referencedPaths.has(path));
     return Math.max(state.nextFileNumber, ...incoming.map(({ nextFileNumber }) => nextFileNumber));
   }

@@ -86,10 +86,12 @@ export function quarantineDamage(fs: FileSystem, log: DamagedLog): void {
     fs.syncDirectory(quarantineDirectory);
     fs.syncDirectory(directory);
   }
-  if (truncationPoint.offset > 0)
+  if (truncationPoint.offset > 0) {
     rewriteAndTruncate(fs, path, { from: truncationPoint.offset, to: truncationPoint.offset });
-  for (const oldest of fs.list(quarantineDirectory).slice(0, -QUARANTINED_FILES_MAX))
+  }
+  for (const oldest of fs.list(quarantineDirectory).slice(0, -QUARANTINED_FILES_MAX)) {
     fs.remove(`${quarantineDirectory}/${oldest}`);
+  }
   fs.syncDirectory(quarantineDirectory);
 }
 
@@ -136,8 +138,9 @@ class DamageSearch {
   #addRecords(number: number, bytes: Uint8Array, isLast: boolean): boolean {
     for (let start: number | undefined = SEGMENT_HEADER_BYTES; start !== undefined;) {
       const { records, end } = scanSegment(bytes, number, start);
-      for (const record of records)
+      for (const record of records) {
         (this.truncationPoint === undefined ? this.recordsBefore : this.recordsAfter).push(record);
+      }
       if (findContentEnd(bytes, end) === end) {
         this.#previousSegment = { number, bytes: end };
         return true;

@@ -78,8 +78,9 @@ export function decodeSegmentHeader(
   bytes: Uint8Array,
   number: number,
 ): { readonly previousSegmentBytes: number } | InvalidHeader {
-  if (bytes.length < SEGMENT_HEADER_BYTES)
+  if (bytes.length < SEGMENT_HEADER_BYTES) {
     return { reason: `its header is truncated to ${bytes.length} bytes`, isDamaged: true };
+  }
   const view = new DataView(bytes.buffer, bytes.byteOffset, SEGMENT_HEADER_BYTES);
   const actual = crc32(bytes, 0, 20);
   const expected = view.getUint32(20, true);
@@ -91,10 +92,12 @@ export function decodeSegmentHeader(
   }
   if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', isDamaged: false };
   const format = view.getUint32(8, true);
-  if (format > SEGMENT_FORMAT)
+  if (format > SEGMENT_FORMAT) {
     return { reason: describeNewerFormat(format, SEGMENT_FORMAT), isDamaged: false, isNewerFormat: true };
-  if (format < SEGMENT_FORMAT)
+  }
+  if (format < SEGMENT_FORMAT) {
     return { reason: `its format is ${format}, expected ${SEGMENT_FORMAT}`, isDamaged: false };
+  }
   const storedNumber = view.getUint32(12, true);
   if (storedNumber !== number) return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
   return { previousSegmentBytes: view.getUint32(16, true) };
@@ -214,8 +217,9 @@ export function classifyTail(
     { segment: number, offset: invalidOffset + 1, syncedOffsetMin: invalidOffset + 1 },
     budget,
   );
-  if (proofOffset !== undefined)
+  if (proofOffset !== undefined) {
     return { isProven: true, reason: `the record at offset ${proofOffset} shows that it was durable` };
+  }
   if (budget.bytesLeft >= 0) return 'torn';
   return { isProven: false, reason: 'it is unknown whether it was ever durable' };
 }
@@ -236,8 +240,13 @@ export function findRecord(
   const { segment, syncedOffsetMin } = from;
   for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
     const { length, syncedOffset } = peekRecord(view, offset);
-    if (syncedOffset < syncedOffsetMin || syncedOffset > offset || length > bytes.length - offset - RECORD_HEADER_BYTES)
+    if (
+      syncedOffset < syncedOffsetMin ||
+      syncedOffset > offset ||
+      length > bytes.length - offset - RECORD_HEADER_BYTES
+    ) {
       continue;
+    }
     budget.bytesLeft -= length;
     if (budget.bytesLeft < 0) return undefined;
     if (typeof decodeRecord(bytes, { segment, offset }) !== 'string') return offset;

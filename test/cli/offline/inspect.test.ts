@@ -160,11 +160,13 @@ describe('inspect()', () => {
 
   test('lists obsolete and temporary files as leftovers, and reports unknown files as problems', () => {
     const fs = createDataDirectory('lsm');
-    for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp'])
+    for (const path of ['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp']) {
       fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
+    }
     expect(inspectDirectory(fs, false).leftovers).toEqual(['lsm/000099.sst', 'lsm/MANIFEST-000009', 'snapshots/x.tmp']);
-    for (const path of ['lsm/notes.txt', 'wal/notes.txt', 'snapshots/notes.txt'])
+    for (const path of ['lsm/notes.txt', 'wal/notes.txt', 'snapshots/notes.txt']) {
       fs.overwriteFile(`${DIRECTORY}/${path}`, new Uint8Array(3));
+    }
     const message = 'it does not belong there; move it away';
     expect(inspectDirectory(fs, false).findings).toEqual(
       ['wal', 'lsm', 'snapshots'].map((folder) => ({

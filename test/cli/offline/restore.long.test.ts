@@ -22,8 +22,9 @@ describe('the database file of an etcd member', () => {
     const outcomes = new Set<string>();
     for (let i = 0; i < 600; i++) {
       const bytes = new Uint8Array(database);
-      for (let n = random.int(1, 3); n > 0; n--)
+      for (let n = random.int(1, 3); n > 0; n--) {
         bytes[random.pick(usedOffsets)] = random.pick([0, 1, 0xff, random.int(0, 255)]);
+      }
       const fs = createDisk(bytes);
       try {
         verify(fs);

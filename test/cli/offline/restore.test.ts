@@ -169,8 +169,9 @@ describe('the database file of an etcd member', () => {
   const database = buildEtcdBackup(KEY_VALUES.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
 
   test('is accepted without a checksum, also with unused pages at its end', () => {
-    for (const bytes of [database, concatBytes([database, new Uint8Array(8192)])])
+    for (const bytes of [database, concatBytes([database, new Uint8Array(8192)])]) {
       expect(verify(createDisk(bytes))).toMatchObject({ revision: 9, keys: 3, lacksChecksum: true });
+    }
   });
 
   test.each([

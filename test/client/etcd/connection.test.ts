@@ -49,8 +49,9 @@ describe('authentication with etcd', () => {
     let tokenCount = 0;
     const etcd = await FakeEtcd.open(({ method, token }) => {
       // Every method rejects an expired token.
-      if (token !== undefined && token !== 't2')
+      if (token !== undefined && token !== 't2') {
         throw new EtcdError('unauthenticated', 'etcdserver: invalid auth token');
+      }
       return method === 'Auth/Authenticate' ? { token: `t${(tokenCount += 1)}` } : PUT_RESPONSE;
     });
     const client = await connectClient(etcd, login);
@@ -207,8 +208,9 @@ describe('a watch on etcd', () => {
       const response = { watch_id, header: { revision: 99 } };
       send({ ...response, created: true });
       // The first watch stops in the middle of revision 6: the fragment with the remaining keys never arrives.
-      if (listStartRevisions(etcd).length === 1)
+      if (listStartRevisions(etcd).length === 1) {
         return { ...response, fragment: true, events: [createPutEvent('a', 5), createPutEvent('b', 6)] };
+      }
       send({ ...response, fragment: true, events: [createPutEvent('b', 6), createPutEvent('c', 6)] });
       return { ...response, events: [createPutEvent('d', 6), createPutEvent('e', 8)] };
     });
@@ -230,8 +232,9 @@ describe('a watch on etcd', () => {
       if (watch_id === undefined) return undefined;
       send({ watch_id, created: true });
       const startRevision = Number(getValueAtPath(request, 'create_request', 'start_revision'));
-      for (let revision = startRevision; revision < startRevision + 3; revision++)
+      for (let revision = startRevision; revision < startRevision + 3; revision++) {
         send({ watch_id, events: [createPutEvent('a', revision, largeValue)] });
+      }
       return undefined;
     });
     const changes = (await connectClient(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();

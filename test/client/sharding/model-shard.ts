@@ -55,8 +55,9 @@ export class ModelShard {
   }
 
   #isCompareTrue(compare: Compare): boolean {
-    if (compare.kind !== 'version' && compare.kind !== 'modRevision')
+    if (compare.kind !== 'version' && compare.kind !== 'modRevision') {
       throw new Error(`Unsupported compare: ${compare.kind}`);
+    }
     const keyValues = this.#listRange(compare.range);
     const fields = keyValues.length === 0 ? [0] : keyValues.map((keyValue) => keyValue[compare.kind]);
     return fields.every((field) => (compare.result === 'less' ? field < compare.operand : field === compare.operand));

@@ -120,8 +120,9 @@ export class Model {
     await this.#runSteps(this.#pick);
     await this.#readAllKeys('final read');
     if (this.#lateRequests.length > 0) {
-      for (const { shard, txn } of this.#lateRequests.splice(0))
+      for (const { shard, txn } of this.#lateRequests.splice(0)) {
         this.#apply('late request after the final read', shard, txn);
+      }
       await this.#readAllKeys('read after late writes');
     }
     if (!isSerializable(this.history)) throw new ProtocolViolation('Not strictly serializable');
@@ -130,10 +131,13 @@ export class Model {
   /** Checks that only user data is left after three sweeps. The first sweep may have to abort a transaction. */
   async checkNoGarbageRemains(): Promise<void> {
     await this.#runWithoutFaults('sweep', ['sweep', 'sweep', 'sweep']);
-    for (const { keyValues } of this.shards)
-      for (const key of keyValues.keys())
-        if (key.startsWith('\0'))
+    for (const { keyValues } of this.shards) {
+      for (const key of keyValues.keys()) {
+        if (key.startsWith('\0')) {
           throw new ProtocolViolation(`An internal key remains after the sweeps: ${formatJson(key)}`);
+        }
+      }
+    }
   }
 
   #findShard(key: string): number {
@@ -236,7 +240,7 @@ export class Model {
 
   #listTransitions(): readonly Transition[] {
     const transitions: Transition[] = this.#pending.map((pending) => ({ kind: 'complete', pending }));
-    if (this.#faultsLeft > 0)
+    if (this.#faultsLeft > 0) {
       for (const pending of this.#pending) {
         if (pending.kind === 'timer') continue;
         for (const kind of ['times out', 'dies'] as const) {
@@ -244,11 +248,15 @@ export class Model {
           if (pending.kind === 'write') transitions.push({ kind, pending, isLate: true });
         }
       }
+    }
     for (const lateRequest of this.#lateRequests) transitions.push({ kind: 'deliverLate', lateRequest });
-    if (this.#expiriesLeft > 0)
-      for (const key of KEYS)
-        if (at(this.shards, this.#findShard(key)).getText(key)?.startsWith('ttl') === true)
+    if (this.#expiriesLeft > 0) {
+      for (const key of KEYS) {
+        if (at(this.shards, this.#findShard(key)).getText(key)?.startsWith('ttl') === true) {
           transitions.push({ kind: 'expires', key });
+        }
+      }
+    }
     return transitions;
   }
 
@@ -274,25 +282,28 @@ export class Model {
     this.#faultsLeft -= 1;
     if (transition.isLate) this.#lateRequests.push(pending);
     else this.#apply(`${client.name} ${transition.kind}`, pending.shard, pending.txn);
-    if (transition.isLate)
+    if (transition.isLate) {
       this.trace.push(
         () => `${client.name} ${transition.kind}, and its request is still in transit: ${formatTxn(pending.txn)}`,
       );
+    }
     this.#recordResponse(client, () => `${pending.shard}${pending.kind}${transition.kind}`);
     if (transition.kind === 'dies') this.#kill(client);
     else pending.reject(new OxideError(pending.kind === 'write' ? 'unknown' : 'unavailable', 'No answer'));
   }
 
   #recordResponse(client: Client, getResponseId: () => string): void {
-    if (this.#options.onState !== undefined)
+    if (this.#options.onState !== undefined) {
       client.responseHash = (client.responseHash + (hash(0, getResponseId()) % 2 ** 52)) % 2 ** 52;
+    }
   }
 
   /** Kills a client. The writes that it has sent may still arrive. */
   #kill(client: Client): void {
     client.isFinished = true;
-    for (const other of this.#pending)
+    for (const other of this.#pending) {
       if (other.client === client && other.kind === 'write') this.#lateRequests.push(other);
+    }
     this.#pending = this.#pending.filter((other) => other.client !== client);
   }
 

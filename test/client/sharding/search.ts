@@ -197,8 +197,9 @@ export async function searchExhaustively(
     } catch (error) {
       if (error !== ALREADY_VISITED) return { runCount, stateCount: visited.size, isExhaustive: false, error, model };
     }
-    while (choices.length > 0 && at(choices, choices.length - 1).index + 1 === at(choices, choices.length - 1).count)
+    while (choices.length > 0 && at(choices, choices.length - 1).index + 1 === at(choices, choices.length - 1).count) {
       choices.pop();
+    }
     if (choices.length === 0) return { runCount, stateCount: visited.size, isExhaustive: true };
     at(choices, choices.length - 1).index += 1;
   }
@@ -210,8 +211,8 @@ export async function searchExhaustively(
  */
 export async function searchClientDeaths({ programs }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
   let runCount = 0;
-  for (let c2StartStep = 0; c2StartStep < 12; c2StartStep++)
-    for (let c1ResumeStep = c2StartStep; c1ResumeStep < c2StartStep + 12; c1ResumeStep++)
+  for (let c2StartStep = 0; c2StartStep < 12; c2StartStep++) {
+    for (let c1ResumeStep = c2StartStep; c1ResumeStep < c2StartStep + 12; c1ResumeStep++) {
       for (let deathStep = c1ResumeStep; deathStep < c1ResumeStep + 4; deathStep++) {
         let step = 0;
         const pick = (transitions: readonly Transition[]): Transition => {
@@ -230,6 +231,8 @@ export async function searchClientDeaths({ programs }: Scenario, options: ModelO
           return { runCount, error, model };
         }
       }
+    }
+  }
   return { runCount };
 }
 

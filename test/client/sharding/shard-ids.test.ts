@@ -81,7 +81,7 @@ function failAsUnavailable(): Promise<never> {
 
 test('while one cluster is unreachable, discovery either learns that cluster’s shard number from the others or fails', async () => {
   const didSucceed: boolean[] = [];
-  for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++)
+  for (let writesBeforeDeath = 0; writesBeforeDeath < 12; writesBeforeDeath++) {
     for (const downIndex of [0, 1, 2]) {
       const simulation = new VirtualShards(3, () => 5);
       await simulation.run(() =>
@@ -110,6 +110,7 @@ test('while one cluster is unreachable, discovery either learns that cluster’s
       };
       await simulation.run(compareWithAllUp);
     }
+  }
   expect(new Set(didSucceed)).toEqual(new Set([false, true]));
 });
 
@@ -121,15 +122,18 @@ test('concurrent clients agree on the shards, and every cluster stays usable eve
     const runClient = async (): Promise<void> => {
       const list = at(CLUSTER_LISTS, randomBelow(CLUSTER_LISTS.length));
       const writesBeforeDeath = randomBelow(3) === 0 ? randomBelow(10) : Infinity;
-      if (await tryDiscoverShards(simulation, simulation.createConnections(writesBeforeDeath), list))
+      if (await tryDiscoverShards(simulation, simulation.createConnections(writesBeforeDeath), list)) {
         acceptedLists.push(formatList(list));
+      }
     };
     await simulation.run(() => Promise.all([runClient(), runClient(), runClient()]));
     for (const cluster of [0, 1, 2]) {
       const findAcceptedList = async (): Promise<void> => {
-        for (const list of [...CLUSTER_LISTS, [cluster, 3]])
-          if (list.includes(cluster) && (await tryDiscoverShards(simulation, simulation.createConnections(), list)))
+        for (const list of [...CLUSTER_LISTS, [cluster, 3]]) {
+          if (list.includes(cluster) && (await tryDiscoverShards(simulation, simulation.createConnections(), list))) {
             return void acceptedLists.push(formatList(list));
+          }
+        }
       };
       await simulation.run(findAcceptedList);
       const listsWithCluster = new Set(acceptedLists.filter((name) => name.includes(String(cluster))));

@@ -58,8 +58,9 @@ test.for<[string, Edit, RegExp, string]>([
   const diagnosis = await withFixture({ name: '', edits: [edit] }, (path) => {
     const simulation = startSimulation(path);
     // Force a split vote before the liveness check, so that every node has voted and a second election is needed.
-    for (const { id } of simulation.nodes)
+    for (const { id } of simulation.nodes) {
       simulation.execute({ id, node: id, trigger: { kind: 'timer' }, randomValue: id / 4 });
+    }
     try {
       checkLiveness(simulation, { seed: 1, downNodeIds: [] });
     } catch (error) {

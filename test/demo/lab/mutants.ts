@@ -49,8 +49,9 @@ export function createMutants(): readonly Fixture[] {
   }): void {
     const start = source.indexOf(operator, left.end);
     if (start >= right.start) throw new Error(`The operator ${operator} is not between its operands`);
-    for (const other of OPERATOR_REPLACEMENTS[operator] ?? [])
+    for (const other of OPERATOR_REPLACEMENTS[operator] ?? []) {
       addMutant({ start, end: start + operator.length }, other);
+    }
   }
 
   new Visitor({

@@ -37,23 +37,26 @@ function expectStoryMatchesTrace({ steps, deliveries }: DiagramContent, trace: T
     if (voters !== undefined) expect(new Set(parseIds(voters)), text).toEqual(new Set(votes.map(({ from }) => from)));
     const [, command, index] = /appends `(.+?)` at (?:index (\d+))?/.exec(text) ?? [];
     const entry = server.log.findLast((each) => each.command === command);
-    if (command !== undefined)
+    if (command !== undefined) {
       expect(entry, text).toEqual({
         command,
         term: server.currentTerm,
         index: index === undefined ? entry?.index : Number(index),
       });
-    for (const id of parseIds(/replicates it to ((?:n\d(?:, | and )?)+)/.exec(text)?.[1]))
+    }
+    for (const id of parseIds(/replicates it to ((?:n\d(?:, | and )?)+)/.exec(text)?.[1])) {
       expect(
         trace.flatMap(({ servers }) => servers.find((each) => each.id === id)?.log ?? []),
         text,
       ).toContainEqual(entry);
+    }
     const [, committedCommand] = /commits\** `(.+?)`/.exec(text) ?? [];
-    if (committedCommand !== undefined)
+    if (committedCommand !== undefined) {
       expect(
         server.log.some((each) => each.command === committedCommand && each.index <= server.commitIndex),
         text,
       ).toBe(true);
+    }
   }
   for (const { message, sentFrame, receivedFrame } of deliveries) {
     expect(trace[receivedFrame]?.received).toContain(message);

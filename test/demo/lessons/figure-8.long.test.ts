@@ -101,8 +101,9 @@ test('a run that has left the figure shows only step (a)', async () => {
 
 test('the level explains why n1 loses the election of term 3', async () => {
   await startLesson(LEVEL, executor);
-  for (const line of `${STEP_B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; '))
+  for (const line of `${STEP_B}; crash n5; restart n1; run until candidate n1; run 50ms`.split('; ')) {
     await waitForNextLine(parseAction(line), executor.perform(parseAction(line)));
+  }
   expect(findFeedback(LEVEL, executor, [])?.text).toContain('n3 and n4 have already voted for n5');
   const servers = executor.time.trace().at(-1)?.servers ?? [];
   expect(servers.slice(2, 4)).toMatchObject([3, 4].map((id) => ({ id, currentTerm: 3, votedFor: 5 })));

@@ -55,8 +55,9 @@ test.each([
 
 test('a truncated or malformed link is rejected with the reason', async () => {
   const fragment = await createLevelFragment(LEVEL_SOURCE);
-  for (const damagedFragment of [fragment.slice(0, -20), 'level=', 'level=%00', `${fragment}!`])
+  for (const damagedFragment of [fragment.slice(0, -20), 'level=', 'level=%00', `${fragment}!`]) {
     await expect(parseLevelFragment(damagedFragment)).rejects.toThrow('is incomplete or too long');
+  }
 });
 
 test('the texts of a level cannot control a terminal or reverse the direction of the surrounding text', () => {

@@ -17,7 +17,7 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
   const problems: string[] = [];
   const ruleEffects: [string, string | undefined][] = [];
   let findingCount = 0;
-  for (const level of LEVELS)
+  for (const level of LEVELS) {
     for await (const { hasPassed, text } of checkLevel(level, executor)) {
       findingCount += 1;
       if (!hasPassed) problems.push(`${level.name}: ${text}`);
@@ -26,6 +26,7 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
       ruleEffects.push([level.name, (await findRuleEffect(level, executor.time.commands(), executor))?.text]);
       expect(executor.findEvidence(parseGoals(level)), level.name).toBeUndefined();
     }
+  }
   expect(problems).toEqual([]);
   expect(findingCount).toBeGreaterThan(120);
   expect(ruleEffects).toEqual([...RULE_EFFECTS].map(([name, text]) => [name, expect.stringMatching(text)]));

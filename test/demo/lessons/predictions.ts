@@ -93,8 +93,9 @@ export function expectTruePredictions(
       const [pattern, hasComeTrue] = PREDICTION_CHECKS.find(([each]) => each.test(summary)) ?? [];
       if (pattern === undefined || hasComeTrue === undefined) continue;
       checkedPatterns.add(pattern);
-      if (!hasComeTrue(delivery, Number(/\d+$/.exec(summary)?.[0])))
+      if (!hasComeTrue(delivery, Number(/\d+$/.exec(summary)?.[0]))) {
         expect.fail(`Seed ${seed}: "${summary}", but ${JSON.stringify(delivery)}`);
+      }
     }
     return checkedPatterns;
   });

@@ -35,8 +35,9 @@ async function playGame(seed: number, executor: Executor): Promise<GameResult> {
   const level = at(LEVELS, LEVELS.length - 1);
   await startLesson({ ...level, seed, timeoutOrder: [], prelude: ['run until leader'] }, executor);
   const commands = ['load on'];
-  for (let i = 0; i < COMMANDS_PER_GAME; i++)
+  for (let i = 0; i < COMMANDS_PER_GAME; i++) {
     commands.push(generateCommand(random.pick(level.allowedCommands).syntax, random));
+  }
   for (const line of commands) {
     const action = parseAction(line);
     // A command that is impossible in the current state, such as thawing a running node, is skipped.

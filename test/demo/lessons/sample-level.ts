@@ -26,8 +26,9 @@ run 50ms
 export async function findProblems(text: string): Promise<readonly string[]> {
   const executor = await openExecutor();
   const problems: string[] = [];
-  for await (const finding of checkLevel(parseLevel(text), executor))
+  for await (const finding of checkLevel(parseLevel(text), executor)) {
     if (!finding.hasPassed) problems.push(finding.text);
+  }
   return problems;
 }
 

@@ -207,8 +207,8 @@ const createNode = (commitIndex: number, lastIndex: number, secondTermStartIndex
 
 describe('the log panel', () => {
   test('marks skipped indexes with a gap, and shows the newest entry and the lowest commitIndex', () => {
-    for (const columnCount of [5, 6, 8, 21])
-      for (let lastIndex = 2; lastIndex < 50; lastIndex++)
+    for (const columnCount of [5, 6, 8, 21]) {
+      for (let lastIndex = 2; lastIndex < 50; lastIndex++) {
         for (let lowestCommit = 1; lowestCommit <= lastIndex; lowestCommit++) {
           const columns = chooseColumns(
             [createNode(lastIndex, lastIndex), createNode(lowestCommit, lowestCommit)],
@@ -223,6 +223,8 @@ describe('the log panel', () => {
             columns.length === columnCount && columns.includes(lastIndex) && columns.includes(lowestCommit);
           expect(areGapsValid && isComplete, `${lowestCommit} of ${lastIndex}: ${columns.join()}`).toBe(true);
         }
+      }
+    }
   });
 
   test('distinguishes compacted, committed, uncommitted and missing entries', async () => {

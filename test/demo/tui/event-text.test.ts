@@ -30,8 +30,9 @@ test('describes a partition, an election and the repair of a log', async () => {
     /^0 bad: n1: no quorum, 1 vote, 2 needed$/m,
     /^1 warning: overwrites its log from index \d+$/m,
     /^2 action: \n2 action: restarts\n2 plain: recovered term 2, log up to \d+$/m,
-  ])
+  ]) {
     expect(lines).toMatch(line);
+  }
   const details = events.map(({ detail }) => detail);
   expect(JSON.parse(JSON.stringify(details))).toEqual(details);
 });

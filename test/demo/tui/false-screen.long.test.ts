@@ -172,8 +172,9 @@ test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout
       const episode = await Episode.start(options, counters);
       const failure = await playEpisode(episode, opening, hand, choices).catch((error: unknown) => String(error));
       await episode.stop();
-      for (const text of [episode.frameFailure, failure])
+      for (const text of [episode.frameFailure, failure]) {
         if (text !== undefined) failures.push(`SEED=${seed}, episode "${name}": ${text}`);
+      }
     }
   };
   await Promise.all(Array.from({ length: CONCURRENT_EPISODES }, playRemainingPlans));

@@ -16,8 +16,9 @@ test('a paste stays text, wherever its end mark is cut', () => {
 });
 
 test('a paste stays text, wherever its start mark is cut', () => {
-  for (let cut = 0; cut < 5; cut++)
+  for (let cut = 0; cut < 5; cut++) {
     expect(decode(['[200~'.slice(0, cut), `${'[200~'.slice(cut)}cq`, '[201~']).at(-1)).toBe('paste:cq');
+  }
 });
 
 test('Ctrl-C works even if the end of a paste never arrives', () => {
@@ -64,8 +65,9 @@ test.each([
   '\u001bP>|xterm(390)\u001b\\',
   '\u001b_Gi=1;OK\u001b\\',
 ])('the reply %j presses no key, wherever it is cut after its introducer', (reply) => {
-  for (let cut = 2; cut <= reply.length; cut++)
+  for (let cut = 2; cut <= reply.length; cut++) {
     expect(readChunks([`1${reply.slice(0, cut)}`, `${reply.slice(cut)}z`])).toBe('1z');
+  }
 });
 
 test('keys work after something that only began like a reply', () => {

@@ -28,8 +28,9 @@ test('a wiped node is shown as refused, with a remedy that works', async () => {
   const { type, draw } = await openSession(3);
   await type(':wipe n2\r');
   await type('2r');
-  for (const size of [SMALL_TERMINAL, LARGE_TERMINAL])
+  for (const size of [SMALL_TERMINAL, LARGE_TERMINAL]) {
     expect(await draw(size)).toMatch(/DEGRADED.*⊘ refused.*"replace\s+n2"/s);
+  }
   await type('\r', 0);
   expect(await draw(SMALL_TERMINAL)).toMatch(/acknowledgements: use the demo's command "replace n2"/);
   await type('\r:replace n2\r', 3000);

@@ -11,8 +11,9 @@ class ScriptedEvents {
   }
 
   emit(level: EventLevel, node: number, kind: string, text: string): void {
-    for (const listener of this.#listeners)
+    for (const listener of this.#listeners) {
       listener({ atMs: 12_480, node, level, kind, text, detail: { kind: 'notice' } });
+    }
   }
 }
 

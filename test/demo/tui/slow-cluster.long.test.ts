@@ -21,8 +21,9 @@ test.concurrent.for(['channel', 'tcp'] as const)(
       if (parsed.kind === 'error') throw new Error(parsed.message);
       return (await executor.perform(parsed.action)).text;
     };
-    for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4'])
+    for (const command of ['set x 1', 'slow n1>n2 40ms', 'heal', 'reset', 'add', 'transfer n4']) {
       await runCommand(command);
+    }
     expect(cluster.view().links).toEqual([]);
 
     // A node reports its status ten times a second. Without the network delay of the slow cluster, each phase would last about a

@@ -61,8 +61,9 @@ export class Student {
     expect(wrapPage(page, 79).length, text).toBeLessThanOrEqual(5);
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
     // The page offers "skip" as long as the step is waiting for a command or for the cluster. This student never skips.
-    if (nextAction === 'skip')
+    if (nextAction === 'skip') {
       return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
+    }
     this.explanations[stepIndex] = `${this.explanations[stepIndex] ?? ''}${text}\n`;
     this.tour.turnPage();
   }
@@ -70,8 +71,9 @@ export class Student {
   /** Follows the instructions until the tour has ended, or has reached the step with this index. */
   async followTour(untilStepIndex = Infinity): Promise<void> {
     for (let iteration = 0; this.stepIndex < untilStepIndex; iteration++) {
-      if (iteration === ITERATIONS_MAX)
+      if (iteration === ITERATIONS_MAX) {
         throw new Error(`Stuck at ${JSON.stringify(this.page)} after ${this.typedCommands.join(', ')}`);
+      }
       await this.followPage();
     }
   }

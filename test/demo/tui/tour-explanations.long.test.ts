@@ -35,8 +35,9 @@ test.each([true, false])('explains InstallSnapshot only if a snapshot was instal
   while (student.stepIndex < 7) student.tour.turnPage();
   while (student.page.command?.startsWith('restart') !== true) await student.followPage();
   const { command } = student.page;
-  if (isInstalled) await student.followTour(8);
-  else {
+  if (isInstalled) {
+    await student.followTour(8);
+  } else {
     // The next leader still has its whole log. The tour does not look at the cluster until the follower has caught up.
     const { cluster, time } = student.executor;
     const oldLeader = cluster.node(student.leader);
@@ -70,8 +71,9 @@ test('waits for the snapshot of a follower that stored entries after its last re
   while (student.page.command?.startsWith('restart') !== true) await student.followPage();
   const { command } = student.page;
   await student.executor.begin({ kind: 'restart', node: Number(command.at(-1)) });
-  for (let step = 0; step < 2000 && student.page.text.startsWith('Waiting'); step++)
+  for (let step = 0; step < 2000 && student.page.text.startsWith('Waiting'); step++) {
     await student.executor.time.runFor(1, () => false);
+  }
   expect(student.page.text).toContain('A log cannot grow forever');
 });
 

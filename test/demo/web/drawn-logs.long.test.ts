@@ -40,12 +40,13 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
       const frame = trace.at(-1);
       if (frame === undefined || !(host instanceof InProcessHost)) return;
       const { servers, atMs } = frame;
-      if (drawnLogs?.servers !== servers)
+      if (drawnLogs?.servers !== servers) {
         drawnLogs = {
           servers,
           full: drawLogs(trace, trace.length - 1, true),
           folded: drawLogs(trace, trace.length - 1),
         };
+      }
       for (const { id } of servers) {
         // For a crashed node, the expected log is the one that a restart would recover from its disk.
         const { node } = host.node(id);
@@ -60,11 +61,12 @@ test.each(LEVELS.map((level) => [level.name, level] as const))(
             ? realLog.entries.map((entry) => ({ ...entry, isCommitted: expect.any(Boolean) }))
             : realLog.entries,
         );
-        if (node !== undefined)
+        if (node !== undefined) {
           expect([full?.commitMarkerIndex, folded?.commitMarkerIndex], label).toEqual([
             realLog.commitMarkerIndex,
             realLog.commitMarkerIndex,
           ]);
+        }
         const visibleEntries = full?.entries.filter(
           ({ index }) => !folded?.foldedRanges.some(([first, last]) => index >= first && index <= last),
         );

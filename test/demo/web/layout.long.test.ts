@@ -71,10 +71,11 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
       // The page adapts to a new size in the next animation frame.
       await page.evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))');
       const context = `${name} at ${viewport.width} px`;
-      for (const part of parts)
+      for (const part of parts) {
         expect
           .soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${context}`)
           .toBe(true);
+      }
       expect.soft(await page.evaluate(LIST_FAULTS_SCRIPT), context).toEqual([]);
     }
   }
@@ -108,17 +109,19 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
       await page.locator('[data-hint]').dispatchEvent('click');
       await page.locator('.app[aria-busy=false]').waitFor();
     }
-    for (const part of ['.figure-steps', '.evidence', '.prediction'])
+    for (const part of ['.figure-steps', '.evidence', '.prediction']) {
       expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), part).toBe(true);
+    }
   });
 
   test.each(LEVELS.slice(0, 11))('$title opens on a phone with Run and a move in view', async (level) => {
     await page.setViewportSize(PHONE);
     await openScene(level);
-    for (const part of ['.lesson .primary', '.inspector-actions button'])
+    for (const part of ['.lesson .primary', '.inspector-actions button']) {
       expect(await page.evaluate(`[...document.querySelectorAll('${part}')].some((each) => isInView(each))`)).toBe(
         true,
       );
+    }
   });
 
   test('a win by a violation begins with Solved and the explanation', async () => {

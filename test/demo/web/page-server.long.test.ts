@@ -159,8 +159,9 @@ test('rejects hostile requests, which change nothing', async () => {
     [403, 'PUT', `class?token=${'0'.repeat(32)}`],
     [403, 'PUT', `class?token=${'%C3%A9'.repeat(32)}`],
   ];
-  for (const [status, ...args] of cases)
+  for (const [status, ...args] of cases) {
     expect(await getStatus(...args), JSON.stringify(args).slice(0, 99)).toBe(status);
+  }
   const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1');
   expect(await text(socket.end('\0\u00ff nonsense\r\n\r\n'))).toContain('400');
   expect(await readSummary()).toMatchObject({ studentCount: 0 });
@@ -169,16 +170,18 @@ test('rejects hostile requests, which change nothing', async () => {
 test('accepts the host names of this machine and the configured name, and no others', async () => {
   const allowedHosts = ['localhost:9080', '[::1]', `${hostname()}:9080`, `${hostname()}.local`, 'hub.school.example'];
   for (const host of allowedHosts) expect(await getStatus('GET', '', { host }), host).toBe(200);
-  for (const host of ['rebound.example', '127.0.0.1.rebound.example'])
+  for (const host of ['rebound.example', '127.0.0.1.rebound.example']) {
     expect(await getStatus('GET', '', { host }), host).toBe(403);
+  }
 });
 
 test('when the classroom is full, an IP address that registers many fake students evicts only its own students', () => {
   const classroom = new Classroom();
   const honestReport = { currentLesson: SECTION_NAME, solvedLessons: [], answers: new Map() };
   classroom.record(ANN, '10.0.0.1', honestReport);
-  for (let i = 0; i < STUDENTS_MAX + 50; i++)
+  for (let i = 0; i < STUDENTS_MAX + 50; i++) {
     classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
+  }
   classroom.record(BEN, '10.0.0.2', honestReport);
   expect(classroom.summarize()).toMatchObject({
     studentCount: STUDENTS_MAX,

@@ -123,9 +123,11 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
       // The reader takes turns at being right and at not voting.
       const choice = question?.choices.get(question.correctKey);
-      if (choice === undefined || i % 2 === 0)
+      if (choice === undefined || i % 2 === 0) {
         await section.getByRole('button', { name: choice ?? action, exact: true }).tap();
-      else await section.getByRole('button', { name: 'Show me' }).dispatchEvent('click');
+      } else {
+        await section.getByRole('button', { name: 'Show me' }).dispatchEvent('click');
+      }
       await section.locator('[data-solved=true]').waitFor();
       const text = await section.innerText();
       expect(text).toContain(removeMarkup(explanation));
@@ -280,8 +282,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
       PHONE,
     );
     const topOffsets: number[] = [];
-    for (const part of ['.stage', '.logs', '.prose', '.goal', '.prediction', '[data-hint]'])
+    for (const part of ['.stage', '.logs', '.prose', '.goal', '.prediction', '[data-hint]']) {
       topOffsets.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
+    }
     expect(topOffsets).toEqual(topOffsets.toSorted((a, b) => a - b));
     expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
     while ((await page.locator('.app[data-solved=true]').count()) === 0) {
@@ -337,8 +340,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
     });
     const { steps, text, cause, reread } = failure;
     await page.getByRole('heading', { name: 'Election Safety' }).waitFor();
-    for (const part of ['your own node', text, defined(cause, 'cause').text, ...reread])
+    for (const part of ['your own node', text, defined(cause, 'cause').text, ...reread]) {
       expect(await page.textContent('.app')).toContain(part.replaceAll('`', ''));
+    }
     await page.locator('.space-time .is-failure').waitFor();
     await page.keyboard.press('v');
     await expect.poll(() => page.locator('.server.is-leader').count()).toBe(2);

@@ -29,8 +29,9 @@ test.each(LEVELS)(
         shouldWaitBeforeNextAction = true;
         continue;
       }
-      if (shouldWaitBeforeNextAction)
+      if (shouldWaitBeforeNextAction) {
         await playUntil(() => player.view.isSolved || player.view.notice.includes('good moment'));
+      }
       shouldWaitBeforeNextAction = false;
       if (player.view.isSolved) break;
       const command = formatAction(parseAction(line));

@@ -146,10 +146,11 @@ test.each([2, 3, 5, 7, 9])('the messages between %i servers overlap neither each
     const labels = ids.map((id) => placeLabel(ring, id, 43, 1));
     const points = placeMessages(pending, ring, labels, 0, undefined).map(({ point }) => point);
     expect(points).toHaveLength(pending.length);
-    for (const { center, halfWidth, halfHeight } of labels)
+    for (const { center, halfWidth, halfHeight } of labels) {
       expect(
         points.filter(([x, y]) => Math.abs(x - center[0]) < halfWidth + 5 && Math.abs(y - center[1]) < halfHeight + 8),
       ).toEqual([]);
+    }
     const distances = points.flatMap(([x, y], i) => points.slice(0, i).map(([u, v]) => Math.hypot(x - u, y - v)));
     expect(Math.min(...distances)).toBeGreaterThan(MESSAGE_SPACING - 0.01);
   }

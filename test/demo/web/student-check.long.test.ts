@@ -33,8 +33,9 @@ function findLevel(name: string): Level {
 
 async function findProblems(level: Level, share = 0, fragment = level.name): Promise<string> {
   const problems: string[] = [];
-  for await (const { hasPassed, text } of checkAsStudent(level, fragment, { share }))
+  for await (const { hasPassed, text } of checkAsStudent(level, fragment, { share })) {
     if (!hasPassed) problems.push(text);
+  }
   return problems.join('\n');
 }
 

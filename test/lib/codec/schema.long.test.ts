@@ -100,8 +100,9 @@ describe('createCodec()', () => {
     );
     const sharedEncodings = lists.map((list) => codec.encodeShared(list));
     expect(new Set(sharedEncodings.map(({ buffer }) => buffer)).size).toBeLessThan(100);
-    for (const [i, list] of lists.entries())
+    for (const [i, list] of lists.entries()) {
       expect(toHex(sharedEncodings[i] ?? new Uint8Array())).toBe(toHex(codec.encode(list)));
+    }
     const numbersCodec = createCodec('numbers', array(natural()));
     expect(() => numbersCodec.encodeShared([1, -1])).toThrow(AssertionError);
     expect(numbersCodec.decode(numbersCodec.encodeShared([1, 2]))).toEqual([1, 2]);

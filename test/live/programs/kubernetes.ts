@@ -79,8 +79,9 @@ export const KUBERNETES: Program = {
       const expectedNames = Array.from({ length: OBJECT_COUNT }, (_, i) => `x${i}`);
       await waitUntil('the watch has reported all objects', () => watchedNames.length >= OBJECT_COUNT, 5_000);
       watch.destroy();
-      if (watchedNames.join() !== expectedNames.join())
+      if (watchedNames.join() !== expectedNames.join()) {
         throw new Error(`The watch reported unexpected objects: ${watchedNames.join()}`);
+      }
       return `ready after ${Math.round(readyMs)} ms; ${OBJECT_COUNT} objects created and watched, the slowest request took ${Math.round(longestMs)} ms`;
     } finally {
       await server.stop('SIGKILL');

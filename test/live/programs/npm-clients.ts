@@ -40,8 +40,9 @@ function loadPackage(name: string, version: string): unknown {
 }
 
 function expectEqual(description: string, actual: unknown, expected: unknown): void {
-  if (JSON.stringify(actual) !== JSON.stringify(expected))
+  if (JSON.stringify(actual) !== JSON.stringify(expected)) {
     throw new Error(`${description}: ${JSON.stringify(actual)} instead of ${JSON.stringify(expected)}`);
+  }
 }
 
 export const ETCD3: Program = {

@@ -42,8 +42,9 @@ export async function waitUntil(
     } catch (error) {
       if (performance.now() > deadlineMs) throw error;
     }
-    if (performance.now() > deadlineMs)
+    if (performance.now() > deadlineMs) {
       throw new Error(`Timed out after ${timeoutMs} ms while waiting until ${description}`);
+    }
     await new Promise((resolve) => void setTimeout(resolve, 100));
   }
 }

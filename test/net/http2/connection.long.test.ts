@@ -95,8 +95,9 @@ describe('node:http2', () => {
   test('works without a dynamic header table and with small windows', async () => {
     const client = openSession({ headerTableSize: 0, initialWindowSize: 100, maxFrameSize: 20_000 });
     const body = Buffer.alloc(5000, 'x');
-    for (const response of await Promise.all([post(client, body), post(client, body)]))
+    for (const response of await Promise.all([post(client, body), post(client, body)])) {
       expect(response.body.equals(body)).toBe(true);
+    }
   });
 
   test('receives many large responses intact', async () => {

@@ -26,8 +26,9 @@ function createSocketPair(random: Random): readonly [Duplex, Duplex] {
       write: (chunk: Buffer, _encoding, done) =>
         runSoon(random, () => {
           const splitOffset = random.int(0, chunk.length);
-          for (const part of [chunk.subarray(0, splitOffset), chunk.subarray(splitOffset)])
+          for (const part of [chunk.subarray(0, splitOffset), chunk.subarray(splitOffset)]) {
             if (part.length > 0) getOtherEnd().push(part);
+          }
           done();
         }),
     });
@@ -113,8 +114,9 @@ test('discarded data and padding do not exhaust the connection’s window', () =
   for (let i = 0; i < 3000; i++) {
     if (i === 100) connection.streams.get(1)?.reset(Http2Code.cancelled);
     sentBytes += 16_384;
-    for (const { type, stream, payload } of connection.send(paddedFrame))
+    for (const { type, stream, payload } of connection.send(paddedFrame)) {
       if (type === FrameType.windowUpdate && stream === 0) creditBytes += payload.readUInt32BE();
+    }
   }
   // The server may hold back at most half of the connection's window of 16 MiB.
   expect(sentBytes - creditBytes).toBeLessThanOrEqual(8_388_608);

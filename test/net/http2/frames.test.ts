@@ -248,8 +248,9 @@ test('§5.1 frames that a client sends on a stream after the response has ended 
 describe('§3.4 the connection preface', () => {
   test('may arrive byte by byte', () => {
     const connection = new TestConnection();
-    for (const byte of Buffer.concat([PREFACE, buildSettings(), buildHeaders(1, endStream)]))
+    for (const byte of Buffer.concat([PREFACE, buildSettings(), buildHeaders(1, endStream)])) {
       connection.send(Buffer.of(byte));
+    }
     expect(connection.events).toEqual(['1 open /etcdserverpb.KV/Put', '1 end']);
   });
 

@@ -72,8 +72,9 @@ function feedCorruptedFrames(random: Random, role: 'server' | 'client'): boolean
     onRequest: (stream) => createRandomListener(random, stream),
   });
   const request = encodeFields(REQUEST);
-  if (role === 'client')
+  if (role === 'client') {
     for (let i = 0; i < 3; i++) connection.request(request, createRandomListener(random, undefined));
+  }
   const frames = createValidFrames(random, role);
   for (let i = random.int(0, 3); i > 0; i--) {
     const corruptedFrame = random.pick(frames);

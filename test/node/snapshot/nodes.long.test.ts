@@ -193,8 +193,9 @@ describe('a leader', () => {
     for (const [from, to] of [
       [leader.id, 3],
       [3, leader.id],
-    ] as const)
+    ] as const) {
       network.link(from, to, { jitterMs: 200, lossChance: 0.2 });
+    }
     write(400);
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);

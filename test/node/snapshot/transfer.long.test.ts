@@ -53,8 +53,9 @@ describe('a snapshot in transfer', () => {
         const fixture = new TransferFixture(sizeBytes).start();
         fixture.planDelivery = (index) => (index === faultIndex ? fault : ON_TIME);
         const end = fixture.run();
-        if (end?.ok !== true || !fixture.isInstalledIntact)
+        if (end?.ok !== true || !fixture.isInstalledIntact) {
           expect.fail(`transfer failed, envelope ${faultIndex}: ${JSON.stringify(fault)}`);
+        }
         expect(fixture.sentPartCount).toBeLessThanOrEqual(2 * Math.ceil(fixture.snapshotBytes.length / PART_BYTES));
         expect(fixture.nowMs, `envelope ${faultIndex}: ${JSON.stringify(fault)}`).toBeLessThan(600);
       }
@@ -68,8 +69,9 @@ describe('a snapshot in transfer', () => {
           for (let k = i + 1; k < 10; k += 2) {
             const fixture = new TransferFixture(1.5 * PART_BYTES).start();
             fixture.planDelivery = (index) => (index === i ? first : index === k ? second : ON_TIME);
-            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact)
+            if (fixture.run()?.ok !== true || !fixture.isInstalledIntact) {
               expect.fail(`transfer failed, envelopes ${i} and ${k}`);
+            }
           }
         }
       }

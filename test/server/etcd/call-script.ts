@@ -98,11 +98,12 @@ export class CallScript {
 
   /** Fails if a stream has sent more responses than the script has consumed. */
   assertAllConsumed(): void {
-    for (const { call, consumedCount } of this.#streams.values())
+    for (const { call, consumedCount } of this.#streams.values()) {
       assert(
         call.responses.length === consumedCount,
         `Unconsumed responses: ${JSON.stringify(call.responses.slice(consumedCount))}`,
       );
+    }
   }
 
   #send(method: string, request: unknown): void {
@@ -146,8 +147,9 @@ export class CallScript {
     const json = text.replaceAll(/([{,] ?)(\w+):/g, '$1"$2":').replaceAll(/([:[] ?)([@L]\d+)/g, '$1"$2"');
     return JSON.parse(json, (name, value: unknown) => {
       if (typeof value !== 'string') return value;
-      if (BYTES_FIELDS.has(name))
+      if (BYTES_FIELDS.has(name)) {
         return base64(value.replace(/^(.)\*(\d+)$/, (_, char: string, count) => char.repeat(Number(count))));
+      }
       return String(this.#placeholders.resolve(value) ?? value);
     });
   }

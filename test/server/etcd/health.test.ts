@@ -78,8 +78,9 @@ test('health watchers receive each status change once, and the server polls the 
   expect(service.requests).toHaveLength(countBefore + 2);
   makeNodeLag();
   vi.advanceTimersByTime(2000);
-  for (const call of calls)
+  for (const call of calls) {
     expect(await waitForStatuses(call, 2)).toEqual([{ status: 'SERVING' }, { status: 'NOT_SERVING' }]);
+  }
   client.close();
   while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
   const countAfter = service.requests.length;

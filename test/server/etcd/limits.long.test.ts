@@ -48,8 +48,9 @@ describe('responses', () => {
     let pageCount = 0;
     service.intercept = (request) => {
       // Another client writes meanwhile.
-      if (request.kind === 'query' && request.query.kind === 'page' && ++pageCount === 3)
+      if (request.kind === 'query' && request.query.kind === 'page' && ++pageCount === 3) {
         service.apply(createPut('k10', '1'));
+      }
       return undefined;
     };
     const range = { key: b64('k'), range_end: b64('l') };

@@ -338,11 +338,12 @@ describe('data that only native clients can create', () => {
     for (const [path, request] of [
       ['KV/Put', put],
       ['KV/Txn', { success: [{ request_put: put }] }],
-    ] as const)
+    ] as const) {
       expect(await client.call(`/etcdserverpb.${path}`, request)).toMatchObject({
         code: 5,
         message: 'etcdserver: requested lease not found',
       });
+    }
   });
 });
 
@@ -409,8 +410,9 @@ describe('calls', () => {
   test('a transaction is submitted as serializable only if it has at least one read and all its reads are serializable', async () => {
     const compare = [{ key: b64('a'), target: 'VERSION', version: 1 }];
     const read = { request_range: { key: b64('a'), serializable: true } };
-    for (const success of [[read], [read, { request_range: { key: b64('a') } }], []])
+    for (const success of [[read], [read, { request_range: { key: b64('a') } }], []]) {
       await client.call('/etcdserverpb.KV/Txn', { compare, success });
+    }
     expect(service.requests.map((request) => 'serializable' in request)).toEqual([true, false, false]);
   });
 

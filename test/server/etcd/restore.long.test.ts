@@ -43,8 +43,9 @@ async function readContents(client: GrpcClient, lastRevision: number): Promise<r
     const { header: _, ...response } = asFields(await callMethod(client, method, request));
     responses.push([method, request, response]);
   };
-  for (const revision of [COMPACT_REVISION, COMPACT_REVISION + 1, 90, 0])
+  for (const revision of [COMPACT_REVISION, COMPACT_REVISION + 1, 90, 0]) {
     await recordCall('Range', { ...ALL_KEYS, revision });
+  }
   for (const revision of [COMPACT_REVISION + 1, 90, lastRevision]) await recordCall('HashKV', { revision });
   const { leases } = asFields(await callMethod(client, 'LeaseLeases'));
   // A restored etcd restarts the TTLs of its leases, which changes their order.
@@ -88,8 +89,9 @@ test.each(['memory', 'lsm'] as const)(
     await etcd.waitForOutput(/serving client traffic/, 10_000);
     const restoredClient = new GrpcClient(port);
     const expected = await readContents(client, lastRevision);
-    for (const [i, response] of (await readContents(restoredClient, lastRevision)).entries())
+    for (const [i, response] of (await readContents(restoredClient, lastRevision)).entries()) {
       expect(response).toEqual(expected[i]);
+    }
     for (const each of [client, restoredClient]) each.close();
     await Promise.all([etcd.stop('SIGKILL'), cluster.stop()]);
     rmSync(folder, { recursive: true, force: true });

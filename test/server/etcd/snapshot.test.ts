@@ -36,8 +36,9 @@ class FakeBackup implements Backup {
       return undefined;
     }
     this.sentCount += 1;
-    if (this.#shouldFail && this.sentCount === this.#partCount)
+    if (this.#shouldFail && this.sentCount === this.#partCount) {
       return createErrorReply('unavailable', 'The backup failed');
+    }
     return { kind: 'part', bytes: PART, remainingBytes: (this.#partCount - this.sentCount) * PART.length };
   }
 

@@ -46,8 +46,9 @@ function findUnsafeReports(
       const coveredCount = expected.filter((event) => Number(event.split('@').at(-1)) <= revision).length;
       const receivedCount = receivedCounts.get(watchId) ?? 0;
       const report = `watch ${watchId} was told revision ${revision} in a response to ${id}`;
-      if (revision < Math.max(start - 1, createRequests[watchId]?.start_revision ?? 0))
+      if (revision < Math.max(start - 1, createRequests[watchId]?.start_revision ?? 0)) {
         return `${report}, before its start`;
+      }
       if (coveredCount === receivedCount) return [];
       return coveredCount > receivedCount
         ? `${report}, and would miss ${expected[receivedCount]}`

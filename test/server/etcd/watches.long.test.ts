@@ -51,18 +51,20 @@ describe('a revision whose events exceed the size limit of a response', () => {
     const counts = [1, ...Array.from({ length: 12 }, () => 7)];
     for (const [i, count] of counts.entries()) for (let j = 0; j < count; j++) store.put(`${i}/${j}`, 1_000_000);
     const start = store.summary.revision + 1;
-    for (const i of counts.keys())
+    for (const i of counts.keys()) {
       store.apply({ kind: 'deleteRange', range: createPrefixRange(`${i}/`), prevKv: false });
+    }
     const client = new Client(store);
     client.createWatch({ ...ALL_KEYS, prev_kv: true, start_revision: start });
     store.runUntilIdle();
     expect(client.responses.filter(({ canceled }) => canceled)).toEqual([]);
     const expected = counts.flatMap((count, i) => Array.from({ length: count }, (_, j) => `${i}/${j}@${start + i}`));
     expect(client.listEvents(0)).toEqual(expected);
-    for (const { header, events } of client.responses.slice(1))
+    for (const { header, events } of client.responses.slice(1)) {
       expect(events.filter((event) => event?.kv?.mod_revision === header?.revision)).toHaveLength(
         counts[(header?.revision ?? 0) - start] ?? 0,
       );
+    }
   });
 });
 
@@ -116,8 +118,9 @@ test('no other response comes between the fragments of a revision', async () => 
       (_, i) => `small@${deleteRevision + 1 + i}`,
     );
     const eventsByWatch = receiveLikeGoClient(client.responses);
-    for (let id = 0; id < 4; id++)
+    for (let id = 0; id < 4; id++) {
       expect(eventsByWatch.get(id), `seed ${seed}, watch ${id}`).toEqual([...deleteEvents, ...putEvents]);
+    }
     let sentRevision = 0;
     for (const { watch_id: id, header, events, created } of client.responses) {
       sentRevision = Math.max(sentRevision, events.at(-1)?.kv?.mod_revision ?? 0);

@@ -238,8 +238,9 @@ describe('hostile clients: oversized and malformed lines', () => {
       }),
     );
     expect(service.requests, 'the corrupt lines that are still valid requests').not.toEqual([]);
-    for (const request of service.requests)
+    for (const request of service.requests) {
       expect(decodeWriteOperation(request)?.operation).toMatchObject({ onlyIf: {} });
+    }
   });
 });
 
@@ -355,8 +356,9 @@ describe('hostile clients: connections', () => {
           if (
             chunk.toString() ===
             '{"status":"error","code":"overloaded","message":"Cannot accept connection: connectionsMax is 1024"}\n'
-          )
+          ) {
             overloadedCount += 1;
+          }
         });
         socket.once('close', () => {
           closedCount += 1;

@@ -284,7 +284,9 @@ describe('a client that reads slowly', () => {
     };
     await waitUntil(isComplete);
     for (const [id, watchRevisions] of revisions)
-      // The nine writes cycle through three keys, so each watch sees every third revision.
+    // The nine writes cycle through three keys, so each watch sees every third revision.
+    {
       expect(watchRevisions).toEqual([1, 4, 7].map((offset) => startRevision + offset + (id % 3)));
+    }
   });
 });

@@ -146,8 +146,13 @@ export class FakeNode {
 
   #countUnchangedEntries(): number {
     let i = 0;
-    while (i < this.#observedEntries.length && i < this.entries.length && this.#observedEntries[i] === this.entries[i])
+    while (
+      i < this.#observedEntries.length &&
+      i < this.entries.length &&
+      this.#observedEntries[i] === this.entries[i]
+    ) {
       i += 1;
+    }
     return i;
   }
 }

@@ -15,8 +15,9 @@ const FOLLOWING_SEED_COUNT = 12;
 
 /** Whether the seed, or one of the next few seeds, catches the mutant. */
 function isCaught(entry: CorpusEntry): boolean {
-  for (let i = 0; i <= FOLLOWING_SEED_COUNT; i++)
+  for (let i = 0; i <= FOLLOWING_SEED_COUNT; i++) {
     if (replayEntry({ ...entry, seed: entry.seed + i }) !== undefined) return true;
+  }
   return false;
 }
 

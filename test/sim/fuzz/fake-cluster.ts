@@ -32,11 +32,12 @@ export class FakeCluster {
 
   /** Lets the checker observe these nodes in order, or all nodes if none are given. */
   observe(...ids: number[]): void {
-    for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids)
+    for (const id of ids.length === 0 ? this.nodes.map((node) => node.id) : ids) {
       this.checker.checkNode(id, {
         observation: this.node(id).takeObservation(),
         sentVotes: this.node(id).sentVotes.splice(0),
       });
+    }
   }
 
   crash(id: number, isDuringTurn = false): void {

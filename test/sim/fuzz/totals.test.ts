@@ -50,8 +50,9 @@ describe('addTotals()', () => {
 
   it('keeps a bounded number of failures', () => {
     let sum = EMPTY_TOTALS;
-    for (let seed = 1; seed <= 300; seed++)
+    for (let seed = 1; seed <= 300; seed++) {
       sum = addTotals(sum, createTotals(createRunResult(seed, 'election safety'), false));
+    }
     expect(sum.seeds).toBe(300);
     expect(sum.failures.length).toBe(100);
   });

@@ -73,8 +73,9 @@ class FakeStore {
     if (operation.kind !== 'put') throw new Error(`Unexpected operation: ${operation.kind}`);
     const { key, value, onlyIf } = operation;
     const actual = this.values.get(key);
-    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value)
+    if (onlyIf !== undefined && (actual && toLatin1(actual)) !== onlyIf.value) {
       return createCasMismatchReply(index, actual);
+    }
     this.values.set(key, fromLatin1(value));
     return createPutReply(index);
   }
@@ -126,8 +127,9 @@ class Harness {
   }
 
   runUntilIdle(): void {
-    for (let i = 0; i < 10_000 && !this.workload.isIdle; i++)
+    for (let i = 0; i < 10_000 && !this.workload.isIdle; i++) {
       this.run(5, ({ request }) => this.store.respond(request), false);
+    }
     expect(this.workload.isIdle).toBe(true);
   }
 }

@@ -15,8 +15,9 @@ async function competeForLock({ client }: ProcessContext, shared: { latestToken:
       // A process that was frozen may have lost the lock before its signal could fire, so the check is skipped right after a
       // freeze.
       const wasFrozen = performance.now() - lastMs > 2 * POLL_MS;
-      if (!signal.aborted && shared.latestToken > token && !wasFrozen)
+      if (!signal.aborted && shared.latestToken > token && !wasFrozen) {
         throw new Error(`The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`);
+      }
     }
   };
   for (;;) {

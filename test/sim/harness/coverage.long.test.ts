@@ -13,7 +13,7 @@ const createJobSimulation =
   (shouldCheckJob: boolean) =>
   async ({ spawn, client }: Simulation): Promise<void> => {
     await client.set('job', 'x');
-    for (const name of ['anna', 'ben'])
+    for (const name of ['anna', 'ben']) {
       spawn(
         name,
         async ({ client: ownClient }) => {
@@ -24,6 +24,7 @@ const createJobSimulation =
         },
         { restarts: true },
       );
+    }
     await sleep(10_000);
     if (shouldCheckJob) expect(await client.get('job')).toBeUndefined();
   };

@@ -54,8 +54,9 @@ test.each([1000, 90_000])(
     const body: TestBody = async ({ spawn }) => {
       takeovers = [];
       const lock: LockTracker = { holder: undefined, takeovers };
-      for (const name of ['anna', 'ben'])
+      for (const name of ['anna', 'ben']) {
         spawn(name, (context) => holdLockBriefly(context, ttlMs, lock), { restarts: true });
+      }
       await sleep(3 * ttlMs + 10_000);
     };
     const faultlessRun = await runWithFault(body);

@@ -57,7 +57,7 @@ test('code that busy-waits on a clock makes progress', async () => {
 
 test('a deadlock is reported with the events that led to it', async () => {
   const lockInOrder = (firstKey: string, secondKey: string) => async (client: { lock: LockFunction }) => {
-    for (;;)
+    for (;;) {
       try {
         await client.lock(firstKey, async () => {
           await sleep(50);
@@ -66,6 +66,7 @@ test('a deadlock is reported with the events that led to it', async () => {
       } catch (error) {
         if (!(error instanceof OxideError)) throw error;
       }
+    }
   };
   type LockFunction = (key: string, work: () => Promise<unknown>) => Promise<unknown>;
   const error = await captureError(

@@ -30,12 +30,13 @@ async function readNumber(store: { getText(key: string): Promise<string | undefi
 function createRateLimiter(isCorrect: boolean): Part {
   const allowedCounts = new Map<string, number>();
   const tryAdmit = async (client: Client, key: string): Promise<boolean> => {
-    if (isCorrect)
+    if (isCorrect) {
       return client.transaction(async (tx) => {
         const count = await readNumber(tx, key);
         if (count < 3) tx.set(key, String(count + 1), { ttlMs: 60_000 });
         return count < 3;
       });
+    }
     const count = await readNumber(client, key);
     if (count < 3) await client.set(key, String(count + 1), { ttlMs: 60_000 });
     return count < 3;
@@ -52,12 +53,13 @@ function createRateLimiter(isCorrect: boolean): Part {
 /** Each order must be charged only once, although customers who get no response send it again, perhaps to the other server. */
 function createIdempotentCharging(isCorrect: boolean): Part {
   const charge = async (client: Client, id: string): Promise<void> => {
-    if (isCorrect)
+    if (isCorrect) {
       return client.transaction(async (tx) => {
         if ((await tx.get(`served/${id}`)) !== undefined) return;
         tx.set(`served/${id}`, 'yes', { ttlMs: 86_400_000 });
         tx.set('charged', String((await readNumber(tx, 'charged')) + 1));
       });
+    }
     if ((await client.get(`served/${id}`)) !== undefined) return;
     await client.increment('charged');
     await client.set(`served/${id}`, 'yes', { ttlMs: 86_400_000 });
@@ -73,13 +75,14 @@ function createIdempotentCharging(isCorrect: boolean): Part {
 /** Sells four apples, and must write exactly one bill for each. The key `apples` counts the apples that were sold. */
 function createStock(isCorrect: boolean): Part {
   const sell = async (client: Client): Promise<void> => {
-    if (isCorrect)
+    if (isCorrect) {
       return client.transaction(async (tx) => {
         const apples = await readNumber(tx, 'apples');
         if (apples === 4) return;
         tx.set('apples', String(apples + 1));
         tx.set('bills', String((await readNumber(tx, 'bills')) + 1));
       });
+    }
     const apples = await readNumber(client, 'apples');
     if (apples === 4) return;
     await client.set('apples', String(apples + 1));
@@ -95,12 +98,13 @@ function createStock(isCorrect: boolean): Part {
 function createOutbox(isCorrect: boolean): Part {
   const sentMessages = new Set<string>();
   const placeOrder = async (client: Client, id: string): Promise<void> => {
-    if (isCorrect)
+    if (isCorrect) {
       return client.transaction(async (tx) => {
         if ((await tx.get(`order/${id}`)) !== undefined) return;
         tx.set(`order/${id}`, 'tea');
         tx.set(`outbox/${id}`, 'thanks');
       });
+    }
     if (!(await client.cas(`order/${id}`, undefined, 'tea'))) return;
     await client.set(`outbox/${id}`, 'thanks');
   };

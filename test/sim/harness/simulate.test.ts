@@ -180,11 +180,12 @@ test('a global client and a lazily loaded module work in all processes of a prog
   let globalClient: ReturnType<typeof connect> | undefined;
   let runs = 0;
   const error = await captureFailure({ seeds: 5, faults: false }, async ({ spawn, client }) => {
-    for (const name of ['anna', 'ben'])
+    for (const name of ['anna', 'ben']) {
       spawn(name, async () => {
         await moduleLoad;
         await (await (globalClient ??= connect('127.0.0.1:1'))).set(name, '1');
       });
+    }
     await sleep(1000);
     runs += 1;
     // This must hold in the first run too.

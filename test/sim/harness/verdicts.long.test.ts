@@ -108,11 +108,12 @@ const failOnRestart: Body = async ({ spawn }) => {
   let starts = 0;
   const server = async ({ client }: ProcessContext): Promise<void> => {
     starts += 1;
-    for (let i = 0; i < 20; i++)
+    for (let i = 0; i < 20; i++) {
       await client.increment('n').then(
         () => sleep(500),
         () => undefined,
       );
+    }
   };
   for (const name of ['anna', 'ben']) spawn(name, server, { restarts: true });
   await sleep(10_000);

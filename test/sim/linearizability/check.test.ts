@@ -104,8 +104,9 @@ describe('checkHistory() rejects', () => {
   ])('%s', (_, text, lineCount) => {
     const verdict = checkHistory(parseHistoryScript(text));
     expect(verdict.kind).toBe('violation');
-    if (verdict.kind === 'violation')
+    if (verdict.kind === 'violation') {
       expect(verdict.explanation.lines, verdict.explanation.reason).toHaveLength(lineCount);
+    }
   });
 
   test('a violation on one key among many, and names the key', () => {
@@ -298,8 +299,9 @@ describe('checkHistory() agrees with a brute-force check', () => {
       if (verdict.kind !== 'violation') continue;
       violationCount += 1;
       if (!isValidExplanation(verdict.explanation)) expect.fail(`seed ${seed}: the explanation proves nothing`);
-      if (verdict.explanation.reason.includes('does not fit'))
+      if (verdict.explanation.reason.includes('does not fit')) {
         expect.fail(`seed ${seed}: ${verdict.explanation.reason}`);
+      }
     }
     expect(violationCount).toBeGreaterThan(count / 20);
     expect(violationCount).toBeLessThan(count * 0.95);

@@ -202,12 +202,14 @@ test('parseHistory() throws only HistoryError for any input', () => {
     const bytes = Uint8Array.from(validBytes);
     for (let i = random.int(1, 4); i > 0; i--) {
       const offset = random.int(0, bytes.length - 1);
-      if (random.chance(0.5)) bytes[offset] = random.int(0, 255);
-      else
+      if (random.chance(0.5)) {
+        bytes[offset] = random.int(0, 255);
+      } else {
         bytes.set(
           encodeUtf8(at(jsonFragments, random.int(0, jsonFragments.length - 1))).subarray(0, bytes.length - offset),
           offset,
         );
+      }
     }
     const error = catchError(() => parseHistory(bytes.subarray(0, random.int(0, bytes.length))));
     if (error !== undefined && !(error instanceof HistoryError)) throw new Error(`seed ${seed}`, { cause: error });

@@ -25,8 +25,9 @@ test('a reset of a simulated cluster ends its disk and clock faults, and causes 
   cluster.node(2).setDisk('failing');
   cluster.node(3).setClock('losing');
   await run('reset');
-  for (const node of cluster.view().nodes)
+  for (const node of cluster.view().nodes) {
     expect(node).toMatchObject({ state: 'running', hardware: { disk: 'healthy', clock: 'normal' } });
+  }
   expect(await run('get color')).toBe('no such key');
   expect(executor.summary.verdict).not.toBe('violated');
 });

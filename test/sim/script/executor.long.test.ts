@@ -11,8 +11,9 @@ test('actions that need virtual time fail with a message that suggests the simul
   const { run } = openExecutor(await getSharedCluster());
   const timeCommands = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
   const messageCommands = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
-  for (const line of [...timeCommands, ...messageCommands, 'power cut'])
+  for (const line of [...timeCommands, ...messageCommands, 'power cut']) {
     await expect(run(line), line).rejects.toThrow('demo --simulated');
+  }
 });
 
 test('actions that do not need virtual time work on a real cluster under load', async () => {
@@ -20,8 +21,9 @@ test('actions that do not need virtual time work on a real cluster under load', 
   const { executor, run } = openExecutor(cluster);
   await run('load 100');
   expect(executor.workload.rate).toBe(100);
-  for (const line of ['disk n1 slow', 'clock n1 slow', 'isolate n2', 'slow n1>n3 5ms', 'lossy n3>n1 10%'])
+  for (const line of ['disk n1 slow', 'clock n1 slow', 'isolate n2', 'slow n1>n3 5ms', 'lossy n3>n1 10%']) {
     await run(line);
+  }
   expect(cluster.view().nodes[0]).toMatchObject({ hardware: { disk: 'slow', clock: 'slow' } });
   const repairs = ['disk n1 healthy', 'clock n1 normal', 'rejoin n2', 'partition n1 | n2 n3', 'heal'];
   for (const line of [...repairs, 'freeze n1', 'thaw n1', 'crash n2', 'restart all']) await run(line);

@@ -14,8 +14,9 @@ class FakeStore {
 
   apply(step: Step): ObservedStep {
     const keyValue = this.#keyValues.get(step.key);
-    if (step.kind === 'get')
+    if (step.kind === 'get') {
       return createGetStep(step.key, keyValue?.value, keyValue?.modRevision ?? 0, this.#revision);
+    }
     if (step.kind === 'delete') {
       if (this.#keyValues.delete(step.key)) this.#revision += 1;
       return { ...step, existed: keyValue !== undefined };

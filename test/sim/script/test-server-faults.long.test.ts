@@ -115,8 +115,9 @@ describe('watches', () => {
     expect(watches.map(({ responses }) => responses.length)).toEqual([1, 1, 1]);
     await run('release watches');
     await until('every watch has a second response', () => watches.every(({ responses }) => responses.length === 2));
-    for (const { responses } of [watchOpenedBeforeCompaction, watchOpenedAfterCompaction])
+    for (const { responses } of [watchOpenedBeforeCompaction, watchOpenedAfterCompaction]) {
       expect(responses[1]).toMatchObject({ canceled: true, compact_revision: revision });
+    }
     expect(watchFromCompactRevision.responses[1]).toMatchObject({ events: [{ kv: { mod_revision: revision } }] });
   });
 
@@ -216,10 +217,12 @@ describe('requests', () => {
 test('"help" lists the commands, an unknown command refers to "help", and invalid arguments show the correct usage', async () => {
   expect((await store.run('help')).text).toMatch(/^fail 3 +fail the next/m);
   expect((await store.run('help')).text.match(/^restart all .*/gm)).toEqual([expect.stringMatching(/whole store/)]);
-  for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back'])
+  for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back']) {
     expect((await store.run(command)).text).toMatch(/"help" lists/);
-  for (const command of ['fail 0', 'fail x', 'delay 3', 'delay 1 0s', 'compact 0', 'lose it', 'fail 1 a b'])
+  }
+  for (const command of ['fail 0', 'fail x', 'delay 3', 'delay 1 0s', 'compact 0', 'lose it', 'fail 1 a b']) {
     expect((await store.run(command)).text).toMatch(/Type/);
+  }
   expect((await store.run('compact 999999')).text).toMatch(/the store is at revision \d+/);
   expect((await store.run('fail 999999')).text).toMatch(/at most 100000/);
   await run('compact\ncompact');

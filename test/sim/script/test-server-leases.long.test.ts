@@ -84,7 +84,8 @@ test('`expire` prefers a key to a lease id, and changes nothing if it finds no l
   await putWithNewLease('session', '16', 60);
   await put('16');
   expect((await store.run('expire 16')).text).toMatch(/key "16" has no lease/);
-  for (const keyOrLeaseId of ['10', '0', 'missing', '9999999999999999999'])
+  for (const keyOrLeaseId of ['10', '0', 'missing', '9999999999999999999']) {
     expect((await store.run(`expire ${keyOrLeaseId}`)).text).toContain(`no key or lease "${keyOrLeaseId}"`);
+  }
   expect(await hasKey('session')).toBe(true);
 });

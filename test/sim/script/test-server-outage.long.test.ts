@@ -73,13 +73,16 @@ test('while no node runs, every request but a script fails at once, and uses up 
   await run('fail 1\npower cut');
   const beforeMs = store.cluster.time.nowMs();
   expect(await openGrpc().call('/etcdserverpb.KV/Put', {})).toMatchObject({ code: undefined });
-  for (const path of ['kv/put', 'kv/range', 'lease/keepalive', 'maintenance/alarm'])
+  for (const path of ['kv/put', 'kv/range', 'lease/keepalive', 'maintenance/alarm']) {
     expect((await post(`/v3/${path}`, '{}')).status, path).toBe(503);
+  }
   expect((await post('/v3/watch', WATCH_BODY)).status).toBe(503);
-  for (const path of ['version', 'health', 'livez', 'readyz', 'metrics'])
+  for (const path of ['version', 'health', 'livez', 'readyz', 'metrics']) {
     expect((await fetch(`http://${address}/${path}`)).status, path).toBe(503);
-  for (const request of [{ Set: { key: 'a', value: '1' } }, { Watch: { prefix: 'a' } }])
+  }
+  for (const request of [{ Set: { key: 'a', value: '1' } }, { Watch: { prefix: 'a' } }]) {
     expect(await sendLine(address, request)).toMatchObject({ code: 'unavailable' });
+  }
   expect(store.cluster.time.nowMs() - beforeMs).toBeLessThan(1);
   expect((await post('/do', 'restart all')).status).toBe(200);
   const client = openGrpc();

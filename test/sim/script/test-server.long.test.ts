@@ -117,8 +117,9 @@ test('a lease with a TTL of 5 s and keep-alive survives 10,000 puts, and virtual
     client.close();
     await store.stop();
   });
-  for (let i = 0; i < 10_000; i++)
+  for (let i = 0; i < 10_000; i++) {
     expect((await client.call('/etcdserverpb.KV/Put', { key: 'YQ==', lease: '7' })).code).toBe(0);
+  }
   // A busy machine cannot make this check fail, because load only increases the real time.
   expect(store.cluster.time.nowMs() - storeStartMs).toBeLessThan(performance.now() - realStartMs + 1000);
 });

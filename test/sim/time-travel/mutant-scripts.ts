@@ -25,9 +25,11 @@ export async function expectViolationInMutantOnly(
     const trace = executor.time.trace();
     const { received, events } = at(trace, violation.frameIndex);
     expect(violation.property).toBe(property);
-    if (causeMessageName === undefined)
+    if (causeMessageName === undefined) {
       expect(violation.requests).toContain(events.find((each) => each.kind === 'response')?.id);
-    else expect(received).toContainEqual(expect.objectContaining({ name: causeMessageName, to: violation.servers[0] }));
+    } else {
+      expect(received).toContainEqual(expect.objectContaining({ name: causeMessageName, to: violation.servers[0] }));
+    }
     expect(findViolation(trace)).toEqual(causeMessageName === undefined ? undefined : violation);
   });
   await withExecutor(setup, async (executor) => {

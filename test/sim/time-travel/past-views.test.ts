@@ -40,8 +40,9 @@ describe('PastViews', () => {
 
   test('shares unchanged objects between consecutive views', () => {
     const past = new PastViews();
-    for (const atMs of [0, 1, 2])
+    for (const atMs of [0, 1, 2]) {
       past.add(createView(atMs), { position: createPosition(atMs), hasImportantEvent: false });
+    }
     past.stepBack('turn');
     const laterStatus = past.shownView?.nodes[0]?.status;
     past.stepBack('turn');

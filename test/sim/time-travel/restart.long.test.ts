@@ -14,8 +14,9 @@ test.each(['add', 'replace n3'])('a run that is abandoned during "%s" does not a
     await executor.time.restart({ nodes: 3, seed: 1, timeoutOrder: [1], extensions: [], isTraced: true });
     executor.rewindToClockTime();
     const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
-    for (const action of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction))
+    for (const action of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction)) {
       await waitForNextLine(action, executor.perform(action));
+    }
     return executor.time.trace().map(({ atMs, servers }) => [atMs, servers.map(({ id, log }) => [id, log.length])]);
   };
   const firstTrace = await recordRun();

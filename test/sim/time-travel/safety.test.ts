@@ -105,8 +105,9 @@ test('script conditions can refer to logs and terms', () =>
     ];
     const check = async (trueConditions: readonly string[], falseConditions: readonly string[]): Promise<void> => {
       for (const text of trueConditions) await runCommands(executor, `expect ${text}`);
-      for (const text of [...falseConditions, 'violated'])
+      for (const text of [...falseConditions, 'violated']) {
         await expect(runCommands(executor, `expect ${text}`)).rejects.toThrow(`Expected ${text}`);
+      }
     };
     await check(conditionsBefore, conditionsAfter);
     await runCommands(executor, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');

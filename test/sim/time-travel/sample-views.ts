@@ -23,10 +23,11 @@ export function createPosition(atMs: number): Position {
 /** Creates views at 0, 1, … ms, with an event at each of `eventTimesMs`. */
 export function createPastViews(count: number, eventTimesMs: readonly number[]): PastViews {
   const past = new PastViews();
-  for (let atMs = 0; atMs < count; atMs++)
+  for (let atMs = 0; atMs < count; atMs++) {
     past.add(createView(atMs), {
       position: createPosition(atMs),
       hasImportantEvent: eventTimesMs.includes(atMs),
     });
+  }
   return past;
 }

@@ -37,8 +37,9 @@ describe('a trace', () => {
       const earlierFrame = readLastFrame(executor);
       expect(new Set(listLogs(earlierFrame))).toEqual(new Set([['no-op', ...writes].join(' ')]));
       await runCommands(executor, 'run 200ms');
-      for (const [i, { log }] of readLastFrame(executor).servers.entries())
+      for (const [i, { log }] of readLastFrame(executor).servers.entries()) {
         expect(log).toBe(at(earlierFrame.servers, i).log);
+      }
       expect(executor.time.trace()).toBe(executor.time.trace());
     }));
 

@@ -12,8 +12,9 @@ describe('the servers of a VirtualCluster', () => {
     const client = await connect(cluster.nodes.map((node) => node.client));
     onTestFinished(() => client.close());
     await client.set('color', 'red');
-    for (const { client: address } of cluster.nodes)
+    for (const { client: address } of cluster.nodes) {
       expect(await sendLine(address, { Get: { key: 'color' } })).toEqual({ status: 'ok', data: 'red' });
+    }
     const leader = cluster.node(cluster.view().leader);
     expect(await sendLine(at(cluster.nodes, 0).client, 'Status')).toMatchObject({
       data: { leader: { id: leader.id, client: leader.client } },

@@ -195,8 +195,9 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       const mode = n % 3 === 0 ? 'loseAll' : n % 3 === 1 ? 'keepAll' : 'random';
       const contents = recoverCached(fs.crash(new Random(n), mode));
       const isNew = isSame(contents, faultFreeRun.contents);
-      if (!isNew && (isDone || !isSame(contents, oldContents)))
+      if (!isNew && (isDone || !isSame(contents, oldContents))) {
         expect.fail(`call ${n}: ${JSON.stringify(contents.newest)}`);
+      }
       outcomeCounts[isNew ? 'new' : 'old'] += 1;
     }
     expect(Math.min(outcomeCounts.old, outcomeCounts.new)).toBeGreaterThan(5);
@@ -235,8 +236,9 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
         const isLegalState = [oldContents, unflushedContents, faultFreeRun.contents].some(
           (state) => state.readResults.join() === results,
         );
-        if (!isLegalState || (isDone && results !== faultFreeRun.contents.readResults.join()))
+        if (!isLegalState || (isDone && results !== faultFreeRun.contents.readResults.join())) {
           expect.fail(`call ${n}: wrong read results`);
+        }
       }
       if (random.chance(0.5)) {
         store?.close();
@@ -274,8 +276,9 @@ function runRandomOperations(seed: string): {
 
   const compareWithModel = (): void => {
     const actualResults = collectResults(store.engine).join('\n');
-    if (actualResults !== collectResults(model).join('\n'))
+    if (actualResults !== collectResults(model).join('\n')) {
       expect(actualResults, seed).toBe(collectResults(model).join('\n'));
+    }
     counters.checks += 1;
   };
   const reopen = (disk: CrashFileSystem): void => {
@@ -294,19 +297,24 @@ function runRandomOperations(seed: string): {
 
   for (let step = 0; step < 60; step++) {
     const choice = random.int(0, 9);
-    if (choice <= 3) writeRandomVersions(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
-    else if (choice <= 5) {
+    if (choice <= 3) {
+      writeRandomVersions(writer, random, { count: random.int(1, 50), keys: random.int(1, 200) });
+    } else if (choice <= 5) {
       const versions = model.versions.length;
       saveCheckpoint(store, { index: durable.index + 1, term: 1 }, [seed]);
       durable = { versions, index: durable.index + 1, revision: writer.revision };
-    } else if (choice === 6) for (let i = random.int(1, 40); i > 0; i--) store.engine.doBackgroundWork();
-    else if (choice === 7) compactor.runPendingJobs();
-    else if (choice === 8 && random.chance(0.5)) {
+    } else if (choice === 6) {
+      for (let i = random.int(1, 40); i > 0; i--) store.engine.doBackgroundWork();
+    } else if (choice === 7) {
+      compactor.runPendingJobs();
+    } else if (choice === 8 && random.chance(0.5)) {
       if (random.chance(0.5)) {
         store.close();
         expectFilesMatchManifest(fs);
         reopen(fs);
-      } else reopen(fs.crash(random, random.chance(0.2) ? 'loseAll' : 'random'));
+      } else {
+        reopen(fs.crash(random, random.chance(0.2) ? 'loseAll' : 'random'));
+      }
     } else if (choice === 9 && durable.index > 0 && random.chance(0.3)) {
       const disk = newDisk();
       const receiver = openStore(disk, randomOptions(random));

@@ -53,8 +53,16 @@ describe('LsmStore', () => {
     const { fs, store } = createFilledStore();
     store.close();
     const filesBefore = captureFiles(fs);
-    for (const name of ['000900.sst', '000901.state', 'MANIFEST-000099', 'CURRENT.tmp', 'incoming-x.part', '.DS_Store'])
+    for (const name of [
+      '000900.sst',
+      '000901.state',
+      'MANIFEST-000099',
+      'CURRENT.tmp',
+      'incoming-x.part',
+      '.DS_Store',
+    ]) {
       fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('left over'));
+    }
     openStore(fs).close();
     expect(captureFiles(fs)).toEqual(new Map([['.DS_Store', 'left over'], ...filesBefore]));
     fs.overwriteFile(`${DIRECTORY}/notes.txt`, encodeUtf8('mine'));

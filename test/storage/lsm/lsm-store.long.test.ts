@@ -17,8 +17,9 @@ describe('LsmStore', () => {
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     for (let key = 0; key < 1000; key += 7) {
       const name = `key${String(key).padStart(5, '0')}`;
-      for (const revision of [300, 600, 1000, LATEST_REVISION])
+      for (const revision of [300, 600, 1000, LATEST_REVISION]) {
         expect(describeVersion(store.engine.get(name, revision))).toBe(describeVersion(model.get(name, revision)));
+      }
     }
   });
 });

@@ -54,8 +54,9 @@ describe('Manifest with power cuts and disk errors', () => {
             const mode = seed === 0 ? 'loseAll' : seed === 1 ? 'keepAll' : 'random';
             const recoveredFs = isRestartWithoutPowerCut ? fs : fs.crash(random, mode);
             const editCount = countEdits(recoveredFs);
-            if (editCount !== durableCount && editCount !== durableCount + 1)
+            if (editCount !== durableCount && editCount !== durableCount + 1) {
               expect.fail(`call ${n}, seed ${seed}: recovered ${editCount} edits, but ${durableCount} were durable`);
+            }
             // The recovered state must be durable, and must accept further edits.
             const secondCrashDisk = recoveredFs.crash(random, 'loseAll');
             const editCounts = [
@@ -63,8 +64,9 @@ describe('Manifest with power cuts and disk errors', () => {
               appendUntilFault(secondCrashDisk, editBytesMax, editCount + 1),
               countEdits(secondCrashDisk.crash(random, 'loseAll')),
             ];
-            if (editCounts.join(' ') !== `${editCount} 6 6`)
+            if (editCounts.join(' ') !== `${editCount} 6 6`) {
               expect.fail(`call ${n}, seed ${seed}: edit counts ${editCounts.join(' ')}, expected ${editCount} 6 6`);
+            }
           }
         }
       }

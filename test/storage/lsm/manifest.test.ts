@@ -125,8 +125,9 @@ describe('Manifest', () => {
 describe('parseEdit()', () => {
   test('reads what formatEdit() wrote', () => {
     for (const state of STATES) {
-      for (const edit of [createFullEdit(state), createEdit(3)])
+      for (const edit of [createFullEdit(state), createEdit(3)]) {
         expect(parseEdit(formatEdit(edit))).toEqual({ kind: 'edit', edit });
+      }
     }
   });
 
@@ -144,8 +145,9 @@ describe('parseEdit()', () => {
         };
         for (const invalidValue of invalidValues) {
           const parsed = parseEdit(JSON.stringify(replaceField(invalidValue)));
-          if (parsed.kind !== 'edit') rejectedCount += 1;
-          else {
+          if (parsed.kind !== 'edit') {
+            rejectedCount += 1;
+          } else {
             // An edit that is accepted must survive a round trip unchanged.
             expect(parseEdit(formatEdit(parsed.edit))).toEqual(parsed);
           }

@@ -392,8 +392,9 @@ describe('finding tables', () => {
             const tablesInRange = tables.filter(
               ({ meta }) => meta.lastKey >= key && (end === undefined || meta.firstKey < end),
             );
-            if (!isSame(findTablesInRange(level, tables, { start: key, end }), tablesInRange))
+            if (!isSame(findTablesInRange(level, tables, { start: key, end }), tablesInRange)) {
               mismatches.push(`${seed}: findTablesInRange ${key} to ${end}`);
+            }
           }
         }
       }

@@ -42,8 +42,9 @@ describe('FileRetention', () => {
     filesOnDisk.add('0');
     const readers: { readonly epoch: number; readonly files: readonly string[] }[] = [];
     for (let step = 1; step <= 2000; step++) {
-      if (random.chance(0.3)) readers.push({ epoch: retention.acquire(), files: [...addedEpochByLiveFile.keys()] });
-      else if (readers.length > 0 && random.chance(0.4)) {
+      if (random.chance(0.3)) {
+        readers.push({ epoch: retention.acquire(), files: [...addedEpochByLiveFile.keys()] });
+      } else if (readers.length > 0 && random.chance(0.4)) {
         const [endedReader] = readers.splice(random.int(0, readers.length - 1), 1);
         if (endedReader !== undefined) retention.release(endedReader.epoch);
       } else {

@@ -150,8 +150,9 @@ describe('the block cache', () => {
       if (next.done !== true) scanResults.push(next.value);
     }
     expect(lookupResults).toHaveLength(300);
-    for (const version of lookupResults)
+    for (const version of lookupResults) {
       expect(normalizeVersions([version])).toEqual(normalizeVersions([at(versions, version.revision - 1)]));
+    }
     expect(normalizeVersions(scanResults)).toEqual(normalizeVersions(versions.slice(100, 400)));
   });
 });

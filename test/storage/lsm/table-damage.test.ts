@@ -124,8 +124,9 @@ describe('a damaged table', () => {
     for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
       const byte = bytes[bit >> 3] ?? 0;
       bytes[bit >> 3] = byte ^ (1 << (bit & 7));
-      if (!(catchError(() => createTable(bytes, intact.meta).verify()) instanceof CorruptionError))
+      if (!(catchError(() => createTable(bytes, intact.meta).verify()) instanceof CorruptionError)) {
         undetectedBits.push(bit);
+      }
       // The reads are slow, so they are checked for only one bit of each byte.
       if (bit % 8 === (bit >> 3) % 8 && !isReadCorrectOrRejected(intact, bytes, bit)) misreadBits.push(bit);
       bytes[bit >> 3] = byte;
@@ -141,8 +142,9 @@ describe('a damaged table', () => {
       const truncated = bytes.subarray(0, length);
       const scanError = catchError(() => createTable(truncated, meta).scan().next());
       const verifyError = catchError(() => createTable(truncated, meta).verify());
-      if (!(scanError instanceof CorruptionError && verifyError instanceof CorruptionError))
+      if (!(scanError instanceof CorruptionError && verifyError instanceof CorruptionError)) {
         undetectedLengths.push(length);
+      }
     }
     expect(undetectedLengths).toEqual([]);
     const longer = new Uint8Array(bytes.length + 1);

@@ -100,9 +100,11 @@ describe('Wal, power cut at every call', () => {
       (crashedFs, step) => {
         const found = recoverTexts(crashedFs);
         const minCount = step === 'start' ? 2 : step === 'rolled' ? 3 : 4;
-        if (step === 'removed') expect(found).toEqual(['summary of a+b+c']);
-        else if (found.length === 1) expect([found, step]).toEqual([['summary of a+b+c'], 'summarized']);
-        else {
+        if (step === 'removed') {
+          expect(found).toEqual(['summary of a+b+c']);
+        } else if (found.length === 1) {
+          expect([found, step]).toEqual([['summary of a+b+c'], 'summarized']);
+        } else {
           expect(found).toEqual(allTexts.slice(0, found.length));
           expect(found.length).toBeGreaterThanOrEqual(minCount);
         }
@@ -290,8 +292,9 @@ class WalStressTest {
   /** Sometimes returns an interceptor that cuts the power or fails the syncs while the log is being opened. */
   #generateOpenFault(): CallInterceptor | undefined {
     if (this.#random.chance(0.7)) return undefined;
-    if (this.#random.chance(0.7))
+    if (this.#random.chance(0.7)) {
       return failNthCall(this.#fs.callCount + this.#random.int(1, 12), { kind: 'powerCut' });
+    }
     return (call) => (call.kind === 'sync' ? { kind: 'dropPages', errno: 'EIO' } : undefined);
   }
 

@@ -99,8 +99,9 @@ describe('segment preallocation', () => {
 
   test('findDamage() continues past the trailing zeros of a segment, and does not mistake them for the newest record', () => {
     const fs = createThreeSegments();
-    for (const name of ['000002.wal', '000003.wal'])
+    for (const name of ['000002.wal', '000003.wal']) {
       fs.overwriteFile(`wal/${name}`, concatBytes([fs.peekFile(`wal/${name}`), new Uint8Array(100)]));
+    }
     const damaged = fs.peekFile(FIRST_SEGMENT);
     damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
     fs.overwriteFile(FIRST_SEGMENT, damaged);

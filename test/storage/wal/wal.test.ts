@@ -172,8 +172,9 @@ describe('Wal.open() and torn tails', () => {
   test('Wal.open() keeps a prefix of the records when the last segment is truncated at any length', () => {
     const intactBytes = buildSegment([['a'], ['bb'], ['ccc']]);
     const recordEnds = [SEGMENT_HEADER_BYTES];
-    for (const text of ['a', 'bb', 'ccc'])
+    for (const text of ['a', 'bb', 'ccc']) {
       recordEnds.push((recordEnds.at(-1) ?? 0) + RECORD_HEADER_BYTES + text.length);
+    }
     for (let length = 0; length <= intactBytes.length; length++) {
       const fs = createDiskWithSegments({ '000001.wal': intactBytes.slice(0, length) });
       const { wal, records, truncation } = openWal(fs);

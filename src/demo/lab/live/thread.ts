@@ -208,8 +208,9 @@ export class NodeThread {
   }
 
   #receive(input: ThreadInput): void {
-    if ('command' in input)
+    if ('command' in input) {
       return this.#enqueue(0, 1, () => this.#state?.role === 'leader' && this.#handle({ kind: 'command', ...input }));
+    }
     const { peer: from, port } = input;
     // The peer's previous thread may have counted messages that it did not live to send.
     this.#channels.get(from)?.port.removeAllListeners('message').close();
@@ -217,8 +218,9 @@ export class NodeThread {
     this.#channels.set(from, input);
     port.on('message', ({ json, step: sendingStep }: { json: string; step: number }) => {
       this.#enqueue(from, Math.ceil(json.length / 1024), () => {
-        if (!this.#links.isBlocked(from, this.#config.id))
+        if (!this.#links.isBlocked(from, this.#config.id)) {
           this.#handle({ kind: 'message', from, json }, { node: from, step: sendingStep });
+        }
       });
     });
   }

@@ -59,8 +59,9 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
 
 function drawReplica(row: KeyRow, id: number, width: number): ReactNode {
   const difference = row.differences.find(({ node }) => node === id);
-  if (difference === undefined)
+  if (difference === undefined) {
     return <Muted key={id}>{alignRight(row.unknownNodeIds.includes(id) ? '?' : '=', width)}</Muted>;
+  }
   const text = width < WIDE_REPLICA_WIDTH ? '≠' : (difference.value ?? '–');
   return <Span key={id} tone="warning">{` ${alignRight(text, width - 1)}`}</Span>;
 }

@@ -132,10 +132,12 @@ export class PageServer {
 
     const [path, search] = url.split('?');
     const query = new URLSearchParams(search);
-    if (!isOwnHost(headers.host, this.#hostNames))
+    if (!isOwnHost(headers.host, this.#hostNames)) {
       return reject(response, 403, 'To allow this host name, start the server with --name NAME');
-    if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
+    }
+    if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0') {
       return reject(response, 413, 'This server accepts only requests without a body');
+    }
     switch (`${method} ${path}`) {
       case 'GET /': {
         const contentHeaders = { 'Content-Type': 'text/html; charset=utf-8', 'Content-Encoding': 'gzip' };
@@ -159,8 +161,9 @@ export class PageServer {
 
   #acceptTeacher(query: URLSearchParams, response: ServerResponse): void {
     const [requestToken, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
-    if (requestToken.length !== token.length || !timingSafeEqual(requestToken, token))
+    if (requestToken.length !== token.length || !timingSafeEqual(requestToken, token)) {
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
+    }
     this.#classroom.recordTeacher(query.get('student') ?? '', query.getAll('reveal'));
     const url = this.#chooseJoinUrl(query.get('view') ?? '');
     const { data, size } = encode(url, { border: 3 });

@@ -115,10 +115,13 @@ export class CoreChecker {
    * per term.
    */
   checkMessage(node: Replica, message: Message): void {
-    if (message.kind === 'appendReply') this.#checkAck(node, message);
-    else if (message.kind === 'voteReply' && message.granted && !message.isPreVote)
+    if (message.kind === 'appendReply') {
+      this.#checkAck(node, message);
+    } else if (message.kind === 'voteReply' && message.granted && !message.isPreVote) {
       this.#checkVote(node, message.term, message.to);
-    else if (message.kind === 'vote' && !message.isPreVote) this.#checkVote(node, message.term, node.id);
+    } else if (message.kind === 'vote' && !message.isPreVote) {
+      this.#checkVote(node, message.term, node.id);
+    }
   }
 
   /**
@@ -137,8 +140,9 @@ export class CoreChecker {
     if (
       memoryLog.baseIndex < requiredIndex &&
       memoryLog.hashAt(requiredIndex) !== at(this.#committedEntries, requiredIndex).hash
-    )
+    ) {
       fail('leader completeness', `n${node.id} leads term ${term} without the committed entry ${requiredIndex}`);
+    }
   }
 
   /** Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log Matching). */
@@ -147,21 +151,24 @@ export class CoreChecker {
       const hash = defined(node.memoryLog.hashAt(index), 'hash of a new entry');
       const position = encodePosition(index, term);
       const knownHash = this.#hashes.get(position);
-      if (knownHash === undefined) this.#hashes.set(position, hash);
-      else if (knownHash !== hash)
+      if (knownHash === undefined) {
+        this.#hashes.set(position, hash);
+      } else if (knownHash !== hash) {
         fail(
           'log matching',
           `n${node.id} and another log both have entry ${index}@${term}, but differ up to that entry`,
         );
+      }
       if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkConfigChange(node, index);
     }
     const { memoryLog } = node;
     const first = memoryLog.entries[0];
-    if (first !== undefined && first.term < memoryLog.baseTerm)
+    if (first !== undefined && first.term < memoryLog.baseTerm) {
       fail(
         'log matching',
         `entry ${first.index}@${first.term} of n${node.id} follows a snapshot of term ${memoryLog.baseTerm}`,
       );
+    }
   }
 
   /**
@@ -197,8 +204,9 @@ export class CoreChecker {
    * (State Machine Safety).
    */
   applyEntry(node: Replica, entry: Entry): void {
-    if (entry.index !== node.appliedIndex + 1)
+    if (entry.index !== node.appliedIndex + 1) {
       fail('state machine safety', `n${node.id} applies ${entry.index} after ${node.appliedIndex}`);
+    }
     node.appliedIndex = entry.index;
     node.stateHash = hashWithEntry(node.stateHash, entry);
     if (entry.kind === 'config') node.appliedConfig = defined(decodeConfig(entry.payload), 'a configuration');
@@ -208,11 +216,12 @@ export class CoreChecker {
   /** Replaces the state machine of a node with a snapshot, and checks that the state does not move backwards. */
   installSnapshot(node: Replica, snapshot: ModelSnapshot): void {
     const { index } = snapshot.position;
-    if (index < node.appliedIndex)
+    if (index < node.appliedIndex) {
       fail(
         'monotonic state',
         `a snapshot moves the applied index of n${node.id} back from ${node.appliedIndex} to ${index}`,
       );
+    }
     node.appliedIndex = index;
     node.stateHash = snapshot.hash;
     node.appliedConfig = snapshot.config;
@@ -227,44 +236,51 @@ export class CoreChecker {
   checkPersisted(node: Replica, lastKeptIndex: LogIndex): void {
     const observedNode = this.#getObserved(node);
     const { hardState, log } = node.disk;
-    if (hardState.term < log.lastTerm)
+    if (hardState.term < log.lastTerm) {
       fail('index order', `the disk of n${node.id} has an entry of term ${log.lastTerm} but a lower current term`);
-    if (hardState.term < observedNode.durableTerm)
+    }
+    if (hardState.term < observedNode.durableTerm) {
       fail(
         'monotonic state',
         `the durable term of n${node.id} went from ${observedNode.durableTerm} to ${hardState.term}`,
       );
+    }
     observedNode.durableTerm = hardState.term;
     if (lastKeptIndex < this.committedIndex) this.#checkDurable();
     // A node must keep the entries that it has acknowledged for as long as it follows the same leader (§5.3).
     const { ackedLog } = observedNode;
     if (ackedLog?.term !== hardState.term || log.baseIndex > ackedLog.index || node.disk.isMissingLostEntries) return;
-    if (log.hashAt(ackedLog.index) !== ackedLog.hash)
+    if (log.hashAt(ackedLog.index) !== ackedLog.hash) {
       fail(
         'durable before reply',
         `n${node.id} has acknowledged entry ${ackedLog.index} in term ${hardState.term}, but the entry is no longer on its disk`,
       );
+    }
   }
 
   /** Checks a node after a turn that may have changed its state. */
   checkTurn(node: Replica, status: RaftStatus): void {
     const { commit, applied, last } = status;
     const base = status.first - 1;
-    if (base > commit || applied > commit || commit > last.index)
+    if (base > commit || applied > commit || commit > last.index) {
       fail('index order', `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`);
+    }
     // The index of a configuration is no longer known once its entry is compacted.
     const { configIndex } = node.memoryLog;
-    if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasDiskFailed)
+    if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasDiskFailed) {
       fail(
         'configuration safety',
         `n${node.id} uses the configuration at index ${status.configIndex}, but the newest in its log is at ${configIndex}`,
       );
-    if (last.index !== node.memoryLog.lastIndex && !node.hasDiskFailed)
+    }
+    if (last.index !== node.memoryLog.lastIndex && !node.hasDiskFailed) {
       fail('index order', `the last index of n${node.id} does not match the entries that it has written`);
+    }
     node.commitIndex = commit;
     const observedNode = this.#getObserved(node);
-    if (observedNode.bootId === node.bootId && observedNode.status !== undefined)
+    if (observedNode.bootId === node.bootId && observedNode.status !== undefined) {
       checkMonotonic(observedNode.status, status);
+    }
     observedNode.bootId = node.bootId;
     observedNode.status = status;
     if (status.role === 'leader') this.#checkLeader(node, observedNode, status);
@@ -279,13 +295,15 @@ export class CoreChecker {
     const { memoryLog, term } = node;
     const { commit } = node.core.status;
     const previousConfigIndex = memoryLog.findConfigIndexBefore(index);
-    if (previousConfigIndex > commit)
+    if (previousConfigIndex > commit) {
       fail('configuration safety', `n${node.id} has uncommitted configurations at ${previousConfigIndex} and ${index}`);
-    if (memoryLog.termAt(commit) !== term)
+    }
+    if (memoryLog.termAt(commit) !== term) {
       fail(
         'configuration safety',
         `n${node.id} changes the membership at index ${index} before it has committed an entry of its term ${term}`,
       );
+    }
   }
 
   #checkMatchesCommittedLog(node: Replica, index: LogIndex): void {
@@ -318,18 +336,21 @@ export class CoreChecker {
     const isCompacted = match < log.baseIndex;
     // If the node has moved to a later term, it may have truncated the entries that this message acknowledges.
     const isDifferentOnDisk = memoryHash !== undefined && memoryHash !== diskHash && node.term === term;
-    if (hardState.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk)))
+    if (hardState.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk))) {
       fail(
         'durable before reply',
         `n${node.id} acknowledges entry ${match} in term ${term}, but its disk has last index ${log.lastIndex} and term ${hardState.term}`,
       );
+    }
     const leader = at(this.#nodes, message.to - 1);
     const leaderHash = leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
-    if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash)
+    if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash) {
       fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, but their logs differ`);
+    }
     const observedNode = this.#getObserved(node);
-    if (diskHash === undefined || (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match))
+    if (diskHash === undefined || (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match)) {
       return;
+    }
     observedNode.ackedLog = { term, index: match, hash: diskHash };
   }
 
@@ -338,9 +359,11 @@ export class CoreChecker {
     const { memoryLog } = node;
     const { term } = status;
     const { leaderLog } = observedNode;
-    if (leaderLog?.term !== term) observedNode.matchIndexes.clear();
-    else if (memoryLog.baseIndex <= leaderLog.index && memoryLog.hashAt(leaderLog.index) !== leaderLog.hash)
+    if (leaderLog?.term !== term) {
+      observedNode.matchIndexes.clear();
+    } else if (memoryLog.baseIndex <= leaderLog.index && memoryLog.hashAt(leaderLog.index) !== leaderLog.hash) {
       fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
+    }
     observedNode.leaderLog = { term, index: memoryLog.lastIndex, hash: memoryLog.lastHash };
     for (const { id, match } of status.peers) {
       // If a member is removed and added again, its match index is reset to 0.
@@ -351,26 +374,30 @@ export class CoreChecker {
       const { disk } = at(this.#nodes, id - 1);
       // The match index may decrease if the follower's disk is damaged, because the follower then reports that it has lost
       // entries.
-      if (match < previousMatch && !disk.isDamaged)
+      if (match < previousMatch && !disk.isDamaged) {
         fail('monotonic state', `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`);
+      }
       if (match === lastObserved?.match && addedAtIndex === lastObserved.addedAtIndex) continue;
       observedNode.matchIndexes.set(id, { match, addedAtIndex });
       if (disk.hardState.term > term || match <= disk.log.baseIndex || addedAtIndex < disk.createdAtIndex) continue;
       const leaderHash = memoryLog.hashAt(match);
-      if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash)
+      if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash) {
         fail('committed is durable', `n${node.id} has match index ${match} for n${id}, whose disk lacks that entry`);
+      }
     }
   }
 
   #checkStateMachine(node: Replica): void {
     const committedHash = this.#committedEntries[node.appliedIndex]?.hash;
-    if (committedHash === undefined)
+    if (committedHash === undefined) {
       fail('state machine safety', `n${node.id} applies ${node.appliedIndex}, which is not committed`);
-    if (committedHash !== node.stateHash)
+    }
+    if (committedHash !== node.stateHash) {
       fail(
         'state machine safety',
         `n${node.id} has applied up to index ${node.appliedIndex}, but its state does not match the committed log`,
       );
+    }
   }
 
   /** Checks that the last committed entry, and therefore every earlier one, is on the disks of a majority. */
@@ -405,11 +432,12 @@ export class CoreChecker {
           (voterLog.lastTerm === log.lastTerm && voterLog.lastIndex <= log.lastIndex)
         );
       };
-      if (isQuorum(log.config, wouldVote))
+      if (isQuorum(log.config, wouldVote)) {
         fail(
           'leader completeness',
           `entry ${index}@${at(this.#committedEntries, index).term} is committed, and n${candidate.id} could win without it`,
         );
+      }
     }
   }
 

@@ -101,8 +101,9 @@ export class CoreCluster {
   /** The running leader of the highest term, if there is one. */
   get leader(): Replica | undefined {
     let best: Replica | undefined;
-    for (const node of this.nodes)
+    for (const node of this.nodes) {
       if (node.role === 'leader' && (best === undefined || node.term > best.term)) best = node;
+    }
     return best;
   }
 
@@ -163,10 +164,11 @@ export class CoreCluster {
     const { disk } = node;
     if (node.raft === undefined) return;
     const { realLog } = disk;
-    if (realLog === undefined)
-      for (let remaining = Math.min(survivingWriteCount, disk.pendingCount); remaining > 0; remaining--)
+    if (realLog === undefined) {
+      for (let remaining = Math.min(survivingWriteCount, disk.pendingCount); remaining > 0; remaining--) {
         this.syncs.persistOldestWrite(node);
-    else {
+      }
+    } else {
       realLog.cutPower(disk.listPendingUpTo(Infinity));
       this.checker.checkPersisted(node, syncModelAfterPowerCut(node, realLog, this.checker));
     }
@@ -197,8 +199,9 @@ export class CoreCluster {
     // Drop the queued messages that the node sent before it was wiped, so that they are not attributed to the new member with the
     // same id. A real node is safe from this confusion for two reasons. It handles queued messages before the request that adds
     // the member, and it accepts no message from the new member before their handshake.
-    for (const other of this.nodes)
+    for (const other of this.nodes) {
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
+    }
     this.start(node);
     return true;
   }
@@ -419,9 +422,10 @@ export class CoreCluster {
       this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
       return false;
     }
-    for (const to of output.snapshotRecipients)
+    for (const to of output.snapshotRecipients) {
       if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
       else this.#hooks.sendSnapshot(node, to);
+    }
     for (const outcome of output.outcomes) this.#handleOutcome(node, outcome);
     if (write !== undefined) for (const report of this.syncs.persistPending(node)) this.#step(node, report, true);
     if (node.persistedSeq >= node.disk.submittedSeq) this.#applyUpTo(node, node.disk.submittedSeq);
@@ -453,19 +457,22 @@ export class CoreCluster {
     this.#hooks?.onEvent(node, event, text);
     this.#stability.recordEvent(node, event, node.clock.read(this.time.nowMs));
     if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.reason}`);
-    if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged)
+    if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged) {
       fail('durable before reply', `n${event.node}: ${event.reason}`);
+    }
     if (event.kind === 'config') node.handleConfigEvent(event, installedIndex);
-    if (event.kind === 'commit')
+    if (event.kind === 'commit') {
       this.checker.checkCommit(node, event.index, (id, index) => this.requests.recordCommit(id, index));
+    }
     if (event.kind === 'role') {
       node.role = event.to;
       node.term = Math.max(node.term, event.term);
       if (event.to === 'leader') {
         this.checker.checkWinner(node, event.term);
         const election = { winner: node.id, term: event.term };
-        for (const { raft, clock } of this.runningNodes)
+        for (const { raft, clock } of this.runningNodes) {
           if (raft !== node.raft) checkLease(election, raft?.status, clock.read(this.time.nowMs));
+        }
       }
     }
     let shouldCrash = false;
@@ -497,7 +504,8 @@ export class CoreCluster {
     pendingApplies.splice(0, doneCount);
     if (node.appliedIndex === appliedIndex) return;
     node.core.step(node.clock.read(this.time.nowMs), { kind: 'applied', index: node.appliedIndex });
-    if (node.appliedIndex - node.disk.snapshot.position.index >= this.plan.snapshotEntries)
+    if (node.appliedIndex - node.disk.snapshot.position.index >= this.plan.snapshotEntries) {
       this.compact(node, this.plan.trailingEntries);
+    }
   }
 }

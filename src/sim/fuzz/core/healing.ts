@@ -64,8 +64,9 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
     const node = random.pick(nodes);
     if (downNodes.has(node) || random.chance(0.2)) continue;
     downNodes.add(node);
-    if (!possibleConfigs.every((config) => isQuorum(config, (id) => !downNodes.has(cluster.node(id)))))
+    if (!possibleConfigs.every((config) => isQuorum(config, (id) => !downNodes.has(cluster.node(id))))) {
       downNodes.delete(node);
+    }
   }
   return [...downNodes];
 }
@@ -151,11 +152,12 @@ function runUntil(cluster: CoreCluster, limitMs: number, describeFailure: () => 
   const endMs = cluster.time.nowMs + limitMs;
   const stepMs = cluster.plan.raft.electionMs / 10;
   while (!isDone()) {
-    if (cluster.time.nowMs >= endMs)
+    if (cluster.time.nowMs >= endMs) {
       fail(
         'liveness',
         `${describeFailure()} for ${Math.round(limitMs)} ms after all faults ended: ${describeCluster(cluster)}`,
       );
+    }
     const untilMs = cluster.time.nowMs + stepMs;
     while (cluster.time.runNext(untilMs));
   }

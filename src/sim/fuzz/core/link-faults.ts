@@ -127,8 +127,9 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
         if (event.kind !== 'role') return false;
         for (const kind of KINDS_BY_ROLE[event.to]) {
           const oldMessages = cluster.network.listRecent(kind).filter(({ to }) => to === node.id);
-          for (let i = Math.min(oldMessages.length, random.int(0, 6)); i > 0; i--)
+          for (let i = Math.min(oldMessages.length, random.int(0, 6)); i > 0; i--) {
             cluster.network.deliverAfter(random.pick(oldMessages), fault.pickDurationMs(0.3));
+          }
         }
         return false;
       },
@@ -142,8 +143,9 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
 /** Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported, too. */
 function reportRefusals(fault: FaultContext, falseChance: number): string {
   const { cluster, random } = fault;
-  for (const { id: peer } of cluster.nodes.filter(({ raft }) => raft === undefined || random.chance(falseChance)))
+  for (const { id: peer } of cluster.nodes.filter(({ raft }) => raft === undefined || random.chance(falseChance))) {
     for (const node of fault.pickNodes(0.7)) cluster.enqueueInput(node, { kind: 'connectionRefused', peer });
+  }
   fault.after((random.fraction() * fault.electionMs) / 2, () => reportRefusals(fault, falseChance));
   return `report refused connections${falseChance > 0 ? ', some of them falsely' : ''}`;
 }

@@ -174,8 +174,9 @@ export class CoreNetwork {
       : nowMs + latencyMs;
     link.lastArrivalMs = Math.max(link.lastArrivalMs, arrivalMs);
     this.deliverAfter(outgoingMessage, arrivalMs - nowMs);
-    if (link.duplicationChance > 0 && link.random.chance(link.duplicationChance))
+    if (link.duplicationChance > 0 && link.random.chance(link.duplicationChance)) {
       this.deliverAfter(outgoingMessage, latencyMs * (1 + 10 * link.random.fraction()));
+    }
   }
 
   #rememberForReplay(message: Message): void {

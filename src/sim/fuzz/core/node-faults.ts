@@ -148,8 +148,9 @@ export const NODE_FAULTS: Readonly<
     const peers = cluster.nodes.filter((other) => other !== node);
     if (peers.length === 0) return undefined;
     const peer = random.pick(peers);
-    for (let i = random.int(1, 5); i > 0; i--)
+    for (let i = random.int(1, 5); i > 0; i--) {
       fault.after(fault.pickDurationMs(2), () => cluster.enqueueInput(node, { kind: 'unreachable', peer: peer.id }));
+    }
     return `report to n${node.id} that n${peer.id} is unreachable`;
   },
   /** Sends many requests at once, to all leaders and some other nodes. */

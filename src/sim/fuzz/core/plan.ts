@@ -153,8 +153,9 @@ export function generateLogPlan(seed: number): CorePlan {
   const random = new Random(`${seedPrefix}/disks`);
   const faults = [...plan.faults];
   const gapMs = raft.electionMs * random.pick([1, 3, 6]);
-  for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.fraction())
+  for (let atMs = raft.electionMs; atMs < faultPhaseMs; atMs += gapMs * 2 * random.fraction()) {
     faults.push({ number: faults.length + 1, atMs, kind: random.pick(REAL_LOG_FAULTS) });
+  }
   return {
     ...plan,
     segmentBytesMax: random.pick([60, 200, 1000, 4000]),

@@ -117,8 +117,9 @@ export class RealLog {
   #writeAndSync(writes: readonly Write[]): void {
     for (const write of writes) {
       const position = write.snapshot?.position;
-      if (position !== undefined && position.index > this.checkpointPosition.index)
+      if (position !== undefined && position.index > this.checkpointPosition.index) {
         this.#checkpoint.position = position;
+      }
       this.#store.write(write);
     }
     this.#store.sync();

@@ -28,8 +28,9 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
   const model = { hardState: { ...hardState, commit: Math.max(hardState.commit, index) }, entries };
   const matchesRecoveredEntry = (entry: Entry, i: number): boolean => {
     const recoveredEntry = recovered.entries[i];
-    if (recoveredEntry === undefined || entry.index !== recoveredEntry.index || entry.term !== recoveredEntry.term)
+    if (recoveredEntry === undefined || entry.index !== recoveredEntry.index || entry.term !== recoveredEntry.term) {
       return false;
+    }
     return equalBytes(entry.encoded, recoveredEntry.encoded);
   };
   const { term, vote, commit } = recovered.hardState;
@@ -57,26 +58,30 @@ export function syncModelAfterPowerCut({ id, disk }: Replica, realLog: RealLog, 
   const description = `after a power cut n${id} has ${formatState(realLog.recoveredState)}`;
   for (const entry of entries) {
     log.push(entry);
-    if (checker.getHash(entry.index, entry.term) !== log.lastHash)
+    if (checker.getHash(entry.index, entry.term) !== log.lastHash) {
       fail('log matching', `${description}: its entries up to ${entry.index} match no log that ever existed`);
+    }
   }
-  if (hardState.commit > log.lastIndex || !checker.isCommitted(hardState.commit, log.hashAt(hardState.commit)))
+  if (hardState.commit > log.lastIndex || !checker.isCommitted(hardState.commit, log.hashAt(hardState.commit))) {
     fail(
       'committed is immutable',
       `${description}: its commit index is ${hardState.commit}, but that entry is not committed`,
     );
+  }
   const { term, vote } = disk.hardState;
-  if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote))
+  if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote)) {
     fail('monotonic state', `${description}: before the power cut it was in term ${term} and had voted for n${vote}`);
+  }
   const lastUnchangedIndex = Math.min(
     disk.log.lastIndex,
     ...pendingWrites.map(({ write }) => findLastUnchangedIndex(write)),
   );
-  if (lastUnchangedIndex > index && log.hashAt(lastUnchangedIndex) !== disk.log.hashAt(lastUnchangedIndex))
+  if (lastUnchangedIndex > index && log.hashAt(lastUnchangedIndex) !== disk.log.hashAt(lastUnchangedIndex)) {
     fail(
       'durability',
       `${description}: entry ${lastUnchangedIndex} was lost, although it was durable and no write replaced it`,
     );
+  }
   Object.assign(disk, { log, hardState, lostLog, snapshot });
   return lastUnchangedIndex;
 }

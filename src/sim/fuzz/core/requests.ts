@@ -72,24 +72,33 @@ export class RequestTracker {
    */
   recordOutcome(node: NodeId, outcome: RequestOutcome, getProposalId: (index: LogIndex) => number | undefined): void {
     const request = this.get(outcome.id);
-    if (request.node !== node)
+    if (request.node !== node) {
       fail('correct outcome', `n${node} responded to request ${outcome.id}, which was sent to n${request.node}`);
+    }
     request.outcome = outcome;
     if (!outcome.ok) {
       this.end(outcome.id, isDefiniteRejection(outcome.reason) ? 'failed' : 'unknown');
-      if (request.state === 'failed' && request.committedAtIndex > 0)
+      if (request.state === 'failed' && request.committedAtIndex > 0) {
         fail('correct outcome', `request ${request.id} was rejected but is committed at ${request.committedAtIndex}`);
+      }
       return;
     }
     this.end(outcome.id, 'ok');
-    if (SUCCESS_KINDS[request.kind] !== outcome.kind)
+    if (SUCCESS_KINDS[request.kind] !== outcome.kind) {
       fail('correct outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
-    if (outcome.kind === 'readable') this.#checkRead(request, outcome.index);
-    else if (outcome.kind === 'committed' && request.kind === 'propose' && getProposalId(outcome.index) !== request.id)
+    }
+    if (outcome.kind === 'readable') {
+      this.#checkRead(request, outcome.index);
+    } else if (
+      outcome.kind === 'committed' &&
+      request.kind === 'propose' &&
+      getProposalId(outcome.index) !== request.id
+    ) {
       fail(
         'correct outcome',
         `request ${request.id} is reported as committed at ${outcome.index}, but the proposal committed at that index is ${getProposalId(outcome.index) ?? 'none'}`,
       );
+    }
   }
 
   /**
@@ -98,8 +107,9 @@ export class RequestTracker {
   recordCommit(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#requests.length, 'An unknown proposal is committed');
     const request = this.get(id);
-    if (request.committedAtIndex !== 0)
+    if (request.committedAtIndex !== 0) {
       fail('correct outcome', `request ${id} is committed at ${request.committedAtIndex} and again at ${index}`);
+    }
     if (request.state === 'failed') fail('correct outcome', `request ${id} was rejected but is committed at ${index}`);
     request.committedAtIndex = index;
   }

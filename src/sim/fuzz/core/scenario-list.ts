@@ -78,8 +78,9 @@ function parseScenario({ steps }: Scenario, voterCount: number): readonly Scenar
 function parseNodes(token: string, voterCount: number): readonly NodeRef[] | undefined {
   if (token === 'leader') return [token];
   const position = token === 'z' ? voterCount - 1 : 'abcdefgh'.indexOf(token.charAt(0));
-  if (/^[a-h]\+$/.test(token))
+  if (/^[a-h]\+$/.test(token)) {
     return Array.from({ length: Math.max(0, voterCount - position) }, (_, i) => position + i);
+  }
   return token.length === 1 && position >= 0 ? [position] : undefined;
 }
 

@@ -110,8 +110,9 @@ class ScenarioPlayer {
   #replay(messageKind: MessageKind): void {
     const { cluster, random } = this.#context;
     const oldMessages = cluster.network.listRecent(messageKind).slice(-REPLAY_CANDIDATES_MAX);
-    for (let i = 0; i < Math.min(6, oldMessages.length); i++)
+    for (let i = 0; i < Math.min(6, oldMessages.length); i++) {
       cluster.network.deliverAfter(random.pick(oldMessages), this.#context.pickDurationMs(0.5));
+    }
   }
 
   #sendRequests(node: Replica, kind: 'propose' | 'read', count: number): void {
@@ -135,8 +136,9 @@ class ScenarioPlayer {
   /** Makes a node campaign repeatedly, until it wins or no attempts are left. */
   #elect(node: Replica, attemptsLeft: number): void {
     if (attemptsLeft === 0 || node.role === 'leader') return;
-    if (node.raft !== undefined && node.role !== 'candidate')
+    if (node.raft !== undefined && node.role !== 'candidate') {
       this.#context.cluster.enqueueInput(node, { kind: 'campaign' });
+    }
     this.#context.after(this.#context.electionMs * ELECTION_RETRY_INTERVAL, () => this.#elect(node, attemptsLeft - 1));
   }
 

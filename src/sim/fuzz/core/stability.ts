@@ -108,11 +108,12 @@ export class StabilityChecker {
     }
     // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a while.
     if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce') contact.lastResetMs = nowMs;
-    if (event.kind === 'vote' && event.isPreVote && event.granted && contact.mustRejectPreVote)
+    if (event.kind === 'vote' && event.isPreVote && event.granted && contact.mustRejectPreVote) {
       fail(
         'availability',
         `n${node.id} granted a pre-vote to n${event.candidate}, although it had just heard from the leader of term ${contact.leaderContactTerm}`,
       );
+    }
   }
 
   /**

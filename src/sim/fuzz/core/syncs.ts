@@ -51,8 +51,9 @@ export class DiskSyncs {
   /** Starts a sync. If the disk has no latency, the sync completes at once, and the inputs that report it are returned. */
   persistPending(node: Replica): readonly Input[] {
     const isInstant = node.syncSpeed.latencyMsMin + node.syncSpeed.jitterMs === 0;
-    if (isInstant && !node.isSyncing && !node.isDiskStalled && !node.shouldFailNextSync && !node.isPaused)
+    if (isInstant && !node.isSyncing && !node.isDiskStalled && !node.shouldFailNextSync && !node.isPaused) {
       return this.#flush(node, node.disk.submittedSeq);
+    }
     this.startSync(node);
     return [];
   }
@@ -73,10 +74,13 @@ export class DiskSyncs {
     // Sometimes the core is not told immediately that this sync has completed. If another sync is running, the `persisted` input
     // of that sync covers this one as well. Otherwise, the input is delivered after a delay.
     const isLate = this.delayedSyncReportChance > 0 && this.#random.chance(this.delayedSyncReportChance);
-    for (const report of reports)
-      if (report.kind !== 'persisted' || !isLate) this.#cluster.enqueueInput(node, report);
-      else if (!node.isSyncing)
+    for (const report of reports) {
+      if (report.kind !== 'persisted' || !isLate) {
+        this.#cluster.enqueueInput(node, report);
+      } else if (!node.isSyncing) {
         this.#cluster.enqueueInput(node, report, 1 + this.#random.fraction() * this.#cluster.plan.raft.electionMs);
+      }
+    }
   }
 
   /**
@@ -95,8 +99,9 @@ export class DiskSyncs {
       );
       return [{ kind: 'exhaustion', isOutOfResources: true }];
     }
-    for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending)
+    for (let write = disk.oldestPending; write !== undefined && write.seq <= seq; write = disk.oldestPending) {
       this.persistOldestWrite(node);
+    }
     if (disk.realLog?.shouldCheckRecovery === true) compareLogs(node, disk.realLog.recoverFromDiskCopy());
     const persisted: Input = { kind: 'persisted', seq };
     return wasDiskFull ? [{ kind: 'exhaustion', isOutOfResources: false }, persisted] : [persisted];

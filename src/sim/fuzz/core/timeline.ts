@@ -38,8 +38,9 @@ export class Timeline {
     // A test script may have advanced `nowMs` past this event, and time must not go backwards.
     this.nowMs = Math.max(this.nowMs, atMs);
     this.eventCount += 1;
-    if (this.eventCount > EVENTS_MAX)
+    if (this.eventCount > EVENTS_MAX) {
       fail('bounded traffic', `more than ${EVENTS_MAX} events, and the run is not idle`);
+    }
     this.hash.addNumber(Math.floor(atMs * 1024));
     run();
     return true;

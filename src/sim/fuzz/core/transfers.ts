@@ -58,10 +58,12 @@ export class SnapshotTransfers {
     };
     this.#time.schedule(delayMs, () => {
       const ok = !isLost && deliver();
-      if (node.bootId === bootId)
+      if (node.bootId === bootId) {
         this.#enqueueInput(node, { kind: 'snapshotSent', peer: peer.id, ok }, link.pickLatencyMs());
+      }
     });
-    if (!isLost && link.random.chance(link.duplicationChance))
+    if (!isLost && link.random.chance(link.duplicationChance)) {
       this.#time.schedule(delayMs * (1 + 10 * link.random.fraction()), deliver);
+    }
   }
 }

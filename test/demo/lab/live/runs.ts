@@ -45,8 +45,9 @@ export class WatchedCluster extends LiveCluster {
 
   /** Hands new commands to the leader, if there is one. */
   write(count = 1): void {
-    for (let i = 0; i < count && this.view.leader !== 0; i++)
+    for (let i = 0; i < count && this.view.leader !== 0; i++) {
       this.submit(`x=${++this.#commandCount}`, this.view.leader);
+    }
   }
 
   /** Ends all faults, and waits until all nodes have applied a new command. */
@@ -61,8 +62,9 @@ export class WatchedCluster extends LiveCluster {
       seenView = this.view;
       const leader = seenView.nodes[seenView.leader - 1];
       const hasOwnTerm = leader?.terms.at(-1)?.term === leader?.currentTerm;
-      if (leader !== undefined && !(hasOwnTerm && leader.values.get('recovered') === `${stepCount}`))
+      if (leader !== undefined && !(hasOwnTerm && leader.values.get('recovered') === `${stepCount}`)) {
         this.submit(`recovered=${stepCount}`, leader.id);
+      }
     });
   }
 }

@@ -105,15 +105,18 @@ function* compareHeader(
   );
   yield compare('members', 'the number of voters', header.memberCount, committed.voters.length);
   // The ports do not tell which links are cut, or that a disk is full before it is written. Such faults can only lower the count.
-  if (shownNodes.some(({ faults }) => /isolated|minority|link|disk full/.test(faults.join())))
+  if (shownNodes.some(({ faults }) => /isolated|minority|link|disk full/.test(faults.join()))) {
     yield check(
       'members',
       header.upCount <= ableVoters.length,
       `up ${header.upCount}, but ${ableVoters.length} can vote`,
     );
-  else yield compare('members', 'up', header.upCount, ableVoters.length);
-  if (!committed.isJoint)
+  } else {
+    yield compare('members', 'up', header.upCount, ableVoters.length);
+  }
+  if (!committed.isJoint) {
     yield compare('members', 'the quorum', header.quorum, Math.floor(committed.voters.length / 2) + 1);
+  }
   const isFollowing = (id: number): boolean => {
     const status = getStatus(id);
     if (status?.storage !== 'ok' || status.raft.leader !== leader?.id) return false;
@@ -121,13 +124,13 @@ function* compareHeader(
     return status.raft.term === leader.raft.term && status.raft.last.index >= leader.raft.commit;
   };
   const strayVoters = committed.voters.filter((id) => !isFollowing(id));
-  if (header.health === 'HEALTHY')
+  if (header.health === 'HEALTHY') {
     yield check(
       'healthy header',
       strayVoters.length === 0,
       `HEALTHY, but n${strayVoters[0]} does not follow the leader`,
     );
-  else if (nodes.every(({ id }) => isFollowing(id) && members.includes(id))) {
+  } else if (nodes.every(({ id }) => isFollowing(id) && members.includes(id))) {
     const hasReason = shownNodes.some(({ faults }) => faults.length > 0);
     yield check('header', hasReason, `${header.health}, but all nodes follow the leader, and none shows a fault`);
   }
@@ -146,8 +149,9 @@ function* compareRespondingNode(
   yield compare('index', `commitIndex of n${id}`, shown.commitIndex, raft.commit);
   yield compare('index', `lastApplied of n${id}`, shown.lastApplied, raft.applied);
   yield compare('index', `the log of n${id}`, [shown.firstIndex, shown.lastIndex], [raft.first, raft.last.index]);
-  if (raft.last.index >= raft.first)
+  if (raft.last.index >= raft.first) {
     yield compare('term', `the term of the last entry of n${id}`, shown.terms.at(-1)?.term, raft.last.term);
+  }
   const matchIndex = leader?.id === id ? undefined : leader?.raft.peers.find((peer) => peer.id === id)?.match;
   yield compare('index', `matchIndex of n${id}`, shown.progress?.matchIndex, matchIndex);
   if (committed === undefined) return;
@@ -255,14 +259,15 @@ function* compareKeyList(
   const matchingKeys = [...keys].filter((key) => key.includes(uiState.filter));
   const { matchCount, rows } = keyspace;
   // A replica that does not respond may have further keys, which the screen remembers.
-  if (nodes.every(({ keyValues }) => keyValues !== undefined))
+  if (nodes.every(({ keyValues }) => keyValues !== undefined)) {
     yield compare('list of keys', 'the number of keys', matchCount, matchingKeys.length);
-  else
+  } else {
     yield check(
       'list of keys',
       matchCount >= matchingKeys.length,
       `only ${matchCount} of ${matchingKeys.length} keys are counted`,
     );
+  }
   const shownKeys = listRows(keyspace).map(({ key }) => key);
   yield check(
     'list of keys',

@@ -73,8 +73,9 @@ export class Episode implements Past {
     this.#session.onCommand = (command) => {
       this.#actions.push(`    runs: ${command}`);
       if (command.startsWith('wipe ') && this.screen.header.quorum === 1) this.#rules.noteWipedLastMember();
-      if (command.startsWith('wipe ') && wipedNames.add(command).size >= this.screen.header.quorum)
+      if (command.startsWith('wipe ') && wipedNames.add(command).size >= this.screen.header.quorum) {
         this.#outcomeCheck.mayLoseWrites = true;
+      }
     };
     this.screen = readFrame(this.#session.getState());
     this.#session.subscribe(() => this.#checkFrame());
@@ -179,8 +180,9 @@ export class Episode implements Past {
         return observation;
       }
       mismatchSinceMs = new Map(mismatches.map((text) => [text, mismatchSinceMs.get(text) ?? elapsedMs]));
-      if (elapsedMs - Math.min(...mismatchSinceMs.values()) > FALSE_SCREEN_MS)
+      if (elapsedMs - Math.min(...mismatchSinceMs.values()) > FALSE_SCREEN_MS) {
         throw new Error(this.#describeFailure(mismatches));
+      }
       if (elapsedMs > RESTLESS_MS_MAX) {
         this.#count('abandoned comparison');
         this.confirmedStatuses.clear();

@@ -59,8 +59,9 @@ export class OutcomeCheck {
       subject,
       mismatch: isMet ? undefined : `the outcome "${text}" ${mismatch}`,
     });
-    if (text.includes('There is no leader'))
+    if (text.includes('There is no leader')) {
       return [check('outcome', leader === undefined && !text.includes('write'), 'is false, or speaks of writes')];
+    }
     const named = /n(\d+) (took over|was elected|still leads|leads)/.exec(text);
     if (named === null) return [];
     const comparisons = [check('outcome', Number(named[1]) === leader?.id, `names the wrong leader`)];
@@ -104,8 +105,9 @@ async function findLostWrites(address: string, writes: readonly Write[]): Promis
     const { responses }: TxnResponse = JSON.parse(await post('txn', { success }));
     for (const [i, write] of batch.entries()) {
       const found = responses?.[i]?.response_range.kvs?.[0];
-      if (Number(found?.mod_revision) !== write.revision || atob(found?.value ?? '') !== write.value)
+      if (Number(found?.mod_revision) !== write.revision || atob(found?.value ?? '') !== write.value) {
         lostWrites.push(write);
+      }
     }
   }
   return lostWrites;

@@ -168,8 +168,9 @@ export class Sources {
     const readDirectory = (): StoredState | undefined => (stored ??= readStoredState(directory, this.#engine));
     if (!existsSync(`${directory}/node.json`)) this.#committedConfigurations.delete(id);
     const configuration = status && findCommittedConfiguration(status, directory);
-    if (configuration !== undefined && configuration.index >= (this.#committedConfigurations.get(id)?.index ?? 0))
+    if (configuration !== undefined && configuration.index >= (this.#committedConfigurations.get(id)?.index ?? 0)) {
       this.#committedConfigurations.set(id, configuration);
+    }
     return {
       id,
       port: statusReply === 'closed' || statusReply === 'silent' ? statusReply : 'responding',

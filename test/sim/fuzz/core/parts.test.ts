@@ -46,8 +46,9 @@ describe('ModelLog', () => {
     const firstLog = new ModelLog(initialConfig);
     const equalLog = new ModelLog(initialConfig);
     const differentLog = new ModelLog(initialConfig);
-    for (const log of [firstLog, equalLog, differentLog])
+    for (const log of [firstLog, equalLog, differentLog]) {
       log.push(createEntry(1, 1, log === differentLog ? 'efgh' : 'abcd'));
+    }
     for (const log of [firstLog, equalLog, differentLog]) log.push(createEntry(2, 2));
     expect(firstLog.lastHash).toBe(equalLog.lastHash);
     expect(firstLog.lastHash).not.toBe(differentLog.lastHash);

@@ -134,8 +134,9 @@ describe('the model of the log', () => {
       { hardState, entries: entries.slice(1) },
       { hardState, entries: [differentEntry, ...entries.slice(1)] },
       { hardState: { ...hardState, vote: 3 }, entries },
-    ])
+    ]) {
       expect(() => compareLogs(follower.node, recoveredLog)).toThrow('a restart finds');
+    }
     expect(() => compareLogs(follower.node, { hardState, entries })).not.toThrow();
   });
 });
