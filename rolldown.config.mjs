@@ -1,6 +1,6 @@
 /**
- * The second step of `npm run build` bundles what must start quickly, because one file loads faster than hundreds. Node.js runs
- * this file directly: `rolldown --config` has no way to leave out its list of every chunk.
+ * The second step of `npm run build` bundles what must start quickly, because one file loads faster than hundreds.
+ * Node.js runs this file directly: `rolldown --config` has no way to leave out its list of every chunk.
  */
 import { createHash } from 'node:crypto';
 import { chmodSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
@@ -97,9 +97,9 @@ function renderPage(bundled) {
 }
 
 /**
- * Bundles Ink and React into the dashboard, so that it starts quickly and users need not install them. The bundle replaces what tsc
- * has made of dashboard.tsx, and contains the components, which package.json leaves out. All our `.ts` files stay outside, so that
- * there is only one copy of each class.
+ * Bundles Ink and React into the dashboard, so that it starts quickly and users need not install them. The bundle
+ * replaces what tsc has made of dashboard.tsx, and contains the components, which package.json leaves out. All our
+ * `.ts` files stay outside, so that there is only one copy of each class.
  */
 function bundleDashboard() {
   const folder = 'src/demo/tui';

@@ -15,15 +15,19 @@ const LONG_FILES = 'test/**/*.long.test.{ts,tsx}';
 const PROGRESS_REPORTER = './test/support/progress-reporter.ts';
 
 /**
- * These long tests start clients at a fixed rate that saturates a node. Beside other tests, the node would get a fraction of a core,
- * fall further behind with each client, and answer too late. So they run first, and alone.
+ * These long tests start clients at a fixed rate that saturates a node. Beside other tests, the node would get a
+ * fraction of a core, fall further behind with each client, and answer too late. So they run first, and alone.
  */
 const SATURATING_FILES = ['test/server/greedy.long.test.ts'];
 
-/** The folders of test/ that `npm test` runs on Windows. Tests in other folders use signals, shells or symbolic links. */
+/**
+ * The folders of test/ that `npm test` runs on Windows. Tests in other folders use signals, shells or symbolic links.
+ */
 const PORTABLE_FOLDERS = ['lib', 'raft', 'kv', 'sim', 'demo/lessons'];
 
-/** These flags save a tenth of the CPU time of the quick tests, which run most code only briefly and leave no core idle. */
+/**
+ * These flags save a tenth of the CPU time of the quick tests, which run most code only briefly and leave no core idle.
+ */
 const QUICK_V8_FLAGS = [
   '--single-threaded-gc',
   '--no-flush-bytecode',
@@ -32,8 +36,9 @@ const QUICK_V8_FLAGS = [
 ];
 
 /**
- * Redirects the tests' imports from src/ to the build in dist/, which Node.js loads directly. Otherwise Vitest would compile the
- * sources again, and send each module to each of its processes. Source maps map stack traces back to the sources.
+ * Redirects the tests' imports from src/ to the build in dist/, which Node.js loads directly. Otherwise Vitest would
+ * compile the sources again, and send each module to each of its processes. Source maps map stack traces back to the
+ * sources.
  */
 const compiledSourcesPlugin = {
   name: 'compiled-sources',
@@ -48,8 +53,8 @@ const compiledSourcesPlugin = {
 } as const;
 
 /**
- * The beginnings of the paths of test files that are slow despite their small size. Such files run simulations or scripts, or try
- * many inputs.
+ * The beginnings of the paths of test files that are slow despite their small size. Such files run simulations or
+ * scripts, or try many inputs.
  */
 const SLOW_PATHS = [
   'attack/crashes.long',
@@ -85,7 +90,10 @@ class SlowFirstSequencer extends BaseSequencer {
   }
 }
 
-/** Lists the test files that scale their iterations with support/iterations.ts. The long run repeats them with more iterations. */
+/**
+ * Lists the test files that scale their iterations with support/iterations.ts. The long run repeats them with more
+ * iterations.
+ */
 function listRandomizedFiles(): string[] {
   return readdirSync(`${ROOT}test`, { recursive: true, encoding: 'utf8' })
     .filter((path) => /\.test\.tsx?$/.test(path))
@@ -124,11 +132,12 @@ function createSharedConfig(mode: string): ViteUserConfig {
         // Node.js parses all its root certificates at startup if this is set. Only long tests download anything.
         ...(mode === 'quick' ? { NODE_EXTRA_CA_CERTS: '' } : {}),
       },
-      // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them up.
+      // Randomized tests and simulations allocate many short-lived objects, so a larger young generation speeds them
+      // up.
       execArgv: ['--max-semi-space-size=32', ...(mode === 'quick' ? QUICK_V8_FLAGS : [])],
       sequence: { sequencer: SlowFirstSequencer },
-      // Each file gets a core, so that real nodes do not miss their timeouts because of another file. There are ports for eight
-      // workers (test/support/ports.ts).
+      // Each file gets a core, so that real nodes do not miss their timeouts because of another file. There are ports
+      // for eight workers (test/support/ports.ts).
       maxWorkers: Math.min(availableParallelism(), 8),
       // Concurrent tests mostly wait, so many can run at once.
       maxConcurrency: 20,
@@ -136,7 +145,8 @@ function createSharedConfig(mode: string): ViteUserConfig {
   };
 }
 
-// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. `npm run test:area` has no mode, and runs both kinds.
+// `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. `npm run test:area` has no mode, and runs
+// both kinds.
 export default defineConfig(({ mode }) => {
   const shared = createSharedConfig(mode);
   const include = selectFiles(mode);

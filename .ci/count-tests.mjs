@@ -1,6 +1,7 @@
 /**
- * Reads a JSON report of Vitest for `.ci/run`. It prints "PASSED FAILED", and appends failures and skipped tests to the summary.
- * As root everything can be installed, so a skipped test counts as failed unless the kernel refused what it needs.
+ * Reads a JSON report of Vitest for `.ci/run`. It prints "PASSED FAILED", and appends failures and skipped tests to the
+ * summary. As root everything can be installed, so a skipped test counts as failed unless the kernel refused what it
+ * needs.
  *
  * Usage: node count-tests.mjs REPORT SUMMARY
  */

@@ -1,7 +1,7 @@
 /**
- * Checks the first command of README.md as a newcomer runs it: `npx oxide-kv demo` in a copy of the sources that has neither
- * node_modules nor a build, with an empty npx cache. Only npm's cache of downloads is shared, to save time. npm has
- * settings that would leave out what the build needs.
+ * Checks the first command of README.md as a newcomer runs it: `npx oxide-kv demo` in a copy of the sources that has
+ * neither node_modules nor a build, with an empty npx cache. Only npm's cache of downloads is shared, to save time. npm
+ * has settings that would leave out what the build needs.
  */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';

@@ -1,6 +1,6 @@
 /**
- * Runs a Node.js script with a temporary directory of its own, and opens each new file there for a moment, as a virus scanner does.
- * Meanwhile, Windows refuses to replace the file or to remove its directory. Other systems do not mind.
+ * Runs a Node.js script with a temporary directory of its own, and opens each new file there for a moment, as a virus
+ * scanner does. Meanwhile, Windows refuses to replace the file or to remove its directory. Other systems do not mind.
  *
  * Usage: node .ci/hold-new-files.mjs SCRIPT [ARGUMENT…]
  */

@@ -1,10 +1,11 @@
 /**
- * Checks what a workshop does, on Linux, macOS and Windows: the demo, `learn`, the lab and `serve`. Run `npm run build` first.
+ * Checks what a workshop does, on Linux, macOS and Windows: the demo, `learn`, the lab and `serve`. Run `npm run build`
+ * first.
  *
  * Usage: node .ci/smoke-demo.mjs [FOLDER]
  *
- * Without FOLDER, it packs this clone and installs the package in an empty directory, as users get it. FOLDER is a built clone or an
- * installed package, which is used as it is.
+ * Without FOLDER, it packs this clone and installs the package in an empty directory, as users get it. FOLDER is a
+ * built clone or an installed package, which is used as it is.
  */
 import assert from 'node:assert/strict';
 import { execSync, spawn } from 'node:child_process';
@@ -24,8 +25,8 @@ const ROOT = fileURLToPath(new URL('..', import.meta.url));
 const TIMEOUT_MS = 60_000;
 
 /**
- * CI runners have no terminal, and Node.js cannot create one. This script makes a command treat its pipes as a terminal, so that
- * it loads Ink.
+ * CI runners have no terminal, and Node.js cannot create one. This script makes a command treat its pipes as a
+ * terminal, so that it loads Ink.
  */
 const PRETEND_TERMINAL = `
   const { stdin, stdout } = process;
@@ -188,7 +189,8 @@ async function checkLabRun(workplace) {
   const lab = workplace.start('lab run', { hasTerminal: true });
   await lab.waitFor(/HEALTHY/);
   await crashAndRestart(lab);
-  // The lab does not repeat a command, so a change of the leader may lose one. The load sends new commands until one is applied.
+  // The lab does not repeat a command, so a change of the leader may lose one. The load sends new commands until one is
+  // applied.
   await lab.press('w').waitFor(/\S( +=){5}/);
   await quit(lab, workplace);
 }

@@ -1,6 +1,7 @@
 /**
- * Exits unless Node.js has a version that package.json allows. Old versions must get as far as this message, so this file has no
- * imports and no recent syntax. npm's scripts run it by itself, because those versions cannot parse the files that import it.
+ * Exits unless Node.js has a version that package.json allows. Old versions must get as far as this message, so this
+ * file has no imports and no recent syntax. npm's scripts run it by itself, because those versions cannot parse the
+ * files that import it.
  */
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (!(major > 22 || (major === 22 && minor >= 12) || (major === 20 && minor >= 19))) {

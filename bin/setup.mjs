@@ -1,6 +1,7 @@
 /**
- * Prepares a clone for the launchers and for npm's scripts: installs the dependencies unless they are installed, and builds unless
- * the build is current or `--install-only` is given. This file is plain JavaScript, because it runs before there is a compiler.
+ * Prepares a clone for the launchers and for npm's scripts: installs the dependencies unless they are installed, and
+ * builds unless the build is current or `--install-only` is given. This file is plain JavaScript, because it runs
+ * before there is a compiler.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,7 +19,9 @@ const LOCKS = join(ROOT, 'dist/.setup');
 const LAST_OUTPUT = join(ROOT, 'dist/oxide-kv.html');
 const SOURCE_FOLDERS = ['src', 'workers', 'bin'];
 const BUILD_SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', 'rolldown.config.mjs'];
-/** Matches the packages of the compiler, the bundler and the test runner, including their native parts for each system. */
+/**
+ * Matches the packages of the compiler, the bundler and the test runner, including their native parts for each system.
+ */
 const TOOL = /^node_modules\/@?(?:typescript|rolldown|lightningcss|vitest)\b/;
 
 function readJson(...names) {
@@ -33,7 +36,9 @@ function describeSystem() {
   return { ...system, libc: process.report.getReport().header.glibcVersionRuntime ? 'glibc' : 'musl' };
 }
 
-/** Lists what the tools need on this system. An installation by another system or by an old Node.js lacks some of it. */
+/**
+ * Lists what the tools need on this system. An installation by another system or by an old Node.js lacks some of it.
+ */
 function listToolPaths() {
   const system = Object.entries(describeSystem());
   return Object.entries(readJson('package-lock.json').packages ?? {})
@@ -75,12 +80,17 @@ function isRunning(pid) {
   }
 }
 
-/** On Windows, a virus scanner may hold the new file for a moment. Node.js repeats only a removal that is `recursive`. */
+/**
+ * On Windows, a virus scanner may hold the new file for a moment. Node.js repeats only a removal that is `recursive`.
+ */
 function removeLock(name) {
   return rm(join(LOCKS, name), { recursive: true, force: true, maxRetries: 10 });
 }
 
-/** Waits until no other process sets up this clone. Each adds its file before it looks for others, so two never both proceed. */
+/**
+ * Waits until no other process sets up this clone. Each adds its file before it looks for others, so two never both
+ * proceed.
+ */
 async function acquireLock() {
   for (let attempt = 0; ; attempt++) {
     mkdirSync(LOCKS, { recursive: true });
@@ -108,7 +118,10 @@ async function run(activity, command) {
   process.exit(status ?? 1);
 }
 
-/** Installs the dependencies. The options override each npm setting, of the user or of an outer npm, that leaves something out. */
+/**
+ * Installs the dependencies. The options override each npm setting, of the user or of an outer npm, that leaves
+ * something out.
+ */
 async function install() {
   const command = [
     // No dependency needs its install script.

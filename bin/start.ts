@@ -1,13 +1,14 @@
 /**
- * Starts an executable. The rest of the program is imported dynamically, so that the Node.js version is checked before any newer
- * syntax is parsed.
+ * Starts an executable. The rest of the program is imported dynamically, so that the Node.js version is checked before
+ * any newer syntax is parsed.
  */
 import '#check-node';
 import type { Program } from '../src/cli/context.ts';
 
 /** Loads a program and runs it until the process exits. */
 export async function start(load: () => Promise<{ readonly run: Program }>): Promise<void> {
-  // Any non-empty NO_COLOR disables colour (https://no-color.org), but the dashboard's colour library knows only FORCE_COLOR.
+  // Any non-empty NO_COLOR disables colour (https://no-color.org), but the dashboard's colour library knows only
+  // FORCE_COLOR.
   if ((process.env['NO_COLOR'] ?? '') !== '') process.env['FORCE_COLOR'] = '0';
   // With source maps, stack traces name the TypeScript files. The published package has no source maps.
   if (process.env['OXIDE_KV_DEBUG'] === '1') process.setSourceMapsEnabled(true);

@@ -1,4 +1,6 @@
-/** The public API for programs that only connect to a remote store. It loads neither worker threads nor the terminal UI. */
+/**
+ * The public API for programs that only connect to a remote store. It loads neither worker threads nor the terminal UI.
+ */
 export type {
   KeyChange,
   ClusterClient,

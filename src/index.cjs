@@ -1,6 +1,6 @@
 /**
- * The package for programs that `require` it. Test runners such as Jest have a `require` of their own, which takes no ES
- * modules; so this asks the loader of Node.js, which does.
+ * The package for programs that `require` it. Test runners such as Jest have a `require` of their own, which takes no
+ * ES modules; so this asks the loader of Node.js, which does.
  */
 // oxlint-disable-next-line no-underscore-dangle -- that is its name
 module.exports = require('node:module')._load(`${__dirname}/../dist/src/public/index.js`);

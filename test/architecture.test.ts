@@ -1,6 +1,6 @@
 /**
- * Checks that the built `oxide-kv demo` uses threads as ARCHITECTURE.md describes. A script that is preloaded into every thread
- * (support/thread-probe.cjs) records the observations.
+ * Checks that the built `oxide-kv demo` uses threads as ARCHITECTURE.md describes. A script that is preloaded into
+ * every thread (support/thread-probe.cjs) records the observations.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -58,8 +58,8 @@ async function typeCommand(command: string, outputPattern: string = command): Pr
 }
 
 /**
- * Waits until each node has called `Raft.step()` on the thread that it got after `restartCount` restarts. Returns the ids of
- * those threads.
+ * Waits until each node has called `Raft.step()` on the thread that it got after `restartCount` restarts. Returns the
+ * ids of those threads.
  */
 async function waitForRaftSteps(restartCount: number): Promise<readonly number[]> {
   await until('a thread of each node runs Raft', () => {

@@ -21,8 +21,8 @@ const GLOBALS = `
 `;
 
 /**
- * Wraps an example in a module. If the example belongs to an exported function and has no imports, the module imports that
- * function and declares its parameters, so that the example can use them.
+ * Wraps an example in a module. If the example belongs to an exported function and has no imports, the module imports
+ * that function and declares its parameters, so that the example can use them.
  */
 function buildModule(path: string, name: string, declaration: string, code: string): string {
   const [, parameterList] = /^export (?:async )?function \w+[^(]*\((.*?)\): /s.exec(declaration) ?? [];
@@ -87,7 +87,8 @@ const examples = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'ut
 
 test('every example compiles', () => {
   expect(examples).not.toEqual([]);
-  // An example with a type error is added on purpose. Its error proves that the compiler ran and found the package's types.
+  // An example with a type error is added on purpose. Its error proves that the compiler ran and found the package's
+  // types.
   const invalidExample = { path: 'wrong', name: 'set', source: "await client.set('count', 1);\nexport {};" };
   const errors = compile([...examples, invalidExample]).split(/\n(?=\S)/);
   expect(errors).toEqual([expect.stringMatching(/^wrong\.set\..*TS2345/)]);

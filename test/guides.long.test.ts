@@ -1,6 +1,6 @@
 /**
- * Runs the examples of the documentation, and checks that they behave as documented. An example is a code block with a tag, such
- * as `run` or `server`, after the language name.
+ * Runs the examples of the documentation, and checks that they behave as documented. An example is a code block with a
+ * tag, such as `run` or `server`, after the language name.
  */
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -63,7 +63,8 @@ describe('the documentation', () => {
     const servers = [1, 2].map((id) => startServerProgram(findCodeBlocks('lead').join(''), folder, getAddress(id)));
     await until('one server is the leader', () => servers.flat().length === 1);
     const client = cluster.client();
-    // If the other server is still starting, the same server acquires the lock again. The lock is therefore deleted repeatedly.
+    // If the other server is still starting, the same server acquires the lock again. The lock is therefore deleted
+    // repeatedly.
     await until('the other server is the leader', async () => {
       await client.delete('leader');
       return servers.every((lines) => lines.length > 0);

@@ -1,6 +1,7 @@
 /**
  * Runs scripts that reproduce bugs of real Raft systems, each with the mutant that has the bug. raft/rules.test.ts and
- * node/safety-hooks.long.test.ts name one script for every mutant. The scripts here expose some of those mutants in a second way.
+ * node/safety-hooks.long.test.ts name one script for every mutant. The scripts here expose some of those mutants in a
+ * second way.
  */
 import { expect, test } from 'vitest';
 import { type Detection, runMutantScript } from './support/mutant-scripts.ts';

@@ -111,14 +111,17 @@ test('each row of the table of limits has the numbers of the code', () => {
   });
 });
 
-/** Returns the numbers in the docstrings of a file, by the name that they document. Examples, code, 0 and 1 are left out. */
+/**
+ * Returns the numbers in the docstrings of a file, by the name that they document. Examples, code, 0 and 1 are left
+ * out.
+ */
 function readDocumentedNumbers(path: string): Record<string, readonly number[]> {
   const docstrings = readPage(path).matchAll(
     /\/\*\*((?:(?!\*\/)[^])*)\*\/\s*(?:(?:export|readonly|type|interface|async|function) )*(\w+)/g,
   );
   const numbersByName: Record<string, readonly number[]> = {};
   for (const [, comment = '', name = ''] of docstrings) {
-    const prose = comment.replaceAll(/@example[^]*|`[^`]*`|127\.0\.0\.1|2\^53/g, '').replaceAll(/\s*\n\s*\* /g, ' ');
+    const prose = comment.replaceAll(/@example[^@]*|`[^`]*`|127\.0\.0\.1|2\^53/g, '').replaceAll(/\s*\n\s*\* /g, ' ');
     const numbers = parseQuantities(prose).filter((number) => number !== 0 && number !== 1);
     if (numbers.length > 0) numbersByName[name] = [...(numbersByName[name] ?? []), ...numbers];
   }

@@ -26,7 +26,9 @@ const OTHER_BLOCKS = {
 const HAS_ETCDUTL = requirePrograms('etcdutl').skip !== true;
 
 let folder: string;
-/** The first of 16 ports: 4 for the clients of the store, 4 for its peers, 2 for etcd, and the rest for a second store. */
+/**
+ * The first of 16 ports: 4 for the clients of the store, 4 for its peers, 2 for etcd, and the rest for a second store.
+ */
 let firstPort: number;
 let storeAddress: string;
 let etcdAddress: string;
@@ -205,7 +207,10 @@ async function startMirror(variables: string, newAddress: string): Promise<CliPr
   return mirror;
 }
 
-/** Runs the steps in the second terminal. The mirror is frozen as soon as the wait ends, so that it cannot make up for an early end. */
+/**
+ * Runs the steps in the second terminal. The mirror is frozen as soon as the wait ends, so that it cannot make up for
+ * an early end.
+ */
 async function finishMove(variables: string, mirror: CliProcess): Promise<void> {
   const steps = [
     variables,

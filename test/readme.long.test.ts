@@ -1,6 +1,6 @@
 /**
- * Runs the slow examples of the documentation: those that start a test runner, search for a race condition, or need another npm
- * package.
+ * Runs the slow examples of the documentation: those that start a test runner, search for a race condition, or need
+ * another npm package.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -28,8 +28,8 @@ const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /**
- * The global setup and teardown files from the guide, which let all test files share one cluster. The first two are for Jest, and
- * the third is for `node:test`.
+ * The global setup and teardown files from the guide, which let all test files share one cluster. The first two are for
+ * Jest, and the third is for `node:test`.
  */
 const globalSetups = Array.from(
   readPage('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),

@@ -1,6 +1,7 @@
 /**
- * Runs the three terminals and each row of the feature table of README.md, from the page's own text, on real threads and
- * sockets. These tests need no program but Node.js. architecture.test.ts crashes and restarts the nodes of the demo.
+ * Runs the three terminals and each row of the feature table of README.md, from the page's own text, on real threads
+ * and sockets. These tests need no program but Node.js. architecture.test.ts crashes and restarts the nodes of the
+ * demo.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';

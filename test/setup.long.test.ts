@@ -1,4 +1,6 @@
-/** Tests how the launchers prepare a clone. A small script stands in for npm; .ci/first-command.mjs uses the real one. */
+/**
+ * Tests how the launchers prepare a clone. A small script stands in for npm; .ci/first-command.mjs uses the real one.
+ */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -115,7 +117,9 @@ test('Node.js 12 is rejected in one line, before anything is installed', () => {
 const NATIVE_PART = 'node_modules/@rolldown/binding-here';
 const COMPILER_LINK = 'node_modules/.bin/tsc';
 
-/** Writes a lock file with tools for several systems, and lets the fake npm install the given paths and the compiler. */
+/**
+ * Writes a lock file with tools for several systems, and lets the fake npm install the given paths and the compiler.
+ */
 function provideTools(...paths: readonly string[]): void {
   const here = { optional: true, os: [process.platform], cpu: [process.arch] };
   const packages = {

@@ -9,8 +9,9 @@ import { describe, expect, test } from 'vitest';
 import { requirePrograms, skipBecause } from './support/requirements.ts';
 
 /**
- * The folders and files of `src`, from the lowest layer to the highest. Each may import only the entries before it, so they can
- * be read in this order. The production code (up to `index.ts`) therefore loads no simulator, demo or CLI code.
+ * The folders and files of `src`, from the lowest layer to the highest. Each may import only the entries before it, so
+ * they can be read in this order. The production code (up to `index.ts`) therefore loads no simulator, demo or CLI
+ * code.
  */
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts

@@ -1,4 +1,6 @@
-/** `npm run tool -- NAME [options]` runs a fault injection tool or a benchmark. src/sim/fuzz/README.md describes them. */
+/**
+ * `npm run tool -- NAME [options]` runs a fault injection tool or a benchmark. src/sim/fuzz/README.md describes them.
+ */
 const TOOLS = new Map<string, () => Promise<unknown>>([
   ['torture', () => import('./live/torture.ts')],
   ['mutants', () => import('./bench/mutants.ts')],

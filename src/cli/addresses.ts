@@ -33,7 +33,8 @@ export function parseConnectionLimit(args: Args): { readonly connectionsPerAddre
 }
 
 /**
- * The option that opens a port without TLS for probes, that is, health checks and metrics requests. It has the same name in etcd.
+ * The option that opens a port without TLS for probes, that is, health checks and metrics requests. It has the same
+ * name in etcd.
  */
 export const PROBES_OPTION: Options = {
   '--listen-metrics-urls URL':
@@ -73,7 +74,9 @@ export function parseAddress(text: string, label: string): Address {
   throw new UsageError(`${label} is "${text}", expected HOST:PORT with a port from 1 to 65535`);
 }
 
-/** Parses `HOST` or `HOST:PORT`. Missing parts are taken from `defaults`. An IPv6 host without a port needs no brackets. */
+/**
+ * Parses `HOST` or `HOST:PORT`. Missing parts are taken from `defaults`. An IPv6 host without a port needs no brackets.
+ */
 export function parseListenAddress(text: string | undefined, defaults: Address, label: string): Address {
   if (text === undefined) return defaults;
   const address = tryParseAddress(text) ?? createAddress(text, defaults.port);
@@ -111,7 +114,10 @@ export function checkListenHost(
   throw new UsageError(`Refused to listen on ${host}: everyone who can reach it could read and change all data`, hint);
 }
 
-/** Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped first. */
+/**
+ * Waits until a host name resolves, which takes a moment in a new container. Returns false if the command is stopped
+ * first.
+ */
 export async function waitUntilResolvable(host: string, err: CliOutput, stopped: Promise<void>): Promise<boolean> {
   for (let attempt = 0; ; attempt++) {
     const code = await lookup(host).then(() => undefined, getErrorCode);
@@ -127,6 +133,7 @@ export async function waitUntilResolvable(host: string, err: CliOutput, stopped:
 
 /**
  * Assigns ids to all nodes. There are three ways, and all nodes of the cluster must use the same one:
+ *
  * - Without ids, all addresses, including that of this node, are sorted by host and port, and numbered from 1.
  * - With only `ownId`, the peers are sorted in the same way, and numbered from 1, skipping `ownId`.
  * - With every peer written as `ID=HOST:PORT`, those ids are used. This node's id is `ownId`, or its id in the list.
@@ -143,8 +150,8 @@ export function assignIds(
   const listedPeers = checkDistinct(peers.map(parsePeer));
   const otherPeers = listedPeers.filter((peer) => formatAddress(peer.address) !== normalizedOwnAddr);
   if (otherPeers.length > 0 && isWildcardHost(ownAddress.host)) {
-    // The peers would reject this node: the set of all addresses identifies the cluster, and their sets have a real address in
-    // place of the wildcard.
+    // The peers would reject this node: the set of all addresses identifies the cluster, and their sets have a real
+    // address in place of the wildcard.
     throw new UsageError(
       `Address ${normalizedOwnAddr} does not distinguish this node from its peers`,
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
@@ -170,8 +177,9 @@ export function assignIds(
 }
 
 /**
- * Assigns the ids for `--join`. An initial member that rejoins is started with its original options, so it gets its ids from
- * {@link assignIds}. A node counts as an initial member in two cases:
+ * Assigns the ids for `--join`. An initial member that rejoins is started with its original options, so it gets its ids
+ * from {@link assignIds}. A node counts as an initial member in two cases:
+ *
  * - Its address is in `peers`.
  * - The peers have no ids, and its `--id` is missing or at most the number of peers.
  *

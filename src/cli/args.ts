@@ -7,9 +7,10 @@ import { omitUndefined } from '../lib/options.ts';
 import { UsageError } from './failure.ts';
 
 /**
- * Maps the syntax of each option, as the help shows it, to a description without a final period, for example `{ '--timeout MS':
- * 'Give up after this many milliseconds' }`. A short form comes first, as in `-e, --endpoint HOST:PORT`. An option without a
- * value is a switch. If `…` follows the value, the option takes all arguments up to the next option, as in `--peers A B`.
+ * Maps the syntax of each option, as the help shows it, to a description without a final period, for example
+ * `{ '--timeout MS': 'Give up after this many milliseconds' }`. A short form comes first, as in
+ * `-e, --endpoint HOST:PORT`. An option without a value is a switch. If `…` follows the value, the option takes all
+ * arguments up to the next option, as in `--peers A B`.
  */
 export type Options = Readonly<Record<string, string>>;
 
@@ -77,7 +78,10 @@ export class Args {
     return splitList(this.#values.get(name) ?? []);
   }
 
-  /** Parses an option as an integer, or returns `fallback` if it is absent. Throws a {@link UsageError} outside the limits. */
+  /**
+   * Parses an option as an integer, or returns `fallback` if it is absent. Throws a {@link UsageError} outside the
+   * limits.
+   */
   integer<T>(name: string, limits: { readonly min: number; readonly max: number }, fallback: T): number | T {
     const text = this.text(name);
     if (text === undefined) return fallback;
@@ -88,8 +92,8 @@ export class Args {
 }
 
 /**
- * Checks the arguments of one action of a command, such as `member add`. Throws a {@link UsageError} if there are more than
- * `positionalsMax` positional arguments, or if one of `inapplicableOptions` is given.
+ * Checks the arguments of one action of a command, such as `member add`. Throws a {@link UsageError} if there are more
+ * than `positionalsMax` positional arguments, or if one of `inapplicableOptions` is given.
  */
 export function checkActionArgs(
   args: Args,
@@ -159,7 +163,9 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
   return new Args(positionals, values);
 }
 
-/** Throws a {@link UsageError} if `path` is a directory. The system's error would come late, and often without the path. */
+/**
+ * Throws a {@link UsageError} if `path` is a directory. The system's error would come late, and often without the path.
+ */
 export function rejectDirectory(path: string | undefined, hint = ''): void {
   if (path !== undefined && path !== '-' && existsSync(path) && statSync(path).isDirectory()) {
     throw new UsageError(`"${path}" is a directory, not a file`, hint);

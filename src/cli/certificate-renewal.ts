@@ -1,6 +1,7 @@
 /**
- * Follows the files of `--cert` and `--key`, so that a renewed certificate is served without a restart. The files are read by
- * their names at intervals, because a watch on a file would miss a swapped symbolic link, as in a Kubernetes secret.
+ * Follows the files of `--cert` and `--key`, so that a renewed certificate is served without a restart. The files are
+ * read by their names at intervals, because a watch on a file would miss a swapped symbolic link, as in a Kubernetes
+ * secret.
  */
 import { statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
@@ -22,8 +23,8 @@ interface TlsServer {
 type Reading = Certificates | { readonly problem: string };
 
 /**
- * Gives `server` each new matching pair of certificate and key. The authority of the clients stays the one in `initial`.
- * The polling does not keep the process alive, and ends with it.
+ * Gives `server` each new matching pair of certificate and key. The authority of the clients stays the one in
+ * `initial`. The polling does not keep the process alive, and ends with it.
  *
  * @param initial the certificates with which the server has started, or undefined if it does not use TLS
  */

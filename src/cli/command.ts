@@ -10,7 +10,9 @@ export interface Context {
   readonly err: CliOutput;
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly isStdinTty: boolean;
-  /** Whether the process is in a background process group of its terminal, as after `&` or under `timeout` in a script. */
+  /**
+   * Whether the process is in a background process group of its terminal, as after `&` or under `timeout` in a script.
+   */
   isInBackground(): boolean;
   /** Reads all of standard input. Rejects with `too_large` if the input is longer than `bytesMax`. */
   readStdin(bytesMax: number): Promise<Uint8Array>;

@@ -15,8 +15,8 @@ export type Program = (argv: readonly string[], context: Context) => Promise<num
 
 /** Runs a program in the real process, and exits. */
 export async function runAndExit(run: Program): Promise<void> {
-  // Log rotation tools may send these signals. Without listeners, SIGUSR1 would open a debugger in which any user of the machine
-  // could run code, and SIGUSR2 would end the process.
+  // Log rotation tools may send these signals. Without listeners, SIGUSR1 would open a debugger in which any user of
+  // the machine could run code, and SIGUSR2 would end the process.
   for (const signal of ['SIGUSR1', 'SIGUSR2']) process.on(signal, () => undefined);
   const context = createProcessContext();
   const exitCode = await run(process.argv.slice(2), context);
@@ -28,11 +28,12 @@ export async function runAndExit(run: Program): Promise<void> {
 function createProcessContext(): Context {
   const signals: NodeJS.Signals[] = ['SIGINT', 'SIGTERM'];
   const ttyDescriptors = [0, 1, 2].filter((descriptor) => isatty(descriptor));
-  // Under `nohup`, SIGHUP must be ignored. That takes an empty listener, because the signal would otherwise end Node.js.
+  // Under `nohup`, SIGHUP must be ignored. That takes an empty listener, because the signal would otherwise end
+  // Node.js.
   if (isStartedByNohup(ttyDescriptors)) process.on('SIGHUP', () => undefined);
   else signals.push('SIGHUP');
-  // On exit, Node.js restores the settings of each terminal, and aborts if one has been disconnected. The descriptors of
-  // disconnected terminals are therefore closed first.
+  // On exit, Node.js restores the settings of each terminal, and aborts if one has been disconnected. The descriptors
+  // of disconnected terminals are therefore closed first.
   process.once('exit', () => {
     for (const terminal of ttyDescriptors) if (!isatty(terminal)) closeSync(terminal);
   });
@@ -69,17 +70,17 @@ export async function readAll(stream: AsyncIterable<unknown>, bytesMax: number):
 }
 
 /**
- * Guesses whether the process was started by `nohup`. `nohup` sets SIGHUP to be ignored, but Node.js resets that setting at
- * startup. The only remaining evidence is that no standard stream is a terminal. On macOS, standard input may still be a
- * terminal, but there the environment variable `_` names the command.
+ * Guesses whether the process was started by `nohup`. `nohup` sets SIGHUP to be ignored, but Node.js resets that
+ * setting at startup. The only remaining evidence is that no standard stream is a terminal. On macOS, standard input
+ * may still be a terminal, but there the environment variable `_` names the command.
  */
 function isStartedByNohup(ttyDescriptors: readonly number[]): boolean {
   return ttyDescriptors.length === 0 || /(?:^|\/)nohup$/.test(process.env['_'] ?? '');
 }
 
 /**
- * Calls `onExit` when the parent npx process has ended. This is needed because npx does not forward signals. Other parents are
- * not watched, since they may end on purpose. Returns a function that stops watching.
+ * Calls `onExit` when the parent npx process has ended. This is needed because npx does not forward signals. Other
+ * parents are not watched, since they may end on purpose. Returns a function that stops watching.
  */
 function watchParentExit(onExit: () => void): () => void {
   if (process.env['npm_command'] !== 'exec') return () => undefined;
@@ -99,7 +100,8 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
   const stopped = new Promise<void>((resolve) => {
     let signalCount = 0;
     const onSignal = (signal: NodeJS.Signals): void => {
-      // SIGHUP is not counted, because it arrives twice when a terminal is closed: from the terminal and from its shell.
+      // SIGHUP is not counted, because it arrives twice when a terminal is closed: from the terminal and from its
+      // shell.
       if (signal !== 'SIGHUP') signalCount += 1;
       // A second Ctrl-C skips the graceful shutdown.
       if (signalCount > 1) process.exit(EXIT.interrupted);

@@ -29,7 +29,10 @@ export async function readValue(text: string, label: string, args: Args, context
   return fromBase64(decodeUtf8Lossy(encoded).replaceAll(/\s/g, ''), 'Standard input');
 }
 
-/** Prepares bytes for output. They are encoded as base64 if requested, sanitized for a terminal, and otherwise left unchanged. */
+/**
+ * Prepares bytes for output. They are encoded as base64 if requested, sanitized for a terminal, and otherwise left
+ * unchanged.
+ */
 export function formatForOutput(bytes: Uint8Array, options: ByteFormatOptions): Uint8Array | string {
   if (options.isBase64) return toBase64(bytes);
   return options.isRaw ? bytes : sanitize(decodeUtf8Lossy(bytes));

@@ -17,8 +17,8 @@ import { LIMITS } from '../net/protocol.ts';
 import type { BoltPart } from '../storage/bolt-file.ts';
 
 /**
- * This linearizable read is sent before the download, to make sure that the node is up to date. Otherwise a node without a leader
- * would send a backup of its own state, which may be stale.
+ * This linearizable read is sent before the download, to make sure that the node is up to date. Otherwise a node
+ * without a leader would send a backup of its own state, which may be stale.
  */
 const CATCH_UP_READ: Call<undefined> = {
   path: '/etcdserverpb.KV/Range',
@@ -31,8 +31,8 @@ const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
 type DownloadOptions = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
 
 /**
- * Downloads a backup from the first of `endpoints` that sends one. The backup contains every write that was acknowledged before the call. The yielded parts
- * form a valid file only if the iteration ends without an error.
+ * Downloads a backup from the first of `endpoints` that sends one. The backup contains every write that was
+ * acknowledged before the call. The yielded parts form a valid file only if the iteration ends without an error.
  *
  * @throws OxideError `unavailable` when no endpoint sends a backup, or when the backup is cut off or damaged
  */
@@ -121,8 +121,8 @@ class BackupConnection {
   }
 
   /**
-   * Yields the messages of the response. While the consumer is busy, the stream is paused, so the node can send at most one more
-   * flow-control window.
+   * Yields the messages of the response. While the consumer is busy, the stream is paused, so the node can send at most
+   * one more flow-control window.
    */
   async *#receive(calls: EtcdCalls): AsyncGenerator<Uint8Array> {
     const chunks: Uint8Array[] = [];
@@ -150,7 +150,9 @@ class BackupConnection {
     if (rejection !== undefined) throw new Error(rejection.message);
   }
 
-  /** Waits until the connection becomes ready, data arrives or the stream closes. Throws if the connection is closed. */
+  /**
+   * Waits until the connection becomes ready, data arrives or the stream closes. Throws if the connection is closed.
+   */
   async #waitForEvent(): Promise<void> {
     if (this.#failure === undefined) await new Promise<void>((resolve) => (this.#resolveWait = resolve));
     if (this.#failure !== undefined) throw this.#failure;

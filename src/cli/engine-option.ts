@@ -5,7 +5,10 @@ import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 
 const HISTORY_REVISIONS_MAX = 1_000_000_000;
-/** A name must not contain spaces, commas or equal signs, because they are separators in the string that identifies a cluster. */
+/**
+ * A name must not contain spaces, commas or equal signs, because they are separators in the string that identifies a
+ * cluster.
+ */
 const CLUSTER_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 export const ENGINE_OPTION: Options = {

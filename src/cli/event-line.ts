@@ -12,7 +12,10 @@ type ClusterEventSource = Pick<ClusterHandle, 'onEvent'>;
 /** The kinds of events that are printed on standard error. */
 const WARNING_KINDS: ReadonlySet<string> = new Set(['disk', 'ports', 'security']);
 
-/** Prints warnings about the heap, ports, disks and security. `startedMs` has the same meaning as in {@link printEvents}. */
+/**
+ * Prints warnings about the heap, ports, disks and security. `startedMs` has the same meaning as in
+ * {@link printEvents}.
+ */
 export function printWarnings(source: ClusterEventSource, startedMs: number, err: CliOutput): void {
   if (computeHeapQuota(1) < 50 * 2 ** 20) err.line('Warning: a node needs a heap of 128 MiB (--max-old-space-size)');
   source.onEvent((event) => {

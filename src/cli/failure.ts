@@ -44,7 +44,10 @@ export class CommandError extends Error {
   }
 }
 
-/** The description of an error for the user. `code` is for `--json`, and `message` is one sentence without a final period. */
+/**
+ * The description of an error for the user. `code` is for `--json`, and `message` is one sentence without a final
+ * period.
+ */
 interface ErrorReport {
   readonly exitCode: number;
   readonly code: string;
@@ -84,8 +87,8 @@ const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Converts an error from the start of a cluster or node into a {@link CommandError}, unless the error indicates a bug. An error
- * from another thread has lost its class, so bugs are recognized by the error's name.
+ * Converts an error from the start of a cluster or node into a {@link CommandError}, unless the error indicates a bug.
+ * An error from another thread has lost its class, so bugs are recognized by the error's name.
  */
 export function convertStartError(error: unknown): unknown {
   if (error instanceof UsageError || error instanceof CommandError || error instanceof OxideError) return error;

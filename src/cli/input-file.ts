@@ -1,4 +1,6 @@
-/** Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered. */
+/**
+ * Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered.
+ */
 import { createReadStream, statSync } from 'node:fs';
 import { getErrorMessage } from '../lib/errors.ts';
 import type { Context } from './command.ts';

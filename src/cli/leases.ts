@@ -2,12 +2,15 @@
 import type { StoreScan } from '../client/scan.ts';
 import { createRejectionError } from '../net/rejection.ts';
 
-/** Leases are queried in batches, because every key with a time to live has its own lease and there may be 100,000 of them. */
+/**
+ * Leases are queried in batches, because every key with a time to live has its own lease and there may be 100,000 of
+ * them.
+ */
 const LEASES_PER_BATCH = 1000;
 
 /**
- * Fetches the remaining time of each lease that `keyValues` use, as a map by lease id. A lease that has expired in the meantime
- * gets 1 ms, so that the copies of its keys expire, too.
+ * Fetches the remaining time of each lease that `keyValues` use, as a map by lease id. A lease that has expired in the
+ * meantime gets 1 ms, so that the copies of its keys expire, too.
  */
 export async function fetchLeases(
   keyValues: readonly { readonly lease: bigint }[],

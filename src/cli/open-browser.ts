@@ -4,9 +4,9 @@ import { existsSync } from 'node:fs';
 import type { Context } from './command.ts';
 
 /**
- * Returns the program and arguments that open a URL, or undefined if no browser is to be opened. The variable `BROWSER` comes
- * first. It is `none`, or a program with optional arguments, in which `%s` stands for the URL. The program is run without a
- * shell, so the URL needs no quoting.
+ * Returns the program and arguments that open a URL, or undefined if no browser is to be opened. The variable `BROWSER`
+ * comes first. It is `none`, or a program with optional arguments, in which `%s` stands for the URL. The program is run
+ * without a shell, so the URL needs no quoting.
  */
 export function getOpenCommand(
   url: string,

@@ -1,6 +1,6 @@
 /**
- * Writes the output file of a command. A regular file has a temporary name until it is complete. Pipes and devices are written
- * directly.
+ * Writes the output file of a command. A regular file has a temporary name until it is complete. Pipes and devices are
+ * written directly.
  */
 import {
   type Stats,
@@ -32,7 +32,8 @@ const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/
 /** An output that is open for writing. The caller must finish it with {@link commit} or {@link abort}. */
 interface OutputFile {
   /**
-   * The stream for messages to the user. It is standard error if the data goes to standard output, so that the two do not mix.
+   * The stream for messages to the user. It is standard error if the data goes to standard output, so that the two do
+   * not mix.
    */
   readonly messageOutput: CliOutput;
   /** Resolves when the output can accept more data. */
@@ -44,8 +45,9 @@ interface OutputFile {
 }
 
 /**
- * Opens `path` for writing, where `-` is standard output. Symbolic links are followed, and only regular files are replaced. When
- * `signal` fires, writes stop waiting for the reader of a pipe. Throws a {@link CommandError} if a system call fails.
+ * Opens `path` for writing, where `-` is standard output. Symbolic links are followed, and only regular files are
+ * replaced. When `signal` fires, writes stop waiting for the reader of a pipe. Throws a {@link CommandError} if a
+ * system call fails.
  */
 export function openOutput(path: string, context: Context, signal: StopSignal): OutputFile {
   if (path === '') throw new UsageError('The file name is empty');
@@ -53,8 +55,8 @@ export function openOutput(path: string, context: Context, signal: StopSignal): 
 
   const target = resolveLinks(path);
   const stats = wrapSystemCall('open', path, () => statSync(path, { throwIfNoEntry: false }));
-  // A path below /dev or /proc may lead to a regular file that is already open, so that file must not be replaced. For example,
-  // the shell may have redirected /dev/stderr to a file.
+  // A path below /dev or /proc may lead to a regular file that is already open, so that file must not be replaced. For
+  // example, the shell may have redirected /dev/stderr to a file.
   const shouldReplace = stats === undefined || (stats.isFile() && !/^\/(?:dev(?!\/shm\/)|proc)\//.test(path));
   if (!shouldReplace) {
     rejectIfPlanted(target, stats);
@@ -115,8 +117,8 @@ function readTrustedLink(path: string): string | undefined {
 }
 
 /**
- * Whether another user may have created `path` in order to receive our data: that user owns it, and it lies in a directory that
- * several users can write to, or in a directory that this user has created there.
+ * Whether another user may have created `path` in order to receive our data: that user owns it, and it lies in a
+ * directory that several users can write to, or in a directory that this user has created there.
  */
 function isPlanted(path: string, { uid }: Stats): boolean {
   if (uid === 0 || uid === process.geteuid?.()) return false;
@@ -257,7 +259,8 @@ class AtomicFile implements OutputFile {
       try {
         renamePath(this.#temporaryPath, this.#path);
       } catch (error) {
-        // A file that is a mount point, as in a container, can be written but not replaced. On Windows, the code means a held file.
+        // A file that is a mount point, as in a container, can be written but not replaced. On Windows, the code means
+        // a held file.
         if (getErrorCode(error) !== 'EBUSY' || process.platform === 'win32') throw error;
         copyFileSync(this.#temporaryPath, this.#path);
       }

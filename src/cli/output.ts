@@ -15,8 +15,8 @@ export interface Sink {
 }
 
 /**
- * Writes to a file or a non-terminal device. It replaces Node's own stream, which drops the rest of a chunk after a partial
- * write, for example on a full disk.
+ * Writes to a file or a non-terminal device. It replaces Node's own stream, which drops the rest of a chunk after a
+ * partial write, for example on a full disk.
  */
 export class FileSink implements Sink {
   readonly #descriptor: number;

@@ -8,8 +8,8 @@ import type { Context } from './command.ts';
 const SHARED_MODE_BITS = 0o066;
 
 /**
- * Warns if other users can access the file named by `--secret`, `--key` or `$OXIDE_KV_KEY`. `options` are the options that the
- * command declares; a file is checked only if the command would read it.
+ * Warns if other users can access the file named by `--secret`, `--key` or `$OXIDE_KV_KEY`. `options` are the options
+ * that the command declares; a file is checked only if the command would read it.
  */
 export function warnAboutExposedSecrets(options: Options, args: Args, { env, err }: Context): void {
   // Windows uses access control lists, so the mode of a file has no meaning there.

@@ -1,5 +1,6 @@
 /**
- * Shows the progress of a long task on standard error, in a single line that is overwritten at each update and erased at the end.
+ * Shows the progress of a long task on standard error, in a single line that is overwritten at each update and erased
+ * at the end.
  */
 import type { Args } from './args.ts';
 import type { Context } from './command.ts';
@@ -38,7 +39,10 @@ export class ProgressLine {
   }
 }
 
-/** Formats a line such as `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`. `doneBytes` may exceed `totalBytes`. */
+/**
+ * Formats a line such as `▓▓▓▓▓░░░░░░░░░░░░░░░  25%  3.0 of 12.0 MiB  wal/000001.wal`. `doneBytes` may exceed
+ * `totalBytes`.
+ */
 export function formatProgressBar(doneBytes: number, totalBytes: number, name: string): string {
   const fraction = totalBytes <= 0 ? 1 : Math.min(1, doneBytes / totalBytes);
   const filledCells = Math.floor(fraction * BAR_CELLS);

@@ -1,7 +1,7 @@
 /**
- * The directory into which a backup is restored. It may be a mount point, or lie in a parent that is not writable, so it cannot
- * be built elsewhere and renamed. The cluster is built in a staging folder inside it instead. No store starts while that folder
- * exists (see cluster/directory-lock.ts), so its removal is what completes the restore.
+ * The directory into which a backup is restored. It may be a mount point, or lie in a parent that is not writable, so
+ * it cannot be built elsewhere and renamed. The cluster is built in a staging folder inside it instead. No store starts
+ * while that folder exists (see cluster/directory-lock.ts), so its removal is what completes the restore.
  */
 import { lstatSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -31,8 +31,9 @@ function isOccupied(directory: string): boolean {
 }
 
 /**
- * Lets `build` write a cluster into the staging folder, and then moves it into `directory`, durably. If that fails, the partial
- * data are removed. The empty staging folder stays, so that a service that starts next does not found an empty store.
+ * Lets `build` write a cluster into the staging folder, and then moves it into `directory`, durably. If that fails, the
+ * partial data are removed. The empty staging folder stays, so that a service that starts next does not found an empty
+ * store.
  */
 export async function fillRestoreDirectory<T>(directory: string, build: (staging: string) => Promise<T>): Promise<T> {
   const lock = await DirectoryLock.takeForRestore(directory);
@@ -68,7 +69,10 @@ async function stageAndCommit<T>(directory: string, build: (staging: string) => 
   return result;
 }
 
-/** A restore deletes what is in its staging folder and beside it, so it must not take a link or a stranger's folder for one. */
+/**
+ * A restore deletes what is in its staging folder and beside it, so it must not take a link or a stranger's folder for
+ * one.
+ */
 function checkStaging(staging: string): void {
   const stats = lstatSync(staging);
   if (!stats.isDirectory()) throw new CommandError('bad_request', `Cannot use "${staging}": it is not a directory`);

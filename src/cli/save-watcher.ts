@@ -1,6 +1,7 @@
 /**
- * Detects when files are saved, by polling their paths. `fs.watch` is not used for two reasons: it loses track of a file when an
- * editor saves by renaming a temporary file over it, and it reports nothing on many network and container file systems.
+ * Detects when files are saved, by polling their paths. `fs.watch` is not used for two reasons: it loses track of a
+ * file when an editor saves by renaming a temporary file over it, and it reports nothing on many network and container
+ * file systems.
  */
 import { stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -14,7 +15,8 @@ export class SaveWatcher {
   /**
    * Watches more files.
    *
-   * @param readAtMs the wall-clock time just before the caller read the files. A file that has changed since then counts as saved.
+   * @param readAtMs the wall-clock time just before the caller read the files. A file that has changed since then
+   *   counts as saved.
    */
   async add(paths: readonly string[], readAtMs: number = Infinity): Promise<void> {
     for (const path of paths.filter((each) => !this.#versions.has(each))) {
@@ -24,8 +26,8 @@ export class SaveWatcher {
   }
 
   /**
-   * Resolves after a file has changed, or when `signal` aborts. A save may consist of several writes, so this method waits until
-   * the changes stop.
+   * Resolves after a file has changed, or when `signal` aborts. A save may consist of several writes, so this method
+   * waits until the changes stop.
    */
   async waitForSave(signal: AbortSignal): Promise<void> {
     let isSaved = false;

@@ -1,4 +1,6 @@
-/** Implements `oxide-kv demo --script FILE`, which runs a script without the dashboard and prints its lines and events. */
+/**
+ * Implements `oxide-kv demo --script FILE`, which runs a script without the dashboard and prints its lines and events.
+ */
 import { createReadStream } from 'node:fs';
 import type { InteractiveCluster } from '../sim/time-travel/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
@@ -12,8 +14,8 @@ import { CommandError, UsageError } from './failure.ts';
 
 const SCRIPT_BYTES_MAX = 1024 * 1024;
 /**
- * The most verbose event level that the text output shows. It includes elections, commits and log truncations. Rejections and
- * pre-votes appear only in the JSON output.
+ * The most verbose event level that the text output shows. It includes elections, commits and log truncations.
+ * Rejections and pre-votes appear only in the JSON output.
  */
 const PRINTED_LEVEL_MAX: EventLevel = 2;
 

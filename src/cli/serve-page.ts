@@ -60,8 +60,8 @@ export async function servePage(args: Args, context: Context, fragment?: string)
 }
 
 /**
- * Draws a QR code. The block characters stand for its light squares, so the colors must be white on black in every terminal
- * theme.
+ * Draws a QR code. The block characters stand for its light squares, so the colors must be white on black in every
+ * terminal theme.
  */
 function drawQrCode(text: string): string {
   const lines = renderUnicodeCompact(text, { border: 3 }).split('\n');

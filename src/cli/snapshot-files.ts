@@ -46,8 +46,8 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
   const progress = new ProgressLine(context, args);
   let bytes = 0;
   try {
-    // The download does not use the client that `withCluster` opens. That client checks that the endpoints belong to one
-    // cluster, finds a node that knows the leader, and reports why a connection fails or is slow.
+    // The download does not use the client that `withCluster` opens. That client checks that the endpoints belong to
+    // one cluster, finds a node that knows the leader, and reports why a connection fails or is slow.
     await withCluster(args, context, async (client) => {
       const sources = new Set([client.getEndpoint() ?? [], endpoints].flat());
       for await (const part of downloadBackup([...sources], options)) {
@@ -136,8 +136,8 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
 }
 
 /**
- * Throws if this machine's clock is behind the modification time of the backup. New revisions are derived from the current time,
- * and must be higher than those of the old store.
+ * Throws if this machine's clock is behind the modification time of the backup. New revisions are derived from the
+ * current time, and must be higher than those of the old store.
  */
 function checkClock(path: string): void {
   if (statSync(path).mtimeMs <= Date.now() + CLOCK_SKEW_MS_MAX) return;
@@ -163,7 +163,8 @@ function printRestoreSummary(
   out.line(`Start it: oxide-kv serve --data ${quoteForShell(directory)}`);
   if (nodes === 1) return;
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');
-  // The directory records its engine, but the same command must also work on an empty directory after the loss of a disk.
+  // The directory records its engine, but the same command must also work on an empty directory after the loss of a
+  // disk.
   const engineOption = engine === 'memory' ? '' : ` --engine ${engine}`;
   const firstNodeOptions = `--data ${quoteForShell(`${directory}/node-1`)} --id 1 --cluster ${cluster}${engineOption}`;
   out.line(
@@ -176,7 +177,8 @@ function quoteForShell(text: string): string {
 }
 
 /**
- * Runs `work` to its end, and yields to the event loop regularly so that signals are handled. Throws if the command is stopped.
+ * Runs `work` to its end, and yields to the event loop regularly so that signals are handled. Throws if the command is
+ * stopped.
  */
 async function runInterruptibly<T>(
   work: Generator<ReadProgress, T>,

@@ -14,7 +14,10 @@ import { startWaitReporter } from './waiting.ts';
 
 /** The default endpoint is the first node of `oxide-kv serve`. */
 export const DEFAULT_ENDPOINT = '127.0.0.1:9001';
-/** The ports of the nodes 2 to 5 of the default store. Every majority of up to nine nodes includes one of the first five. */
+/**
+ * The ports of the nodes 2 to 5 of the default store. Every majority of up to nine nodes includes one of the first
+ * five.
+ */
 const NEIGHBOR_PORTS = [9002, 9003, 9004, 9005];
 /** How long the default endpoint, and then its neighbors, may take to report their status. */
 const DEFAULT_ENDPOINT_TIMEOUT_MS = 500;
@@ -24,8 +27,8 @@ const NEIGHBOR_TIMEOUT_MS = 2000;
 const READINESS_TIMEOUT_MS = 900;
 
 /**
- * The exit codes for requests that the store did not serve. They differ from `EXIT.failed`, so that scripts can distinguish these
- * errors from "not found".
+ * The exit codes for requests that the store did not serve. They differ from `EXIT.failed`, so that scripts can
+ * distinguish these errors from "not found".
  */
 const NOT_SERVED_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
@@ -59,8 +62,9 @@ function usesDefaultEndpoint(args: Args, env: Context['env']): boolean {
 }
 
 /**
- * Works like {@link parseClusters}, but replaces a default endpoint that does not respond with another node of the same store,
- * unless `isPinned` is set. The next ports may belong to any program, so they get nothing but a request for their status.
+ * Works like {@link parseClusters}, but replaces a default endpoint that does not respond with another node of the same
+ * store, unless `isPinned` is set. The next ports may belong to any program, so they get nothing but a request for
+ * their status.
  */
 export async function findClusters(args: Args, context: Context, isPinned = false): Promise<Clusters> {
   const clusters = parseClusters(args, context.env);
@@ -77,8 +81,8 @@ export async function findClusters(args: Args, context: Context, isPinned = fals
       const endpoint = `127.0.0.1:${port}`;
       const status = await fetchStatus(endpoint, NEIGHBOR_TIMEOUT_MS);
       const members = parseStatusMembers(status);
-      // A store that has removed its first node no longer lists it. But nodes without a peer address are threads of one process,
-      // whose ports follow their ids.
+      // A store that has removed its first node no longer lists it. But nodes without a peer address are threads of one
+      // process, whose ports follow their ids.
       const isThread = members.some(({ id, address, client }) => id === i + 2 && client === endpoint && address === '');
       if ((isPortFree && isThread) || members.some(({ client }) => client === DEFAULT_ENDPOINT)) return [[endpoint]];
       throw error;
@@ -140,8 +144,8 @@ export async function withStore<T>(
   } catch (error) {
     const exitCode = error instanceof OxideError ? NOT_SERVED_EXIT_CODES.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
-    // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which shows the
-    // cause.
+    // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which
+    // shows the cause.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const endpointOption = args.has('endpoint') ? ` -e ${endpoints}` : '';
     const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
@@ -177,8 +181,8 @@ export async function listUnreadyEndpoints(
 /** Adds a hint to the error of a failed connection. Returns undefined for all other errors. */
 export function convertConnectError(error: unknown): CommandError | undefined {
   if (!(error instanceof OxideError) || error.code !== 'unavailable') return undefined;
-  // The hint is added only if no connection could be made. If a different server listens on the port, or TLS is required,
-  // starting a store would not help.
+  // The hint is added only if no connection could be made. If a different server listens on the port, or TLS is
+  // required, starting a store would not help.
   const hint = describeConnectFailure(error) === undefined ? '' : '. Start one with `oxide-kv serve`';
   return new CommandError('unavailable', `${error.message}${hint}`, {
     cause: error,
@@ -211,7 +215,9 @@ function assertSingleCluster(client: RemoteCluster | RemoteShards): RemoteCluste
   return client;
 }
 
-/** Connects to the clusters. The client module is imported on demand, so that the help and usage errors appear quickly. */
+/**
+ * Connects to the clusters. The client module is imported on demand, so that the help and usage errors appear quickly.
+ */
 async function openClient(clusters: Clusters, options: InternalConnectOptions): Promise<RemoteCluster | RemoteShards> {
   const { connectToAll } = await import('../client/connect.ts');
   return await connectToAll(clusters, { ...options, wait: false });

@@ -1,6 +1,6 @@
 /**
- * Runs the test server, a simulated cluster that replaces etcd in the tests of other programs. `serve --test` and `oxide-etcd`
- * both use this module, and differ only in their flags and their output.
+ * Runs the test server, a simulated cluster that replaces etcd in the tests of other programs. `serve --test` and
+ * `oxide-etcd` both use this module, and differ only in their flags and their output.
  */
 import { networkInterfaces } from 'node:os';
 import { type Address, isWildcardHost } from '../net/address.ts';
@@ -9,7 +9,10 @@ import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, UsageError, awaitStart } from './failure.ts';
 
-/** The setting is also available as an environment variable, because test frameworks often do not let the user add flags. */
+/**
+ * The setting is also available as an environment variable, because test frameworks often do not let the user add
+ * flags.
+ */
 export const TIME_OPTION: Options = {
   '--time running|stopped':
     'Whether the virtual clock of the test server runs from the start, or advances only on command (default $OXIDE_TIME or running)',
@@ -23,8 +26,9 @@ export function isTimeStopped(args: Args, env: Context['env']): boolean {
 }
 
 /**
- * Returns the addresses to bind, so that clients can connect over IPv4 and IPv6. `localhost` means both loopback addresses, and a
- * wildcard host includes IPv6, as in Go. With port 0, `localhost` means only IPv4, because two sockets would get different ports.
+ * Returns the addresses to bind, so that clients can connect over IPv4 and IPv6. `localhost` means both loopback
+ * addresses, and a wildcard host includes IPv6, as in Go. With port 0, `localhost` means only IPv4, because two sockets
+ * would get different ports.
  */
 export function expandAddress<T extends Address>(address: T): readonly T[] {
   const hasIpv6 = Object.values(networkInterfaces()).some((list) => list?.some((each) => each.address === '::1'));
@@ -36,7 +40,10 @@ export function expandAddress<T extends Address>(address: T): readonly T[] {
   }));
 }
 
-/** Runs the test server until a signal arrives, and returns the exit code. Calls `onReady` once the server accepts clients. */
+/**
+ * Runs the test server until a signal arrives, and returns the exit code. Calls `onReady` once the server accepts
+ * clients.
+ */
 export async function runTestServer(
   options: TestServerOptions,
   context: Context,

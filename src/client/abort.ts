@@ -3,8 +3,8 @@ import { ignoreExpectedError } from '../lib/errors.ts';
 import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 
 /**
- * The abort callbacks of all pending calls that use one signal. They share one event listener, because Node.js reports more than
- * ten listeners as a leak.
+ * The abort callbacks of all pending calls that use one signal. They share one event listener, because Node.js reports
+ * more than ten listeners as a leak.
  */
 class AbortListeners {
   readonly #signal: AbortSignal;

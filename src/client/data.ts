@@ -1,4 +1,7 @@
-/** Validates the keys and values that users pass in. They are copied at once, because the caller may change its buffers later. */
+/**
+ * Validates the keys and values that users pass in. They are copied at once, because the caller may change its buffers
+ * later.
+ */
 import { isBytes, toLatin1, textToLatin1, decodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions } from '../lib/options.ts';
@@ -45,8 +48,8 @@ export function decodeTextValue(value: Uint8Array): string {
  *
  * @param data the caller's argument, which may be anything in JavaScript
  * @param label the name of the argument in error messages, such as "key"
- * @throws OxideError `bad_request`, with advice on what to pass instead. Other types are not converted silently, because reads
- * would then return a different type than was written
+ * @throws OxideError `bad_request`, with advice on what to pass instead. Other types are not converted silently,
+ *   because reads would then return a different type than was written
  */
 export function parseData(data: unknown, label: string): string {
   let problem: string;
@@ -82,7 +85,10 @@ function describeInvalidData(data: unknown): string {
 const JSON_HINT = 'pass JSON.stringify(value) instead; reads will return that string';
 const ENTRIES_JSON_HINT = 'pass JSON.stringify([...value]) instead; reads will return that string';
 
-/** Advice on how to convert each type of object. JSON is not suggested for other types, because it would lose their contents. */
+/**
+ * Advice on how to convert each type of object. JSON is not suggested for other types, because it would lose their
+ * contents.
+ */
 const CONVERSION_HINTS: ReadonlyMap<string, string> = new Map([
   ['Object', JSON_HINT],
   ['Array', JSON_HINT],

@@ -1,6 +1,6 @@
 /**
- * Makes writes take effect only while a lock is held. Each write becomes a transaction that compares the lock's token, so the
- * store itself rejects a stale holder that still believes it has the lock.
+ * Makes writes take effect only while a lock is held. Each write becomes a transaction that compares the lock's token,
+ * so the store itself rejects a stale holder that still believes it has the lock.
  */
 import { OxideError } from '../lib/errors.ts';
 import type { Compare, Operation, TxnStep } from '../kv/operation.ts';
@@ -10,8 +10,8 @@ import type { Dispatcher } from './dispatcher.ts';
 export type RequestSender = Pick<Dispatcher, 'sendRequest' | 'write' | 'abandon' | 'isClosed'>;
 
 /**
- * Wraps `sender` so that every write is conditional on `lockCompare`. If that comparison fails, the write has no effect and
- * throws the error that `markLockLost` returns.
+ * Wraps `sender` so that every write is conditional on `lockCompare`. If that comparison fails, the write has no effect
+ * and throws the error that `markLockLost` returns.
  */
 export function fenceWrites(
   sender: RequestSender,

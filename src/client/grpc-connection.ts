@@ -1,4 +1,6 @@
-/** One connection to an Oxide-KV node. A single gRPC stream carries all requests and watches (see net/client-stream.ts). */
+/**
+ * One connection to an Oxide-KV node. A single gRPC stream carries all requests and watches (see net/client-stream.ts).
+ */
 import { decodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, getErrorCode, isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from '../net/http2/frames.ts';
@@ -122,8 +124,8 @@ export class GrpcConnection implements NodeConnection {
   }
 
   /**
-   * Parses the line of JSON with which a node rejects a connection when it has too many clients. The node sends that line
-   * whatever protocol the client speaks. Returns undefined for any other text.
+   * Parses the line of JSON with which a node rejects a connection when it has too many clients. The node sends that
+   * line whatever protocol the client speaks. Returns undefined for any other text.
    */
   #parseErrorLine(received: Uint8Array): Error | undefined {
     const reply = parseJson(decodeUtf8(received));

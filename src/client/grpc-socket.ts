@@ -1,6 +1,6 @@
 /**
- * A connection to a server that is expected to speak gRPC. It recognizes other protocols by their first bytes, and times out when
- * the server does not respond. The first failure closes the connection for good.
+ * A connection to a server that is expected to speak gRPC. It recognizes other protocols by their first bytes, and
+ * times out when the server does not respond. The first failure closes the connection for good.
  */
 import type { Socket } from 'node:net';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
@@ -12,14 +12,14 @@ import { dial } from '../net/tls.ts';
 import { type ConnectionOptions, WrongProtocolError, ResponseTimeoutError } from './node-connection.ts';
 
 /**
- * A client gets this error if it connects to a node's peer port, because that port closes a client's connection without sending
- * anything.
+ * A client gets this error if it connects to a node's peer port, because that port closes a client's connection without
+ * sending anything.
  */
 const NO_RESPONSE_MESSAGE =
   'it closed the connection without a response: check that this is the client port, and set "ca" if the node requires TLS';
 /**
- * A node that rejects the client's certificate also closes the connection without a response. The client sees no TLS error,
- * because its side of the handshake is already complete by then.
+ * A node that rejects the client's certificate also closes the connection without a response. The client sees no TLS
+ * error, because its side of the handshake is already complete by then.
  */
 const CERTIFICATE_REJECTED_MESSAGE =
   'it closed the connection without a response: does it accept the certificate of this client?';
@@ -34,7 +34,10 @@ const LINE_END = 0x0a;
 interface GrpcSocketListener {
   /** Called when the connection is established and calls can begin. */
   onReady(http2: Http2Connection): void;
-  /** Called with the server's first line if it speaks another protocol. Returns a specific error if the line is understood. */
+  /**
+   * Called with the server's first line if it speaks another protocol. Returns a specific error if the line is
+   * understood.
+   */
   onOtherProtocol(receivedBytes: Uint8Array): Error | undefined;
   /** Called once, when the connection closes. */
   onClosed(reason: Error): void;
@@ -144,7 +147,8 @@ export class GrpcSocket {
     const timeoutMs = this.#responseTimeoutMs;
     const timer = setTimeout(() => {
       const { bytesRead } = this.#socket;
-      // If this process was stalled, the response may have arrived already, because Node.js runs timers before it reads input.
+      // If this process was stalled, the response may have arrived already, because Node.js runs timers before it reads
+      // input.
       setImmediate(() => {
         if (this.#timeoutTimer !== timer) return;
         if (this.#socket.bytesRead > bytesRead) this.#armTimeout(timeoutMessage);

@@ -1,6 +1,7 @@
 /**
- * Serializes the transactions of one client that touch the same keys, because otherwise each commit would force all the others to
- * retry. This is only an optimization. The store still detects every conflict, including conflicts with other clients.
+ * Serializes the transactions of one client that touch the same keys, because otherwise each commit would force all the
+ * others to retry. This is only an optimization. The store still detects every conflict, including conflicts with other
+ * clients.
  */
 import type { Clock } from './clock.ts';
 
@@ -14,7 +15,11 @@ export class KeyQueues {
   /** For each key, a promise that resolves when the last transaction in its queue has ended. */
   readonly #tails: Map<string, Promise<void>> = new Map();
 
-  /** Waits until all earlier transactions on these keys have ended. @returns a function that lets the next ones proceed */
+  /**
+   * Waits until all earlier transactions on these keys have ended.
+   *
+   * @returns a function that lets the next ones proceed
+   */
   async acquire(keys: readonly string[], clock: Clock): Promise<() => void> {
     const predecessors = keys.flatMap((key) => this.#tails.get(key) ?? []);
     let resolveReleased: (() => void) | undefined;

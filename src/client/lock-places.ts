@@ -1,8 +1,9 @@
 /**
- * Keeps the places of a client's waiters alive (see lock-queue.ts). The places share a lease, so one write renews them all.
+ * Keeps the places of a client's waiters alive (see lock-queue.ts). The places share a lease, so one write renews them
+ * all.
  *
- * A lease is never renewed while it may hold a place without a waiter, because that place would block its queue for ever.
- * Instead, the other places move to a new lease, which keeps their order, and the old lease expires.
+ * A lease is never renewed while it may hold a place without a waiter, because that place would block its queue for
+ * ever. Instead, the other places move to a new lease, which keeps their order, and the old lease expires.
  */
 import {
   type Txn,
@@ -18,7 +19,9 @@ import { createRejectionError } from '../net/rejection.ts';
 import { type Clock, sleepFor } from './clock.ts';
 import type { StoreConnection } from './transaction.ts';
 
-/** The place of a dead waiter expires after this time at the latest. A change of the store's leader may add a second. */
+/**
+ * The place of a dead waiter expires after this time at the latest. A change of the store's leader may add a second.
+ */
 const TTL_SECONDS_MAX = 9;
 /** This many places fit into one request, even if their keys have the maximum length. */
 const MOVES_PER_TXN = 32;
@@ -222,7 +225,9 @@ export class PlaceKeeper {
   }
 }
 
-/** Builds a transaction that attaches a key to a lease if the key was created at `revision`, or is absent if that is 0. */
+/**
+ * Builds a transaction that attaches a key to a lease if the key was created at `revision`, or is absent if that is 0.
+ */
 function buildAttachment(key: string, revision: number, lease: SharedLease): Txn {
   return createTxn([createLockTokenCompare(key, revision)], [createPut(key, '', lease.id)]);
 }

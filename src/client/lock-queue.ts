@@ -1,9 +1,11 @@
 /**
- * The queue in which the contenders for a lock wait. Each waiter has a key with a lease, called its place, and the places are
- * ordered by the revisions that created them. A waiter watches only the place before its own, and the first waiter watches the
- * lock, so a release wakes one waiter. The queue decides only who tries next: the lock's own key excludes the others (lock.ts).
+ * The queue in which the contenders for a lock wait. Each waiter has a key with a lease, called its place, and the
+ * places are ordered by the revisions that created them. A waiter watches only the place before its own, and the first
+ * waiter watches the lock, so a release wakes one waiter. The queue decides only who tries next: the lock's own key
+ * excludes the others (lock.ts).
  *
- * A waiter reads the whole queue when it joins, and when the waiter before it gives up. A handover reads only single keys.
+ * A waiter reads the whole queue when it joins, and when the waiter before it gives up. A handover reads only single
+ * keys.
  */
 import { type KeyRange, createPrefixRange, createSingleKeyRange } from '../lib/key-range.ts';
 import {
@@ -66,7 +68,10 @@ export class Waiter {
     return this.#usesQueue && !this.#place.isInDoubt;
   }
 
-  /** Extends the transaction that acquires the lock, so that a newcomer overtakes nobody and a waiter gives up its place. */
+  /**
+   * Extends the transaction that acquires the lock, so that a newcomer overtakes nobody and a waiter gives up its
+   * place.
+   */
   extendLockTxn(txn: Txn): Txn {
     if (!this.#usesQueue) return txn;
     if (this.#hasWaited) return { ...txn, success: [...txn.success, createDelete(this.#place.key)] };
@@ -98,7 +103,8 @@ export class Waiter {
       const range = createSingleKeyRange(blocker.key);
       this.#subscription = store.subscribe({ range, after: result.revision, prevKv: false });
       const deletionRevision = await this.#subscription.waitForDeletion();
-      // If the previous waiter gave up its place by acquiring the lock, it was the first, so the queue need not be read.
+      // If the previous waiter gave up its place by acquiring the lock, it was the first, so the queue need not be
+      // read.
       if (deletionRevision !== undefined) this.#isFirst ||= await this.#wasAcquiredAt(store, deletionRevision);
     }
     this.#hasWaited = true;
@@ -108,7 +114,10 @@ export class Waiter {
     return this.#usesQueue && this.#place.revision === 0;
   }
 
-  /** Builds a query that reads the previous place and then the lock. Its condition fails if the waiter has lost its place. */
+  /**
+   * Builds a query that reads the previous place and then the lock. Its condition fails if the waiter has lost its
+   * place.
+   */
   #buildBlockerQuery(): Txn {
     const readLock = createRangeQuery(createSingleKeyRange(this.#lockKey));
     if (!this.#usesQueue) return createTxn([], [readLock]);

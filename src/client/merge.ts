@@ -22,8 +22,8 @@ export async function* mergeSorted<T>(
 }
 
 /**
- * Merges sources in the order in which their items arrive. The result ends when all sources have ended. If the consumer stops
- * early, the sources are ended too.
+ * Merges sources in the order in which their items arrive. The result ends when all sources have ended. If the consumer
+ * stops early, the sources are ended too.
  */
 export function mergeByArrival<T>(
   sourcesPromise: Promise<readonly AsyncIterator<T>[]>,
@@ -37,8 +37,8 @@ export function mergeByArrival<T>(
 }
 
 /**
- * Wraps a generator so that `cleanup` is called as soon as the consumer calls `return()`. A `finally` block in the generator is
- * not enough, because `return()` is queued while the generator waits for its next item.
+ * Wraps a generator so that `cleanup` is called as soon as the consumer calls `return()`. A `finally` block in the
+ * generator is not enough, because `return()` is queued while the generator waits for its next item.
  */
 export function addCleanup<T>(
   items: AsyncGenerator<T, void>,

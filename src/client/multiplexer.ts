@@ -1,6 +1,6 @@
 /**
- * The client's end of the stream to one node, over any transport. It assigns ids to watches, tracks requests in flight, and
- * dispatches responses and events. The other end is in server/native/handler.ts.
+ * The client's end of the stream to one node, over any transport. It assigns ids to watches, tracks requests in flight,
+ * and dispatches responses and events. The other end is in server/native/handler.ts.
  */
 import { InFlightMap } from '../lib/in-flight.ts';
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
@@ -97,7 +97,8 @@ export class StreamMultiplexer {
   }
 
   /**
-   * Ends the requests in flight, because no response will arrive. If `filter` is given, only the requests that match are ended.
+   * Ends the requests in flight, because no response will arrive. If `filter` is given, only the requests that match
+   * are ended.
    */
   endInFlight(outcome: AttemptOutcome, filter?: (request: Request) => boolean): void {
     for (const [id, request] of this.#sentRequests) {
@@ -115,7 +116,10 @@ export class StreamMultiplexer {
     for (const item of items) if (item.kind === 'request') this.#onOutcome(item.id, { kind: 'unsent', cause });
   }
 
-  /** Ends all watches, and passes `error` to their listeners. If the node still runs, the watches are cancelled there, too. */
+  /**
+   * Ends all watches, and passes `error` to their listeners. If the node still runs, the watches are cancelled there,
+   * too.
+   */
   endWatches(error: ErrorReply): void {
     const openWatches = [...this.#watches];
     this.#watches.clear();
@@ -126,7 +130,8 @@ export class StreamMultiplexer {
   }
 
   /**
-   * Queues an item and sends it in a batch with the others of this tick. Thousands of watches may move to another node at once.
+   * Queues an item and sends it in a batch with the others of this tick. Thousands of watches may move to another node
+   * at once.
    */
   #sendSoon(item: ClientItem): void {
     this.#queuedItems.push(item);

@@ -15,11 +15,15 @@ export interface NodeConnection {
   /** See `ClientTransport.watch`. */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
   /**
-   * Ends the watches, and the reads and writes that may safely be sent to another node. All other requests keep waiting, because
-   * only this node can tell their outcome. etcd needs no such method, since a member without a leader rejects calls at once.
+   * Ends the watches, and the reads and writes that may safely be sent to another node. All other requests keep
+   * waiting, because only this node can tell their outcome. etcd needs no such method, since a member without a leader
+   * rejects calls at once.
    */
   release?(): void;
-  /** Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `watchError`. It is idempotent. */
+  /**
+   * Ends the requests in flight as `lost`, the queued ones as `unsent`, and the watches with `watchError`. It is
+   * idempotent.
+   */
   close(reason: Error, watchError?: ErrorReply): void;
 }
 
@@ -46,7 +50,10 @@ export interface ConnectionOptions {
 
 export type ConnectionFactory = (options: ConnectionOptions) => NodeConnection;
 
-/** The server at this address is another program, or a version that this client does not understand. Waiting does not help. */
+/**
+ * The server at this address is another program, or a version that this client does not understand. Waiting does not
+ * help.
+ */
 export class WrongProtocolError extends Error {}
 
 /** The node did not respond in time. */

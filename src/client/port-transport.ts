@@ -1,6 +1,6 @@
 /**
- * The transport to nodes in this process. It has a MessagePort to each node, and batches requests into frames. The cluster
- * reports the current leader through `setLeader()`.
+ * The transport to nodes in this process. It has a MessagePort to each node, and batches requests into frames. The
+ * cluster reports the current leader through `setLeader()`.
  */
 import { OxideError } from '../lib/errors.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../net/codec.ts';
@@ -26,7 +26,9 @@ export class PortTransport implements ClientTransport {
   readonly #nodePorts: Map<NodeId, NodePort> = new Map();
   #listener: ClientTransportListener | undefined;
   #leader: NodeId = 0;
-  /** The error with which all further requests fail. It is set when the client is closed or its pinned node is removed. */
+  /**
+   * The error with which all further requests fail. It is set when the client is closed or its pinned node is removed.
+   */
   #closedError: ErrorReply | undefined;
 
   /** @param pinnedNode the node that gets all requests, or 0 to follow the leader */
@@ -54,8 +56,9 @@ export class PortTransport implements ClientTransport {
       return;
     }
     if (this.#pinnedNode !== 0 || this.#nodePorts.has(this.#leader)) return nodePort.multiplexer.send(attempts);
-    // A write that waits at a follower reaches the next leader twice, because the follower forwards it and `setLeader` resends
-    // it. So writes wait in the client. One request still goes out, which wakes a quiesced node, or learns why the node cannot serve.
+    // A write that waits at a follower reaches the next leader twice, because the follower forwards it and `setLeader`
+    // resends it. So writes wait in the client. One request still goes out, which wakes a quiesced node, or learns why
+    // the node cannot serve.
     for (const attempt of attempts) {
       const { id, request } = attempt;
       if (nodePort.multiplexer.inFlightCount > 0 && request.kind === 'write' && isRetryable(request)) {
@@ -109,8 +112,8 @@ export class PortTransport implements ClientTransport {
   }
 
   /**
-   * Records the new leader, or 0 if there is none. Requests that were sent to other nodes may be stuck there. Those that are safe
-   * to retry end with the outcome `lost`, so that the dispatcher sends them again.
+   * Records the new leader, or 0 if there is none. Requests that were sent to other nodes may be stuck there. Those
+   * that are safe to retry end with the outcome `lost`, so that the dispatcher sends them again.
    */
   setLeader(leader: NodeId): void {
     if (leader === this.#leader) return;

@@ -1,7 +1,7 @@
 /**
- * The transport to nodes in other processes, with one connection per node. It tries endpoints in turn and follows hints to the
- * leader. If its node has no leader or stops responding, it asks the other members. It also refreshes the member list
- * periodically, so that it still finds the cluster when all initial endpoints have been replaced.
+ * The transport to nodes in other processes, with one connection per node. It tries endpoints in turn and follows hints
+ * to the leader. If its node has no leader or stops responding, it asks the other members. It also refreshes the member
+ * list periodically, so that it still finds the cluster when all initial endpoints have been replaced.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { at, defined } from '../lib/assert.ts';
@@ -29,29 +29,35 @@ import { type StatusDocument, getClusterName, describeClusterMismatch, parseStat
 import { GrpcConnection } from './grpc-connection.ts';
 
 /**
- * The number of leader hints that are followed without backoff. There is a limit because nodes may redirect to each other until a
- * leader is elected.
+ * The number of leader hints that are followed without backoff. There is a limit because nodes may redirect to each
+ * other until a leader is elected.
  */
 const REDIRECTS_MAX = 3;
 /**
- * How long to wait for a node's response before another node is tried, unless the request timeout is shorter. The timeout doubles
- * as long as no node responds, since the nodes may be overloaded.
+ * How long to wait for a node's response before another node is tried, unless the request timeout is shorter. The
+ * timeout doubles as long as no node responds, since the nodes may be overloaded.
  */
 const RESPONSE_TIMEOUT_MS_MIN = 2000;
 const RESPONSE_TIMEOUT_MS_MAX = 8000;
 const CONNECTIONS_MAX = 16;
-/** The limit on requests in flight matches what a server accepts from one connection. Other requests wait in the client. */
+/**
+ * The limit on requests in flight matches what a server accepts from one connection. Other requests wait in the client.
+ */
 const IN_FLIGHT_MAX = 256;
 /** The delay between two attempts to reach a store that is not up yet. */
 const OPEN_RETRY_DELAY_MS = 100;
 /** How long to wait for the other endpoints once one has responded. A machine that is switched off never responds. */
 const PROBE_GRACE_MS = 100;
 /**
- * The bounds of the interval between refreshes of the member list. It doubles after each refresh, and is reset after a failure.
+ * The bounds of the interval between refreshes of the member list. It doubles after each refresh, and is reset after a
+ * failure.
  */
 const REFRESH_MS_MIN = 500;
 const REFRESH_MS_MAX = 8000;
-/** After this long without a successful response, the transport checks whether another node would serve the waiting requests. */
+/**
+ * After this long without a successful response, the transport checks whether another node would serve the waiting
+ * requests.
+ */
 const STALL_CHECK_MS = 500;
 /** The id of the transport's own `Status` requests. The dispatcher's ids start at 1. */
 const STATUS_REQUEST_ID = 0;
@@ -116,9 +122,9 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * Connects to the first endpoint whose node knows the leader, or else to such a member that an endpoint has named. Other nodes
-   * may be in a minority, or may have just started and not know the members yet. After `waitMs`, any endpoint is accepted. If
-   * `waitMs` is 0, each node is tried once. A second call has no effect.
+   * Connects to the first endpoint whose node knows the leader, or else to such a member that an endpoint has named.
+   * Other nodes may be in a minority, or may have just started and not know the members yet. After `waitMs`, any
+   * endpoint is accepted. If `waitMs` is 0, each node is tried once. A second call has no effect.
    */
   async open(waitMs: number): Promise<void> {
     if (this.#refreshTimer !== undefined) return;
@@ -146,7 +152,10 @@ export class RemoteTransport implements ClientTransport {
     }
   }
 
-  /** Returns a member that knows the leader and is not an initial endpoint. A member that hangs does not delay the next attempt. */
+  /**
+   * Returns a member that knows the leader and is not an initial endpoint. A member that hangs does not delay the next
+   * attempt.
+   */
   async #probeOtherMembers(): Promise<NodeProbe | undefined> {
     const others = this.#endpoints.filter((each) => !this.#initialEndpoints.includes(each)).slice(0, CONNECTIONS_MAX);
     return others.length === 0 ? undefined : (await this.#probeAll(others, STALL_CHECK_MS)).find(knowsLeader);
@@ -169,8 +178,8 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * Probes all endpoints at once, and returns the results in their order. An endpoint is left out if it does not respond within
-   * `limitMs`, or within `PROBE_GRACE_MS` after a node that knows the leader.
+   * Probes all endpoints at once, and returns the results in their order. An endpoint is left out if it does not
+   * respond within `limitMs`, or within `PROBE_GRACE_MS` after a node that knows the leader.
    */
   #probeAll(endpoints: readonly string[], limitMs?: number): Promise<readonly ProbeResult[]> {
     return new Promise((resolve) => {
@@ -193,7 +202,9 @@ export class RemoteTransport implements ClientTransport {
     });
   }
 
-  /** Interprets the result of a probe. An open port may belong to another program, but only a node responds to `Status`. */
+  /**
+   * Interprets the result of a probe. An open port may belong to another program, but only a node responds to `Status`.
+   */
   #interpretProbe(endpoint: string, outcome: AttemptOutcome): ProbeResult {
     if (outcome.kind !== 'responded') return { endpoint, failure: outcome.cause };
     const { response } = outcome;
@@ -227,8 +238,9 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * A node without a leader lets requests wait instead of rejecting them. The first check therefore asks the target for its
-   * leader. Later checks ask the other members, because the target may hang, or may not have noticed that it is cut off.
+   * A node without a leader lets requests wait instead of rejecting them. The first check therefore asks the target for
+   * its leader. Later checks ask the other members, because the target may hang, or may not have noticed that it is cut
+   * off.
    */
   #checkStall(): void {
     const isWaiting = this.#waitingIds.size > 0;
@@ -244,7 +256,10 @@ export class RemoteTransport implements ClientTransport {
     }
   }
 
-  /** Moves to another node if it knows a newer leader than the target does, or if it is the leader and the target has stalled. */
+  /**
+   * Moves to another node if it knows a newer leader than the target does, or if it is the leader and the target has
+   * stalled.
+   */
   #considerTarget(endpoint: string, status: StatusDocument): void {
     const term = getLeaderTerm(status);
     const isShortcut = this.#stallCount > 1 && getValueAtPath(status, 'raft', 'role') === 'leader';
@@ -287,7 +302,8 @@ export class RemoteTransport implements ClientTransport {
     if (this.#isClosed) return;
     this.#refreshIntervalMs = ms;
     this.#refreshTimer = setTimeout(() => {
-      // A watch may have no events for a long time, so only the response to another request shows that its node is alive.
+      // A watch may have no events for a long time, so only the response to another request shows that its node is
+      // alive.
       for (const [endpoint, { watchCount }] of Array.from(this.#connections)) {
         if (watchCount > 0 && endpoint !== this.target) this.#requestStatus(endpoint);
       }
@@ -347,8 +363,8 @@ export class RemoteTransport implements ClientTransport {
   }
 
   /**
-   * Chooses another target after `endpoint` has failed. Returns true if the new target comes from a leader hint and should be
-   * tried at once.
+   * Chooses another target after `endpoint` has failed. Returns true if the new target comes from a leader hint and
+   * should be tried at once.
    */
   #switchTarget(endpoint: string, outcome: AttemptOutcome): boolean {
     if (this.target !== endpoint) return false;

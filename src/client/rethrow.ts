@@ -2,15 +2,15 @@
 import { OxideError } from '../lib/errors.ts';
 
 /**
- * The number of extra stack frames to capture. The client's own frames come first in a stack trace, and in a sharded transaction
- * they exceed V8's default limit of ten.
+ * The number of extra stack frames to capture. The client's own frames come first in a stack trace, and in a sharded
+ * transaction they exceed V8's default limit of ten.
  */
 const CLIENT_FRAMES_MAX = 20;
 
 /**
- * Rejects with `error`, and gives it the stack of the code that awaits the result. Without that, an error that was created in a
- * socket or timer callback shows no user code. An {@link OxideError} is copied, because several callers may be waiting for the
- * same one.
+ * Rejects with `error`, and gives it the stack of the code that awaits the result. Without that, an error that was
+ * created in a socket or timer callback shows no user code. An {@link OxideError} is copied, because several callers
+ * may be waiting for the same one.
  */
 export function rethrow(error: unknown): Promise<never> {
   if (!(error instanceof OxideError)) return Promise.reject(error);
@@ -19,8 +19,8 @@ export function rethrow(error: unknown): Promise<never> {
 
 /** Works like {@link rethrow}, but does not copy the error. Use it for an error that only one caller receives. */
 export async function rethrowWithoutCopy(failure: unknown): Promise<never> {
-  // V8's async stack trace includes the caller only after the caller's promise is chained to this function's promise, which takes
-  // two microtasks.
+  // V8's async stack trace includes the caller only after the caller's promise is chained to this function's promise,
+  // which takes two microtasks.
   await Promise.resolve();
   await Promise.resolve();
   const { stackTraceLimit } = Error;

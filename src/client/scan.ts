@@ -71,8 +71,8 @@ const SCAN_VALIDATORS: OptionValidators<ScanOptions> = {
 };
 
 /**
- * Validates and copies the arguments of a scan immediately, although the scan runs later. The returned function returns the
- * copied arguments, or throws the validation error.
+ * Validates and copies the arguments of a scan immediately, although the scan runs later. The returned function returns
+ * the copied arguments, or throws the validation error.
  */
 export function captureScanArguments(
   prefix: Data,

@@ -5,7 +5,10 @@ import type { MemberStatus } from '../net/protocol.ts';
 /** Field names are in snake_case (see server/json-lines/replies.ts). */
 export type StatusDocument = Readonly<Record<string, unknown>>;
 
-/** A member as listed in a status. Its role may be any string, because another version of the server may have more roles. */
+/**
+ * A member as listed in a status. Its role may be any string, because another version of the server may have more
+ * roles.
+ */
 export interface MemberEntry extends Omit<MemberStatus, 'role'> {
   readonly role: string;
 }

@@ -1,6 +1,6 @@
 /**
- * Delivers the changes in a key range to one reader. The underlying watch ends if its node stops, loses leadership or is
- * disconnected. A new watch then resumes after the last changes that were read, so no change is missed or repeated.
+ * Delivers the changes in a key range to one reader. The underlying watch ends if its node stops, loses leadership or
+ * is disconnected. A new watch then resumes after the last changes that were read, so no change is missed or repeated.
  */
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -41,8 +41,8 @@ export class Subscription {
    * Returns the next batch of changes, which may be empty. The call acknowledges the previous batch.
    *
    * @returns undefined after {@link end}
-   * @throws OxideError `unavailable` when unread changes were compacted, or the store was replaced; `closed` when the client is
-   * closed, or the node that it is pinned to was removed
+   * @throws OxideError `unavailable` when unread changes were compacted, or the store was replaced; `closed` when the
+   *   client is closed, or the node that it is pinned to was removed
    */
   async next(): Promise<Changes | undefined> {
     this.#watch?.requestMore();
@@ -59,8 +59,8 @@ export class Subscription {
         const error = new OxideError(event.code, event.message);
         if (!isTransientError(error)) throw error;
         this.#watch = undefined;
-        // If the watch had already started, it is reopened at once, because the store might compact the unread changes during a
-        // delay.
+        // If the watch had already started, it is reopened at once, because the store might compact the unread changes
+        // during a delay.
         if (!hasWatchStarted) await sleepFor(this.#options.clock, RETRY_DELAY_MS);
       }
       hasWatchStarted = event?.kind === 'started';
@@ -68,7 +68,9 @@ export class Subscription {
     return undefined;
   }
 
-  /** Returns the revision of the next deletion in the range, or undefined after {@link end}. It ends the subscription. */
+  /**
+   * Returns the revision of the next deletion in the range, or undefined after {@link end}. It ends the subscription.
+   */
   async waitForDeletion(): Promise<number | undefined> {
     try {
       while (!this.#isEnded) {

@@ -1,10 +1,10 @@
 /**
- * Transactions with optimistic concurrency control (Kung and Robinson, 1981). Writes are buffered until the transaction's
- * function returns, and are committed together if nothing that was read has changed. Otherwise the function runs again. Retries
- * of one client that use the same keys run one at a time.
+ * Transactions with optimistic concurrency control (Kung and Robinson, 1981). Writes are buffered until the
+ * transaction's function returns, and are committed together if nothing that was read has changed. Otherwise the
+ * function runs again. Retries of one client that use the same keys run one at a time.
  *
- * This file has the code that all transactions share, and the {@link StoreView} of a single cluster. Transactions on several
- * clusters are in sharding/two-phase.ts.
+ * This file has the code that all transactions share, and the {@link StoreView} of a single cluster. Transactions on
+ * several clusters are in sharding/two-phase.ts.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Data, KeyValue, SetOptions, Transaction } from './api.ts';
@@ -69,7 +69,9 @@ export interface StoreView {
   readonly commit: (readWriteSet: ReadWriteSet) => Promise<number>;
 }
 
-/** Thrown when a key that was read has changed, or the revision of the read was compacted. Another attempt may succeed. */
+/**
+ * Thrown when a key that was read has changed, or the revision of the read was compacted. Another attempt may succeed.
+ */
 export class ConflictError extends Error {}
 
 export const ATTEMPTS_MAX = 100;
@@ -104,7 +106,8 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
       const compares: Compare[] = Array.from(reads, ([key, readRevision]) =>
         createModRevisionCompare(key, readRevision),
       );
-      // The compares above cover the keys that existed. The following compares detect keys that were created since the scan.
+      // The compares above cover the keys that existed. The following compares detect keys that were created since the
+      // scan.
       for (const [prefix, readRevision] of prefixes) {
         compares.push(createUnchangedSinceCompare(createPrefixRange(prefix), readRevision));
       }
@@ -152,13 +155,15 @@ export class TransactionAttempt implements Transaction {
   readonly #reads: Map<string, number> = new Map();
   readonly #prefixes: Map<string, number> = new Map();
   readonly #writes: Map<string, Put | undefined> = new Map();
-  /** The ranges that the client has written outside this transaction since the first read pinned the view's revision. */
+  /**
+   * The ranges that the client has written outside this transaction since the first read pinned the view's revision.
+   */
   readonly #outsideWrites: KeyRange[] = [];
   #isEnded = false;
 
   /**
-   * @param queues the client's per-key queues. Each client has one instance, so comparing them shows whether two clients are the
-   * same
+   * @param queues the client's per-key queues. Each client has one instance, so comparing them shows whether two
+   *   clients are the same
    */
   constructor(view: StoreView, queues: KeyQueues) {
     this.#view = view;
@@ -175,8 +180,8 @@ export class TransactionAttempt implements Transaction {
   }
 
   /**
-   * Ends the attempt, so that later calls on it throw instead of being silently ignored. Returns the key of a read that was not
-   * awaited, if any, formatted for an error message.
+   * Ends the attempt, so that later calls on it throw instead of being silently ignored. Returns the key of a read that
+   * was not awaited, if any, formatted for an error message.
    */
   end(): string | undefined {
     this.#isEnded = true;
@@ -193,7 +198,8 @@ export class TransactionAttempt implements Transaction {
   /**
    * Must be called before the client writes to `range` outside this transaction.
    *
-   * @throws OxideError `bad_request` if the transaction has read a key in the range, since every retry would conflict with itself
+   * @throws OxideError `bad_request` if the transaction has read a key in the range, since every retry would conflict
+   *   with itself
    */
   checkNoSelfConflict(queues: KeyQueues, range: KeyRange): void {
     if (this.#isEnded || queues !== this.#queues) return;
@@ -307,7 +313,11 @@ export class TransactionAttempt implements Transaction {
     return sum;
   }
 
-  /** Buffers a put made by {@link buildCasOperation} if the key has the expected value. @returns whether the value matched */
+  /**
+   * Buffers a put made by {@link buildCasOperation} if the key has the expected value.
+   *
+   * @returns whether the value matched
+   */
   async cas({ onlyIf, ...put }: Put): Promise<boolean> {
     const keyValue = await this.#readKey(put.key);
     if ((keyValue && toLatin1(keyValue.value)) !== onlyIf?.value) return false;
@@ -323,7 +333,10 @@ export class TransactionAttempt implements Transaction {
     this.#writes.set(parsedKey, undefined);
   }
 
-  /** See {@link StoreView.commit}. If the transaction's function has failed, the writes are dropped and only the reads are checked. */
+  /**
+   * See {@link StoreView.commit}. If the transaction's function has failed, the writes are dropped and only the reads
+   * are checked.
+   */
   commit(hasFailed: boolean): Promise<number> {
     if (hasFailed) this.#writes.clear();
     for (const [key, put] of this.#writes) checkNoSelfConflict(this.#queues, put ?? createDelete(key));
@@ -353,8 +366,9 @@ export class TransactionAttempt implements Transaction {
 }
 
 /**
- * The transaction attempts in whose async context the current code runs, which {@link checkNoSelfConflict} checks. First attempts
- * are not recorded, to keep them cheap. A transaction that conflicts with itself is detected on its retry.
+ * The transaction attempts in whose async context the current code runs, which {@link checkNoSelfConflict} checks.
+ * First attempts are not recorded, to keep them cheap. A transaction that conflicts with itself is detected on its
+ * retry.
  */
 const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly TransactionAttempt[]>();
 
@@ -362,7 +376,8 @@ const ENCLOSING_ATTEMPTS = new AsyncLocalStorage<readonly TransactionAttempt[]>(
  * Must be called before a client writes without a transaction, or commits another transaction.
  *
  * @param queues the client's per-key queues, which identify the client
- * @throws OxideError `bad_request` if the write comes from a transaction's function, and conflicts with that transaction
+ * @throws OxideError `bad_request` if the write comes from a transaction's function, and conflicts with that
+ *   transaction
  */
 export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange): void {
   const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore();
@@ -421,8 +436,8 @@ export async function runTransaction<T>(
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const transaction = new TransactionAttempt(createView(attempt), queues);
       const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore() ?? [];
-      // The function may have caused the conflict itself, by writing directly through the client. To detect that, retries run in
-      // the context of `ENCLOSING_ATTEMPTS`.
+      // The function may have caused the conflict itself, by writing directly through the client. To detect that,
+      // retries run in the context of `ENCLOSING_ATTEMPTS`.
       const runFunction = () =>
         attempt === 1
           ? run(transaction)
@@ -433,8 +448,8 @@ export async function runTransaction<T>(
         if (!(error instanceof ConflictError)) throw error;
       }
       if (releaseQueues === undefined) releaseQueues = await queues.acquire(transaction.keys, clock);
-      // The transaction has waited in this client's queues already, so the conflict is with another client. A random delay keeps
-      // the two clients from colliding again.
+      // The transaction has waited in this client's queues already, so the conflict is with another client. A random
+      // delay keeps the two clients from colliding again.
       else await sleepFor(clock, Math.ceil(Math.random() * Math.min(BACKOFF_MS_MAX, 2 ** attempt)));
     }
   } finally {
@@ -453,8 +468,8 @@ async function runAttempt<T>(transaction: TransactionAttempt, run: () => T | Pro
       `The transaction ended without awaiting its read of ${unawaitedKey}: its function must await all its calls`,
     );
   }
-  // If the function threw, its error is rethrown only if the reads that led to the error form a consistent snapshot. Otherwise
-  // `commit` throws a ConflictError, and the transaction is retried.
+  // If the function threw, its error is rethrown only if the reads that led to the error form a consistent snapshot.
+  // Otherwise `commit` throws a ConflictError, and the transaction is retried.
   const revision = await transaction.commit(hasFailed);
   if (hasFailed) throw outcome.reason;
   return { value: outcome.value, revision };

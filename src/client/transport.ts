@@ -1,4 +1,7 @@
-/** The interface between a client and its transport, which uses either message ports (port-transport.ts) or TCP (remote-transport.ts). */
+/**
+ * The interface between a client and its transport, which uses either message ports (port-transport.ts) or TCP
+ * (remote-transport.ts).
+ */
 import { OxideError } from '../lib/errors.ts';
 import type { Reply, Request, Watch, WatchEvent, WatchRequest } from '../net/protocol.ts';
 import type { StatusDocument } from './status-document.ts';
@@ -29,13 +32,13 @@ export type AttemptOutcome =
 
 export interface ClientTransportListener {
   /**
-   * Called once for each attempt, unless `abandon()` was called for it. The call may come before {@link ClientTransport.send}
-   * returns.
+   * Called once for each attempt, unless `abandon()` was called for it. The call may come before
+   * {@link ClientTransport.send} returns.
    */
   onAttemptEnded(id: number, outcome: AttemptOutcome): void;
   /**
-   * Called when there is a new leader or a node is reachable again, so that requests are retried without waiting for their
-   * backoff.
+   * Called when there is a new leader or a node is reachable again, so that requests are retried without waiting for
+   * their backoff.
    */
   retryNow(): void;
 }
@@ -44,9 +47,15 @@ export interface ClientTransportListener {
 export interface ClientTransport {
   /** Whether there is a leader, as far as this transport knows. */
   readonly hasLeader: boolean;
-  /** Returns a suffix for the message of a timeout, which says why there is no leader. It is empty if the reason is unknown. */
+  /**
+   * Returns a suffix for the message of a timeout, which says why there is no leader. It is empty if the reason is
+   * unknown.
+   */
   readonly explainNoLeader?: (() => string) | undefined;
-  /** The limit on requests in flight. Without it, further requests would queue in the transport while their timeouts run. */
+  /**
+   * The limit on requests in flight. Without it, further requests would queue in the transport while their timeouts
+   * run.
+   */
   readonly inFlightMax: number;
   /** Called once, before anything is sent. */
   start(listener: ClientTransportListener): void;
@@ -55,11 +64,14 @@ export interface ClientTransport {
   /** Abandons an attempt. @returns whether it was sent, and so may still take effect */
   abandon(id: number): boolean;
   /**
-   * Calls `NodeService.watch` on some node. The watch ends with the error `unavailable` if the connection breaks, and with
-   * `closed` if {@link close} is called.
+   * Calls `NodeService.watch` on some node. The watch ends with the error `unavailable` if the connection breaks, and
+   * with `closed` if {@link close} is called.
    */
   watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
-  /** Closes the transport without calling `onAttemptEnded`, since the client has already abandoned all attempts. It is idempotent. */
+  /**
+   * Closes the transport without calling `onAttemptEnded`, since the client has already abandoned all attempts. It is
+   * idempotent.
+   */
   close(): void;
 }
 

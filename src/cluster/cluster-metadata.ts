@@ -1,6 +1,7 @@
 /**
- * `cluster.json` in the data directory records the cluster's name (which peers compare when they connect), the number of initial members,
- * the used ids, the storage engine, and the number of simulated runs. The current members are in the logs of the nodes.
+ * `cluster.json` in the data directory records the cluster's name (which peers compare when they connect), the number
+ * of initial members, the used ids, the storage engine, and the number of simulated runs. The current members are in
+ * the logs of the nodes.
  *
  * ```text
  * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
@@ -59,7 +60,8 @@ export class ClusterMetadata {
   /**
    * Reads or creates the record of `dataDir`, which is created if needed.
    *
-   * @param nodeCount the size of a new cluster, or the initial or current size of an existing one. Undefined accepts any size.
+   * @param nodeCount the size of a new cluster, or the initial or current size of an existing one. Undefined accepts
+   *   any size.
    * @param engine the storage engine. Undefined accepts any, and means `memory` for a new cluster.
    * @param name the name of a new cluster, which is unique by default
    * @throws StorageError when the directory holds a cluster of another size, engine or format
@@ -114,7 +116,10 @@ export class ClusterMetadata {
     return existing;
   }
 
-  /** Reads the highest node id in `dataDir`. Returns undefined if there is no cluster, and leaves errors to {@link open}. */
+  /**
+   * Reads the highest node id in `dataDir`. Returns undefined if there is no cluster, and leaves errors to
+   * {@link open}.
+   */
   static readHighestId(fs: FileSystem, dataDir: string): number | undefined {
     try {
       const path = `${dataDir}/${FILE_NAME}`;
@@ -143,8 +148,8 @@ export class ClusterMetadata {
   }
 
   /**
-   * The ids of the nodes to start. These are the initial members and the later nodes that have a directory here. Removed nodes
-   * are left out.
+   * The ids of the nodes to start. These are the initial members and the later nodes that have a directory here.
+   * Removed nodes are left out.
    */
   get nodeIds(): readonly number[] {
     const { removed } = this.#record;
@@ -160,7 +165,11 @@ export class ClusterMetadata {
     return `${this.#dataDir}/node-${id}`;
   }
 
-  /** Allocates an unused id, or else the id of a removed node whose directory is gone. @throws OxideError `too_many_members` */
+  /**
+   * Allocates an unused id, or else the id of a removed node whose directory is gone.
+   *
+   * @throws OxideError `too_many_members`
+   */
   allocateId(idMax: number): number {
     const { nextId, removed } = this.#record;
     if (nextId <= idMax) {
@@ -184,8 +193,8 @@ export class ClusterMetadata {
   }
 
   /**
-   * Makes the highest ids available again. It lowers `nextId` as long as the highest used id belongs to a removed node whose
-   * directory has been deleted.
+   * Makes the highest ids available again. It lowers `nextId` as long as the highest used id belongs to a removed node
+   * whose directory has been deleted.
    */
   releaseRemovedIds(): void {
     const { removed } = this.#record;
@@ -221,8 +230,8 @@ export class ClusterMetadata {
 }
 
 /**
- * Rejects the directory of a cluster or a node if it has another format. Only reads, and leaves all other errors to the code that
- * opens the directory.
+ * Rejects the directory of a cluster or a node if it has another format. Only reads, and leaves all other errors to the
+ * code that opens the directory.
  *
  * @throws OtherFormatError
  */

@@ -1,5 +1,6 @@
 /**
- * A cluster in one process. It starts a thread for each node, connects the threads, injects faults, and restarts crashed nodes.
+ * A cluster in one process. It starts a thread for each node, connects the threads, injects faults, and restarts
+ * crashed nodes.
  */
 import { join, resolve as absolute } from 'node:path';
 import { performance } from 'node:perf_hooks';
@@ -63,14 +64,14 @@ const DENO_UNSUPPORTED_MESSAGE =
  * Cluster.start}.
  *
  * @example
- * import { Cluster } from 'oxide-kv';
+ *   import { Cluster } from 'oxide-kv';
  *
- * const cluster = await Cluster.start();
- * const client = cluster.client();
- * await client.set('color', 'green');
- * await (await cluster.leader()).crash();
- * console.log(await client.getText('color')); // green
- * await cluster.stop();
+ *   const cluster = await Cluster.start();
+ *   const client = cluster.client();
+ *   await client.set('color', 'green');
+ *   await (await cluster.leader()).crash();
+ *   console.log(await client.getText('color')); // green
+ *   await cluster.stop();
  */
 export class Cluster implements ClusterHandle {
   readonly dataDir: string;
@@ -125,17 +126,18 @@ export class Cluster implements ClusterHandle {
   }
 
   /**
-   * Starts a cluster, by default with three nodes in a temporary folder. Resolves when all threads are running and all ports are
-   * open. There may be no leader yet, but requests wait for one, and so does {@link leader}.
+   * Starts a cluster, by default with three nodes in a temporary folder. Resolves when all threads are running and all
+   * ports are open. There may be no leader yet, but requests wait for one, and so does {@link leader}.
+   *
+   * @example
+   *   import { Cluster } from 'oxide-kv';
+   *
+   *   const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
    *
    * @param entryPoint is set by the commands of `oxide-kv`, and is not part of the public API
    * @throws OxideError `bad_request` for an invalid option
-   * @throws StartError if a node cannot start, because its directory is in use, its port is taken, or its data are damaged. All
-   * nodes are then stopped again
-   * @example
-   * import { Cluster } from 'oxide-kv';
-   *
-   * const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
+   * @throws StartError if a node cannot start, because its directory is in use, its port is taken, or its data are
+   *   damaged. All nodes are then stopped again
    */
   static async start(rawOptions: ClusterOptions = {}, entryPoint: EntryPoint = 'library'): Promise<Cluster> {
     if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
@@ -210,35 +212,39 @@ export class Cluster implements ClusterHandle {
     this.#network.heal();
   }
 
-  /** Ends all watches, in every protocol, with the error `unavailable`. Clients then resume them at their next revision. */
+  /**
+   * Ends all watches, in every protocol, with the error `unavailable`. Clients then resume them at their next revision.
+   */
   disconnectWatches(): Promise<void> {
     return this.#injectWatchFault('disconnect');
   }
 
   /**
-   * Withholds events and progress notifications from all current and future watches until {@link releaseWatches} or `reset()`.
+   * Withholds events and progress notifications from all current and future watches until {@link releaseWatches} or
+   * `reset()`.
    *
    * @example
-   * await cluster.holdWatches();
-   * await client.set('color', 'red');
-   * await client.set('color', 'green');
-   * await cluster.compactHistory();
-   * await cluster.releaseWatches(); // the watches fail, since "red" is compacted
+   *   await cluster.holdWatches();
+   *   await client.set('color', 'red');
+   *   await client.set('color', 'green');
+   *   await cluster.compactHistory();
+   *   await cluster.releaseWatches(); // the watches fail, since "red" is compacted
    */
   holdWatches(): Promise<void> {
     return this.#injectWatchFault('hold');
   }
 
   /**
-   * Ends {@link holdWatches}, so that the watches catch up. A watch whose next revision was compacted ends with the compaction
-   * error.
+   * Ends {@link holdWatches}, so that the watches catch up. A watch whose next revision was compacted ends with the
+   * compaction error.
    */
   releaseWatches(): Promise<void> {
     return this.#injectWatchFault('release');
   }
 
   /**
-   * Discards the history before `revision`, by default before the current one. Resolves with the oldest readable revision.
+   * Discards the history before `revision`, by default before the current one. Resolves with the oldest readable
+   * revision.
    *
    * @throws OxideError `bad_request` if `revision` is compacted already, or does not exist yet
    */
@@ -261,7 +267,10 @@ export class Cluster implements ClusterHandle {
     for (const node of this.#nodes) node.setCertificates(certificates);
   }
 
-  /** @internal The delay of a healthy link between two nodes, which `demo --slow` sets. It is not part of the public API. */
+  /**
+   * @internal The delay of a healthy link between two nodes, which `demo --slow` sets. It is not part of the public
+   *   API.
+   */
   get baseDelayMs(): number {
     return this.#network.baseDelayMs;
   }
@@ -281,8 +290,8 @@ export class Cluster implements ClusterHandle {
     const transport = new PortTransport(options.node, () => describeSlowDisk(this.view()));
     const client: StoreClient = new StoreClient(transport, {
       ...options,
-      // A watch need not keep the process alive. Without client ports, only this process can write, so no more events could
-      // arrive. With client ports, the open ports keep the process alive anyway.
+      // A watch need not keep the process alive. Without client ports, only this process can write, so no more events
+      // could arrive. With client ports, the open ports keep the process alive anyway.
       watchesKeepProcessAlive: false,
       onClose: () => this.#clients.delete(client),
     });
@@ -344,8 +353,8 @@ export class Cluster implements ClusterHandle {
     this.#lock = await DirectoryLock.take(this.dataDir);
     const warning = checkDirectorySync(this.dataDir);
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
-    // The ports are reserved before `clusterName.json` is written. Otherwise, a start that fails on a taken port would leave that
-    // file behind, and the number of nodes could no longer be changed.
+    // The ports are reserved before `clusterName.json` is written. Otherwise, a start that fails on a taken port would
+    // leave that file behind, and the number of nodes could no longer be changed.
     if (clientPorts !== undefined && clientPorts !== false) {
       const highestId = ClusterMetadata.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
@@ -465,7 +474,10 @@ export class Cluster implements ClusterHandle {
     }
   }
 
-  /** Tells the running nodes each other's ports. A node that is down is left out, since another program may get its port. */
+  /**
+   * Tells the running nodes each other's ports. A node that is down is left out, since another program may get its
+   * port.
+   */
   #announcePeers(): void {
     const runningNodes = this.#nodes.filter((node) => node.isUp);
     const peers = runningNodes.map(({ id, peerAddress }) => ({ id, address: peerAddress }));
@@ -516,8 +528,8 @@ export class Cluster implements ClusterHandle {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
     const leaderId = findLeader(this.#nodes);
     const others = this.#nodes.filter(({ id }) => id !== leaderId);
-    // On shutdown, the leader appends a checkpoint of the leases' remaining time. The leader stops first, so that the other nodes
-    // still receive that entry.
+    // On shutdown, the leader appends a checkpoint of the leases' remaining time. The leader stops first, so that the
+    // other nodes still receive that entry.
     await this.#nodes.find(({ id }) => id === leaderId)?.stop();
     await Promise.all(others.map((node) => node.stop()));
     this.#clientPorts?.close();

@@ -56,7 +56,8 @@ export class ReachabilityMonitor {
   }
 
   /**
-   * Updates the set of unreachable peers. Returns an event for each peer that was reported as unreachable and is reachable again.
+   * Updates the set of unreachable peers. Returns an event for each peer that was reported as unreachable and is
+   * reachable again.
    */
   #trackUnreachable(unreachable: readonly PeerReachability[], nowMs: number): readonly ReachabilityEvent[] {
     const ids = new Set(unreachable.map(({ id }) => id));

@@ -1,6 +1,6 @@
 /**
- * The control plane between a node's thread and its supervisor, which is the main thread that starts and stops the node. Control
- * calls use comlink, whereas Raft messages, client requests and reports use separate message ports.
+ * The control plane between a node's thread and its supervisor, which is the main thread that starts and stops the
+ * node. Control calls use comlink, whereas Raft messages, client requests and reports use separate message ports.
  */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
@@ -44,8 +44,8 @@ export interface WorkerConfig {
   readonly historyRevisions?: number;
   readonly server: ClientPortSettings | undefined;
   /**
-   * How the node reaches its peers. Nodes in one process use `channels` (MessageChannel) or `loopback` (TCP on 127.0.0.1), and
-   * share the table of link faults in `links`. Nodes in separate processes use `sockets`.
+   * How the node reaches its peers. Nodes in one process use `channels` (MessageChannel) or `loopback` (TCP on
+   * 127.0.0.1), and share the table of link faults in `links`. Nodes in separate processes use `sockets`.
    */
   readonly network:
     | { readonly kind: 'channels'; readonly links: SharedArrayBuffer }
@@ -77,8 +77,8 @@ export interface NodeAddresses {
 }
 
 /**
- * The first messages that a thread sends on `reportPort`. `opening` announces that the client port is about to open. `started` or
- * `failed` then gives the result of the start.
+ * The first messages that a thread sends on `reportPort`. `opening` announces that the client port is about to open.
+ * `started` or `failed` then gives the result of the start.
  */
 export type StartMessage =
   | { readonly kind: 'opening' }
@@ -89,7 +89,8 @@ export interface WorkerControl {
   /** Connects this node to a peer. The port is transferred. */
   connect(peer: number, port: MessagePort): void;
   /**
-   * Tells a node in a `loopback` network where its running peers listen. The node stops dialling peers that are not in the list.
+   * Tells a node in a `loopback` network where its running peers listen. The node stops dialling peers that are not in
+   * the list.
    */
   setPeers(peers: readonly SocketPeer[]): void;
   /** Tells the node that the thread of a peer has ended, which counts as a refused connection. */
@@ -99,8 +100,8 @@ export interface WorkerControl {
   /** See `Node.readKeyspace`. */
   readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined;
   /**
-   * Injects a fault into all watches (see `WatchFaults.inject`). `compactedRevision` is the cluster's latest compaction, which
-   * this node may not have applied yet.
+   * Injects a fault into all watches (see `WatchFaults.inject`). `compactedRevision` is the cluster's latest
+   * compaction, which this node may not have applied yet.
    */
   injectWatchFault(fault: WatchFault, compactedRevision: number): void;
   /** Replaces the certificates of the client port. */

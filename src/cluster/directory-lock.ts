@@ -1,18 +1,19 @@
 /**
- * The lock of a data directory. One process holds it at a time, even across the containers of a machine. The lock is a Unix
- * socket named `LOCK.<pid>.<mount>.<token>.<host>`, on which the holder listens. `cp -a`, `tar` and `rsync` cope with such a file,
- * but Node.js's `fs.cp()` does not.
+ * The lock of a data directory. One process holds it at a time, even across the containers of a machine. The lock is a
+ * Unix socket named `LOCK.<pid>.<mount>.<token>.<host>`, on which the holder listens. `cp -a`, `tar` and `rsync` cope
+ * with such a file, but Node.js's `fs.cp()` does not.
  *
- * A contender (a process that wants the lock) connects to that socket. The kernel accepts the connection as long as the holder
- * lives, even if the holder is stopped or blocked in a sync, and refuses it once the holder is dead. The process id is only
- * informative, since it means nothing in another container. A holder on another machine cannot be reached. So if other machines
- * may use the disk, a holder counts as dead only if it ran on this machine since the last boot (`disk-kind.ts`).
+ * A contender (a process that wants the lock) connects to that socket. The kernel accepts the connection as long as the
+ * holder lives, even if the holder is stopped or blocked in a sync, and refuses it once the holder is dead. The process
+ * id is only informative, since it means nothing in another container. A holder on another machine cannot be reached.
+ * So if other machines may use the disk, a holder counts as dead only if it ran on this machine since the last boot
+ * (`disk-kind.ts`).
  *
- * For mutual exclusion, a contender first listens on a socket, then renames the socket to a unique lock name in the directory,
- * and then probes all other lock files. The contender wins if none of them responds. A lock file is deleted only by its owner or
- * after its owner has died, so the later of two contenders always sees the earlier one. For progress, if several processes
- * contend and none holds the lock yet, the one with the lowest name keeps its lock file, and the others withdraw theirs and
- * retry.
+ * For mutual exclusion, a contender first listens on a socket, then renames the socket to a unique lock name in the
+ * directory, and then probes all other lock files. The contender wins if none of them responds. A lock file is deleted
+ * only by its owner or after its owner has died, so the later of two contenders always sees the earlier one. For
+ * progress, if several processes contend and none holds the lock yet, the one with the lowest name keeps its lock file,
+ * and the others withdraw theirs and retry.
  */
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import type { Server } from 'node:net';
@@ -31,8 +32,8 @@ import { readMountId } from './disk-kind.ts';
 import { type ProbeResult, listenAt, probe, withShortPath } from './lock-socket.ts';
 
 /**
- * How long to retry while another process listens on a lock socket but does not confirm that it holds the lock. That process may
- * be exiting, or about to withdraw its claim.
+ * How long to retry while another process listens on a lock socket but does not confirm that it holds the lock. That
+ * process may be exiting, or about to withdraw its claim.
  */
 const RETRY_TIMEOUT_MS = 3000;
 /** The interval at which the holder checks that its lock file still exists. */
@@ -40,8 +41,8 @@ const CHECK_INTERVAL_MS = 100;
 const RETRY_DELAY_MS_MIN = 10;
 const RETRY_DELAY_MS_MAX = 40;
 /**
- * The mount id in the name of a lock file on a disk that does not support sockets. It never equals a real mount id, so the holder
- * of such a lock is never considered dead.
+ * The mount id in the name of a lock file on a disk that does not support sockets. It never equals a real mount id, so
+ * the holder of such a lock is never considered dead.
  */
 const NO_SOCKET_MOUNT_ID = 'file';
 const NO_SOCKET_ERROR_CODES: ReadonlySet<unknown> = new Set(['EPERM', 'EOPNOTSUPP', 'ENOTSUP', 'EINVAL', 'ENOSYS']);
@@ -81,9 +82,9 @@ interface Claim {
 const fs = new NodeFileSystem();
 
 /**
- * Keeps a directory locked until {@link DirectoryLock.release} or the end of the process. The lock file may be deleted meanwhile,
- * for example by a cleaner of temporary files. It is then restored quickly, before another process has had time to start and take
- * the lock.
+ * Keeps a directory locked until {@link DirectoryLock.release} or the end of the process. The lock file may be deleted
+ * meanwhile, for example by a cleaner of temporary files. It is then restored quickly, before another process has had
+ * time to start and take the lock.
  */
 export class DirectoryLock {
   readonly #directory: string;
@@ -142,7 +143,8 @@ export class DirectoryLock {
   #scheduleCheck(): void {
     const check = async (): Promise<void> => {
       if (this.#isReleased) return;
-      // Restoring fails if another process has locked the directory meanwhile. The node in this process detects that by itself.
+      // Restoring fails if another process has locked the directory meanwhile. The node in this process detects that by
+      // itself.
       if (!this.hasLockFile) await this.#restore().catch(() => undefined);
       this.#scheduleCheck();
     };
@@ -225,8 +227,8 @@ async function contendInDirectory(directory: string, deadlineMs: number): Promis
 }
 
 /**
- * Creates the lock file of this process. Returns undefined if the contender that won the lock has deleted this process's
- * temporary socket meanwhile.
+ * Creates the lock file of this process. Returns undefined if the contender that won the lock has deleted this
+ * process's temporary socket meanwhile.
  */
 async function makeClaim(directory: string, socketMountId: string): Promise<Claim | undefined> {
   const token = crypto.randomUUID().slice(0, 8);
@@ -241,7 +243,8 @@ async function makeClaim(directory: string, socketMountId: string): Promise<Clai
     );
   } catch (error) {
     if (!NO_SOCKET_ERROR_CODES.has(getErrorCode(error))) {
-      // Node.js appends the socket's path, which may lead through a temporary symlink: "listen EACCES: permission denied /…".
+      // Node.js appends the socket's path, which may lead through a temporary symlink: "listen EACCES: permission
+      // denied /…".
       const reason = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
       throw new StorageError(`Cannot lock data directory "${directory}": ${reason}`, { cause: error });
     }
@@ -296,8 +299,8 @@ function listLockFiles(directory: string): readonly LockFile[] {
 }
 
 /**
- * Removes the temporary sockets of contenders that died before they could rename them. If this removes the socket of a live
- * contender, that contender retries, and then finds that this process holds the lock.
+ * Removes the temporary sockets of contenders that died before they could rename them. If this removes the socket of a
+ * live contender, that contender retries, and then finds that this process holds the lock.
  */
 function removeTemporarySockets(directory: string): void {
   for (const name of fs.list(directory)) {
@@ -306,8 +309,8 @@ function removeTemporarySockets(directory: string): void {
 }
 
 /**
- * On Windows the lock is a named pipe. Only one process can own a pipe, and the pipe disappears when that process exits. Other
- * machines do not see the pipe.
+ * On Windows the lock is a named pipe. Only one process can own a pipe, and the pipe disappears when that process
+ * exits. Other machines do not see the pipe.
  */
 async function contendForPipe(directory: string, deadlineMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);

@@ -4,10 +4,15 @@ import { readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { syncDirectory } from '../storage/fs.ts';
 
-/** The mount id for a disk that only one kernel can mount at a time. Unlike other mount ids, it stays the same after a reboot. */
+/**
+ * The mount id for a disk that only one kernel can mount at a time. Unlike other mount ids, it stays the same after a
+ * reboot.
+ */
 const LOCAL_MOUNT_ID = 'local';
 
-/** The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, may be shared. */
+/**
+ * The statfs(2) types of file systems that only one Linux kernel mounts at a time. Others, such as NFS, may be shared.
+ */
 const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
   0xef53, // ext2, ext3, ext4
   0x5846_5342, // XFS
@@ -28,11 +33,11 @@ const LOCAL_FILE_SYSTEM_TYPES: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * Returns the mount id of `path`, which must exist. The id identifies the running kernel and the mounted device, or is `local` if
- * the disk cannot be shared between machines.
+ * Returns the mount id of `path`, which must exist. The id identifies the running kernel and the mounted device, or is
+ * `local` if the disk cannot be shared between machines.
  *
- * A lock holder on another machine never responds on its socket. A holder that does not respond is therefore considered dead only
- * if it has the same mount id as this process.
+ * A lock holder on another machine never responds on its socket. A holder that does not respond is therefore considered
+ * dead only if it has the same mount id as this process.
  */
 export function readMountId(path: string): string {
   const { dev } = statSync(path);
@@ -48,7 +53,8 @@ export function checkDirectorySync(path: string): string | undefined {
 
 function isLocal(path: string, device: number): boolean {
   if (process.platform === 'linux') return LOCAL_FILE_SYSTEM_TYPES.has(statfsSync(path).type >>> 0);
-  // On other systems the type numbers have no fixed meaning, but the disk of the temporary directory is known to be local.
+  // On other systems the type numbers have no fixed meaning, but the disk of the temporary directory is known to be
+  // local.
   return device === statSync(tmpdir()).dev;
 }
 

@@ -4,9 +4,9 @@ import { Listeners } from './listeners.ts';
 import type { ClusterEvent, EventDetail } from './view.ts';
 
 /**
- * After this many checks without a report, a thread counts as stalled and no longer delays the events of other threads. The limit
- * is a number of checks rather than a duration: if the supervisor's own thread was busy, the reports may have been sent on time
- * but not read yet.
+ * After this many checks without a report, a thread counts as stalled and no longer delays the events of other threads.
+ * The limit is a number of checks rather than a duration: if the supervisor's own thread was busy, the reports may have
+ * been sent on time but not read yet.
  */
 const STALL_CHECKS_MAX = 10;
 /** The number of events that are kept for listeners that subscribe later. */
@@ -34,8 +34,8 @@ export class EventStream {
   readonly #startedMs: number;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
   /**
-   * How often each event has occurred, keyed by node and text. An event of the whole cluster is keyed by node 0, so `nodes` lists
-   * the nodes that reported it.
+   * How often each event has occurred, keyed by node and text. An event of the whole cluster is keyed by node 0, so
+   * `nodes` lists the nodes that reported it.
    */
   readonly #repetitions: Map<string, { count: number; readonly nodes: Set<number> }> = new Map();
   /** The number of checks since the last report of each reporter. */
@@ -110,8 +110,8 @@ export class EventStream {
       for (const [key, { nodes }] of this.#repetitions) if (nodes.has(node)) this.#repetitions.delete(key);
     }
     if (!REPEATING_KINDS.has(kind)) return event;
-    // The nodes of a minority partition take turns reporting `noQuorum`, so the event is attributed to the whole cluster (node 0)
-    // and has a single count.
+    // The nodes of a minority partition take turns reporting `noQuorum`, so the event is attributed to the whole
+    // cluster (node 0) and has a single count.
     const attributedEvent = kind === 'noQuorum' ? { ...event, node: 0 } : event;
     const key = `${attributedEvent.node} ${text}`;
     const repetition = this.#repetitions.get(key);

@@ -32,8 +32,8 @@ class FaultyFile implements File {
   readonly #path: string;
   readonly #hardware: SharedHardwareFaults;
   /**
-   * Disk space is allocated up to this offset, so writes below it succeed even on a full disk. Growing the file with `truncate`
-   * allocates no space.
+   * Disk space is allocated up to this offset, so writes below it succeed even on a full disk. Growing the file with
+   * `truncate` allocates no space.
    */
   #allocatedBytes: number;
 

@@ -8,8 +8,8 @@ import type { Hardware } from './view.ts';
 export const SLOW_SYNC_MS = 120;
 
 /**
- * The rate of each kind of clock, relative to real time. Leases and locks tolerate `gaining` and `losing`, but not `fast` and
- * `slow`.
+ * The rate of each kind of clock, relative to real time. Leases and locks tolerate `gaining` and `losing`, but not
+ * `fast` and `slow`.
  */
 export const CLOCK_RATES: Readonly<Record<Hardware['clock'], number>> = {
   normal: 1,
@@ -39,13 +39,14 @@ const HEALTHY = DISK_STATES.indexOf('healthy');
 const SLOW = DISK_STATES.indexOf('slow');
 const FAILING = DISK_STATES.indexOf('failing');
 /**
- * An internal state: a `failing` disk has failed its one sync, but the supervisor has not yet seen the node report the failure.
+ * An internal state: a `failing` disk has failed its one sync, but the supervisor has not yet seen the node report the
+ * failure.
  */
 const SYNC_FAILED = DISK_STATES.length;
 
 /**
- * The state of a real node's disk and clock, in shared memory. The supervisor sets it, and the node's threads read it. It
- * survives restarts of the threads.
+ * The state of a real node's disk and clock, in shared memory. The supervisor sets it, and the node's threads read it.
+ * It survives restarts of the threads.
  */
 export class SharedHardwareFaults implements Hardware {
   readonly buffer: SharedArrayBuffer;
@@ -76,7 +77,8 @@ export class SharedHardwareFaults implements Hardware {
   }
 
   /**
-   * If the disk is slow, blocks for the duration of a slow sync or until the disk state changes. Otherwise it returns at once.
+   * If the disk is slow, blocks for the duration of a slow sync or until the disk state changes. Otherwise it returns
+   * at once.
    */
   waitIfSlow(): void {
     if (this.disk === 'slow') Atomics.wait(this.#cells, DISK_CELL, SLOW, SLOW_SYNC_MS);

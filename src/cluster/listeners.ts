@@ -3,8 +3,8 @@ import { setImmediate } from 'node:timers';
 import { checkFunction } from '../lib/options.ts';
 
 /**
- * A set of listeners. An error that a listener throws becomes an uncaught exception, and does not interrupt the caller of
- * `notify()`.
+ * A set of listeners. An error that a listener throws becomes an uncaught exception, and does not interrupt the caller
+ * of `notify()`.
  */
 export class Listeners<T> {
   readonly #listeners: Set<(event: T) => void> = new Set();
@@ -14,8 +14,8 @@ export class Listeners<T> {
   }
 
   /**
-   * Adds a listener, calls it at once with each of `pastEvents`, and returns a function that removes it. `methodName` is the
-   * public method, such as `onView()`, that error messages mention.
+   * Adds a listener, calls it at once with each of `pastEvents`, and returns a function that removes it. `methodName`
+   * is the public method, such as `onView()`, that error messages mention.
    */
   add(methodName: string, listener: (event: T) => void, pastEvents: readonly T[] = []): () => void {
     checkFunction(methodName, listener);

@@ -7,22 +7,27 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { TEMPORARY_PREFIX, makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
 
 /**
- * The longest portable socket path (macOS allows 104 bytes including the terminating zero, and Linux 108). Node.js truncates
- * longer paths.
+ * The longest portable socket path (macOS allows 104 bytes including the terminating zero, and Linux 108). Node.js
+ * truncates longer paths.
  */
 const PATH_BYTES_MAX = 103;
-/** POSIX requires this directory. It holds the symbolic link if the user's temporary directory is missing or has a long path. */
+/**
+ * POSIX requires this directory. It holds the symbolic link if the user's temporary directory is missing or has a long
+ * path.
+ */
 const SHORT_DIRECTORY = '/tmp';
 /**
- * How long a probe waits for a live process to respond. The timeout is long because many short probes would fill the listen
- * backlog of a stopped process. macOS would then refuse connections, and the process would appear to be dead.
+ * How long a probe waits for a live process to respond. The timeout is long because many short probes would fill the
+ * listen backlog of a stopped process. macOS would then refuse connections, and the process would appear to be dead.
  */
 const PROBE_TIMEOUT_MS = 3000;
 
 /**
  * The result of connecting to a holder:
+ *
  * - `held`: the process has confirmed that it holds the lock.
- * - `unconfirmed`: the kernel accepted the connection, but the process did not confirm. It may be busy, stopped or exiting.
+ * - `unconfirmed`: the kernel accepted the connection, but the process did not confirm. It may be busy, stopped or
+ *   exiting.
  * - `dead`: no process on this machine listens on the socket.
  * - `gone`: the file no longer exists.
  * - `unknown`: the connection failed for another reason, such as missing permission.
@@ -41,7 +46,10 @@ const RESULT_BY_ERROR_CODE: Readonly<Record<string, ProbeResult>> = {
   EPIPE: 'unconfirmed',
 };
 
-/** Listens on a new socket, which does not keep the process alive. `isHeld` tells whether to confirm that the lock is held. */
+/**
+ * Listens on a new socket, which does not keep the process alive. `isHeld` tells whether to confirm that the lock is
+ * held.
+ */
 export async function listenAt(path: string, isHeld: () => boolean): Promise<Server> {
   const server = createServer((socket) => {
     socket.on('error', () => undefined);
@@ -78,8 +86,8 @@ export async function probe(path: string): Promise<ProbeResult> {
 }
 
 /**
- * Calls `run` with a path to `target` that is short enough for a socket, even with `suffixBytes` more bytes appended. If
- * necessary, the path leads through a temporary symbolic link.
+ * Calls `run` with a path to `target` that is short enough for a socket, even with `suffixBytes` more bytes appended.
+ * If necessary, the path leads through a temporary symbolic link.
  */
 export async function withShortPath<T>(
   target: string,

@@ -1,6 +1,6 @@
 /**
- * Changes the membership of a cluster, one change at a time. If the response to a change is lost, the leader's status is checked
- * to see whether the change took effect.
+ * Changes the membership of a cluster, one change at a time. If the response to a change is lost, the leader's status
+ * is checked to see whether the change took effect.
  */
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
@@ -120,8 +120,8 @@ export class MembershipManager {
   }
 
   /**
-   * Removes a node whose addition has failed. If the removal cannot be committed now, the node keeps running, since it may be a
-   * voter already.
+   * Removes a node whose addition has failed. If the removal cannot be committed now, the node keeps running, since it
+   * may be a voter already.
    */
   async #undoAdd(id: number): Promise<void> {
     const timeoutMs = UNDO_TIMEOUT_MS + UNDO_LINK_DELAY_COUNT * (this.#host.getBaseDelayMs?.() ?? 0);
@@ -181,8 +181,8 @@ class MembershipChange {
   }
 
   /**
-   * Proposes a change and waits until it is committed. After an error with an unknown outcome, `isDone` tells whether the change
-   * took effect.
+   * Proposes a change and waits until it is committed. After an error with an unknown outcome, `isDone` tells whether
+   * the change took effect.
    */
   async commit(changes: readonly MemberChange[], isDone: (status: NodeStatus) => boolean): Promise<void> {
     const isRemoval = changes.some(({ kind }) => kind === 'remove');
@@ -193,7 +193,8 @@ class MembershipChange {
       } catch (error) {
         if (!(error instanceof OxideError) || !AMBIGUOUS_ERROR_CODES.includes(error.code)) throw error;
         if (await this.#isCommitted(isDone)) return;
-        // A removal is retried even after `not_member`, because it may be undoing an addition that has yet to take effect.
+        // A removal is retried even after `not_member`, because it may be undoing an addition that has yet to take
+        // effect.
         const isFinal = error.code === 'already_member' || (error.code === 'not_member' && !isRemoval);
         if (isFinal || this.#clock.nowMs() > this.#deadlineMs) throw error;
       }
@@ -216,8 +217,8 @@ class MembershipChange {
   }
 
   /**
-   * Waits for two catch-up rounds. In each round, the learner must reach the last index that the leader had when the round began
-   * (thesis §4.2.1).
+   * Waits for two catch-up rounds. In each round, the learner must reach the last index that the leader had when the
+   * round began (thesis §4.2.1).
    */
   async awaitCatchUp(id: number): Promise<void> {
     for (let round = 0; round < 2; round++) {

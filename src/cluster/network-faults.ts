@@ -110,7 +110,9 @@ export class NetworkFaults {
     return this.#isolatedIds.has(id);
   }
 
-  /** Returns the letter of a node's partition group. Groups are named `A`, `B`, … in the order of their lowest node ids. */
+  /**
+   * Returns the letter of a node's partition group. Groups are named `A`, `B`, … in the order of their lowest node ids.
+   */
   getGroupName(id: number): string {
     const ids = [...this.#nodeIds].toSorted((a, b) => a - b);
     const groupIndexes = [...new Set(ids.map((each) => this.#getGroupIndex(each)))];

@@ -7,7 +7,10 @@ import { getErrorCode } from '../lib/errors.ts';
 const meta: Partial<ImportMeta> = import.meta;
 const modulePath = meta.url ?? __filename;
 
-/** Resolves an import specifier to a URL. It avoids `import.meta.resolve`, which does not work in Vitest for a linked package. */
+/**
+ * Resolves an import specifier to a URL. It avoids `import.meta.resolve`, which does not work in Vitest for a linked
+ * package.
+ */
 export function resolvePackageFile(name: string): URL {
   const ownRequire = createRequire(modulePath);
   try {

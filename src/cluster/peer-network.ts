@@ -1,6 +1,6 @@
 /**
- * Connects a node to its peers. Nodes in one process use MessagePorts or loopback sockets. Nodes in separate processes use
- * sockets.
+ * Connects a node to its peers. Nodes in one process use MessagePorts or loopback sockets. Nodes in separate processes
+ * use sockets.
  */
 import { setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
@@ -40,8 +40,8 @@ export class PeerNetwork {
   }
 
   /**
-   * The state of the connections to peers in other processes. It is empty if the peers are threads of this process, because the
-   * supervisor already knows their state.
+   * The state of the connections to peers in other processes. It is empty if the peers are threads of this process,
+   * because the supervisor already knows their state.
    */
   get reachability(): readonly PeerReachability[] {
     return this.#config.network.kind === 'sockets' ? (this.#sockets?.reachability ?? []) : [];
@@ -50,7 +50,8 @@ export class PeerNetwork {
   /**
    * Begins to deliver messages to the node.
    *
-   * @returns the node's address in a `loopback` network, and otherwise undefined. The operating system chooses the port.
+   * @returns the node's address in a `loopback` network, and otherwise undefined. The operating system chooses the
+   *   port.
    */
   async open(node: Node): Promise<Address | undefined> {
     const { id, network } = this.#config;
@@ -94,8 +95,8 @@ export class PeerNetwork {
   }
 
   /**
-   * Dials the members of a new configuration if they run in other processes. In an in-process cluster, the supervisor calls
-   * `setPeers` instead.
+   * Dials the members of a new configuration if they run in other processes. In an in-process cluster, the supervisor
+   * calls `setPeers` instead.
    */
   dialContacts(contacts: readonly PeerEndpoint[] | undefined): void {
     if (this.#config.network.kind === 'sockets') this.setPeers(listPeers(this.#config, contacts));
@@ -113,7 +114,8 @@ export class PeerNetwork {
 }
 
 /**
- * Wraps the transport so that the supervisor can inject link faults. Returns undefined for a node that runs in its own process.
+ * Wraps the transport so that the supervisor can inject link faults. Returns undefined for a node that runs in its own
+ * process.
  */
 function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): FaultyTransport | undefined {
   if (network.kind === 'sockets') return undefined;
@@ -127,9 +129,10 @@ function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): F
 }
 
 /**
- * Lists the peers to dial. A member can have two addresses: one from the command line and one from the log. The command-line
- * address is preferred for initial members, and the logged address for members that were added later. The other address is the
- * fallback, since a member may have moved. A node that has not joined the cluster yet dials the peers on its command line.
+ * Lists the peers to dial. A member can have two addresses: one from the command line and one from the log. The
+ * command-line address is preferred for initial members, and the logged address for members that were added later. The
+ * other address is the fallback, since a member may have moved. A node that has not joined the cluster yet dials the
+ * peers on its command line.
  */
 function listPeers({ network }: WorkerConfig, contacts: readonly PeerEndpoint[] | undefined): readonly SocketPeer[] {
   if (network.kind !== 'sockets') return [];

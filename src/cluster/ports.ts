@@ -14,8 +14,8 @@ const UNPRIVILEGED_PORT_MIN = 1024;
 const PORT_RANGES_MAX = 100;
 
 /**
- * How long a node's thread keeps trying to bind its port. The supervisor may still hold the port's reservation during the first
- * attempts.
+ * How long a node's thread keeps trying to bind its port. The supervisor may still hold the port's reservation during
+ * the first attempts.
  */
 const PORT_HANDOVER_TIMEOUT_MS = 10_000;
 
@@ -38,7 +38,8 @@ export class ClientPorts {
 
   /**
    * Reserves a port for each id up to `nodeCount`, and skips ranges with a port that is blocked for any reason. Throws
-   * `unavailable` if the host cannot be used, if `basePort` needs privileges, or, with `strict`, as soon as one port is blocked.
+   * `unavailable` if the host cannot be used, if `basePort` needs privileges, or, with `strict`, as soon as one port is
+   * blocked.
    */
   static async reserve(clientPorts: true | ClientPortOptions, nodeCount: number): Promise<ClientPorts> {
     const options = clientPorts === true ? {} : clientPorts;
@@ -53,8 +54,8 @@ export class ClientPorts {
       const notice = rangeIndex === 0 ? '' : `port ${basePort} or one after it is taken: using ${choice}`;
       const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
       let failure: ListenError | undefined;
-      // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first port
-      // therefore gets the others too.
+      // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first
+      // port therefore gets the others too.
       for (let id = 1; id <= nodeCount && failure === undefined; id++) {
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
       }
@@ -78,7 +79,10 @@ export class ClientPorts {
     this.#options = { ...this.#options, tls };
   }
 
-  /** Reserves the port of an added node. If that port is taken, it reserves any free port and returns a notice for the user. */
+  /**
+   * Reserves the port of an added node. If that port is taken, it reserves any free port and returns a notice for the
+   * user.
+   */
   async add(id: number): Promise<string | undefined> {
     const failure = await this.#reservePort(id, this.#getPreferredPort(id));
     if (failure === undefined) return undefined;
@@ -116,7 +120,8 @@ export class ClientPorts {
     const { port } = reservation;
     const clientAddress = formatAddress({ host, port });
     const settings = { host, port, forward, portWaitMs: PORT_HANDOVER_TIMEOUT_MS, clientAddress };
-    // The `probes` option is the address at which node 1 serves health checks and metrics. The other nodes use the next ports.
+    // The `probes` option is the address at which node 1 serves health checks and metrics. The other nodes use the next
+    // ports.
     const firstProbeAddress = tryParseAddress(this.#options.probes ?? '');
     const probeAddress = firstProbeAddress && { ...firstProbeAddress, port: firstProbeAddress.port + id - 1 };
     this.#ports.set(id, { ...settings, ...omitUndefined({ connectionsPerAddress, probes: probeAddress }) });

@@ -1,4 +1,7 @@
-/** Implements the methods that the real cluster (worker threads) and the simulated cluster (virtual time) have in common. */
+/**
+ * Implements the methods that the real cluster (worker threads) and the simulated cluster (virtual time) have in
+ * common.
+ */
 import { type Clock, sleepFor } from '../client/clock.ts';
 import type { StoreClient } from '../client/store-client.ts';
 import { NEWEST_REVISION_QUERY } from '../kv/operation.ts';
@@ -31,7 +34,10 @@ export async function awaitLeader(
   }
 }
 
-/** Returns a suffix for an error message if a slow disk keeps the cluster from electing a leader, and otherwise an empty string. */
+/**
+ * Returns a suffix for an error message if a slow disk keeps the cluster from electing a leader, and otherwise an empty
+ * string.
+ */
 export function describeSlowDisk({ leader, nodes }: ClusterView): string {
   const node = nodes.find(({ state, status }) => state === 'running' && status?.local.slowSyncProblem !== undefined);
   return leader !== 0 || node === undefined ? '' : `: on n${node.id}, ${node.status?.local.slowSyncProblem}`;
@@ -48,8 +54,8 @@ export async function resetCluster(
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
-    // A node's last status may predate the failure of its storage. Every node with a failing or full disk is therefore restarted,
-    // whatever its status says.
+    // A node's last status may predate the failure of its storage. Every node with a failing or full disk is therefore
+    // restarted, whatever its status says.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed') diskFaultIds.add(id);
   }
   // Wiped nodes are replaced. If all nodes were wiped, they are restarted instead, and form a new cluster.

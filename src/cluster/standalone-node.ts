@@ -1,4 +1,7 @@
-/** Runs one node of a cluster that spans several processes. The node runs in a thread and connects to its peers over TCP. */
+/**
+ * Runs one node of a cluster that spans several processes. The node runs in a thread and connects to its peers over
+ * TCP.
+ */
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
@@ -31,19 +34,24 @@ export interface StandaloneNodeOptions
   readonly listen?: string;
   /** The address to listen on for clients, if it differs from `clientAddr`. */
   readonly clientListen?: string;
-  /** At least `SECRET_BYTES_MIN` random bytes, the same on all nodes. Without a secret, any process can impersonate a node. */
+  /**
+   * At least `SECRET_BYTES_MIN` random bytes, the same on all nodes. Without a secret, any process can impersonate a
+   * node.
+   */
   readonly secret?: Uint8Array;
   /** For an initial member, all other initial members. For a node that joins, any nodes of the existing cluster. */
   readonly peers: readonly { readonly id: number; readonly addr: string }[];
   readonly dataDir: string;
   /**
-   * The name of the cluster. By default it is derived from the ids and addresses of the initial members, so all nodes must then
-   * be given the same ids and addresses.
+   * The name of the cluster. By default it is derived from the ids and addresses of the initial members, so all nodes
+   * must then be given the same ids and addresses.
    */
   readonly clusterName?: string | undefined;
   /** Whether a node with a new data directory waits to be added to a cluster, instead of being an initial member. */
   readonly join?: boolean;
-  /** Whether this node was an initial member, was removed, and is now rejoining. It applies only together with `join`. */
+  /**
+   * Whether this node was an initial member, was removed, and is now rejoining. It applies only together with `join`.
+   */
   readonly wasInitialMember?: boolean;
   /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
@@ -79,8 +87,8 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
       const { failure } = report.status.local;
       if (failure !== undefined && !report.mustRestart) resolveExited?.(failure);
     },
-    // The `config` event of this node is raised to level 1 (important). The leader also reports membership changes, but its
-    // events are not visible in this process.
+    // The `config` event of this node is raised to level 1 (important). The leader also reports membership changes, but
+    // its events are not visible in this process.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
     onDown: (willRestart) => (willRestart ? undefined : resolveExited?.(node.getView(performance.now()).reason)),
     compact: () =>
@@ -120,8 +128,8 @@ function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
   return {
     id,
     voters: options.join === true ? [] : initialMembers.map((member) => member.id),
-    // Nodes store this name and compare it with the names of their peers. A name that a user has chosen contains no "=", so it
-    // cannot equal a derived name.
+    // Nodes store this name and compare it with the names of their peers. A name that a user has chosen contains no
+    // "=", so it cannot equal a derived name.
     cluster: options.clusterName ?? initialMembers.map((member) => `${member.id}=${member.addr}`).join(','),
     engine: options.engine,
     directory: options.dataDir,

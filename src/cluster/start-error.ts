@@ -1,7 +1,10 @@
 /** Defines the error that is thrown when a node fails to start. */
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 
-/** The node could not be started, for example because its directory is in use, its port is taken, or its data is damaged. */
+/**
+ * The node could not be started, for example because its directory is in use, its port is taken, or its data is
+ * damaged.
+ */
 export class StartError extends Error {
   override readonly name = 'StartError';
   /** The system's code (`EADDRINUSE`) or the name of the error's class (`CorruptionError`). */
@@ -14,8 +17,8 @@ export class StartError extends Error {
 }
 
 /**
- * Converts a storage error into a {@link StartError}, so that callers get the same error whether the start failed in the
- * supervisor or in the node's thread.
+ * Converts a storage error into a {@link StartError}, so that callers get the same error whether the start failed in
+ * the supervisor or in the node's thread.
  */
 export function toStartError(error: unknown): unknown {
   if (!(error instanceof StorageError || error instanceof CorruptionError)) return error;

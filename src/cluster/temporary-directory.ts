@@ -1,6 +1,6 @@
 /**
- * Creates temporary directories that are removed at exit. If the process is killed or the power fails, abandoned-directories.ts
- * removes them later.
+ * Creates temporary directories that are removed at exit. If the process is killed or the power fails,
+ * abandoned-directories.ts removes them later.
  */
 import { mkdtempSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
@@ -42,13 +42,17 @@ export function removeTemporaryDirectory(path: string): void {
   for (const signal of SIGNALS) process.off(signal, handleSignal);
 }
 
-/** A signal ends Node.js without an `exit` event. If the program has its own handler, that handler decides whether to exit. */
+/**
+ * A signal ends Node.js without an `exit` event. If the program has its own handler, that handler decides whether to
+ * exit.
+ */
 function handleSignal(signal: NodeJS.Signals): void {
   if (process.listenerCount(signal) > 1) return;
   removeAll();
   process.off(signal, handleSignal);
   process.kill(process.pid, signal);
-  // If this process is PID 1 of a container, the signal does not end it. It must still exit, because its data has been deleted.
+  // If this process is PID 1 of a container, the signal does not end it. It must still exit, because its data has been
+  // deleted.
   process.exit(128 + constants.signals[signal]);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Compacts a node's LSM tables on a separate thread, so that the node never waits for a compaction. Node.js ends the compaction
- * thread together with the node's thread, so nothing writes to the directory afterwards.
+ * Compacts a node's LSM tables on a separate thread, so that the node never waits for a compaction. Node.js ends the
+ * compaction thread together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
 import { getErrorMessage, getExhaustedResource } from '../lib/errors.ts';
@@ -13,8 +13,8 @@ const IDLE_TIMEOUT_MS = 30_000;
 export interface CompactionTask {
   readonly job: CompactionJob;
   /**
-   * The shared buffer that holds the node's injected disk faults (see `SharedHardwareFaults`), or undefined if faults cannot be
-   * injected.
+   * The shared buffer that holds the node's injected disk faults (see `SharedHardwareFaults`), or undefined if faults
+   * cannot be injected.
    */
   readonly diskFaults: SharedArrayBuffer | undefined;
 }

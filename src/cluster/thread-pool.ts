@@ -3,7 +3,8 @@ import type { Piscina } from 'piscina';
 import { resolvePackageFile } from './package-files.ts';
 
 /**
- * Starts a pool. Piscina is loaded on demand, because loading it would slow down every node's start, and most nodes need no pool.
+ * Starts a pool. Piscina is loaded on demand, because loading it would slow down every node's start, and most nodes
+ * need no pool.
  */
 export async function openPool<Job, Result>(
   worker: 'compaction' | 'seeds',

@@ -1,6 +1,6 @@
 /**
- * Controls the worker thread of a node. Pending calls reject when the thread exits, whereas plain comlink calls would never
- * settle.
+ * Controls the worker thread of a node. Pending calls reject when the thread exits, whereas plain comlink calls would
+ * never settle.
  */
 import * as comlink from 'comlink';
 import { clearTimeout, setTimeout } from 'node:timers';
@@ -32,8 +32,8 @@ export class WorkerHandle {
   readonly #control: comlink.Remote<WorkerControl>;
   readonly #ports: readonly MessagePort[];
   /**
-   * The functions that reject the pending calls when the thread exits. Racing each call against {@link exited} instead would keep
-   * every result in memory until the thread ends.
+   * The functions that reject the pending calls when the thread exits. Racing each call against {@link exited} instead
+   * would keep every result in memory until the thread ends.
    */
   readonly #pendingCalls = new Set<(error: OxideError) => void>();
   #exitReason = '';
@@ -63,11 +63,11 @@ export class WorkerHandle {
       workerData: config,
       transferList: [controlChannel.port2, reportChannel.port2],
       name: `node ${baseConfig.id}`,
-      // The thread runs compiled code and needs none of the process's flags. Some flags, such as `--input-type`, would even
-      // prevent it from starting.
+      // The thread runs compiled code and needs none of the process's flags. Some flags, such as `--input-type`, would
+      // even prevent it from starting.
       execArgv: isDebug ? ['--enable-source-maps'] : [],
-      // A thread's output must not reach the terminal. The output is read only after the thread has exited, since reading it
-      // would keep the process alive.
+      // A thread's output must not reach the terminal. The output is read only after the thread has exited, since
+      // reading it would keep the process alive.
       stdout: true,
       stderr: true,
     });

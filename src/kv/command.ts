@@ -3,8 +3,8 @@ import type { Budget } from './budget.ts';
 import type { Operation, OperationResult } from './operation.ts';
 
 /**
- * Makes a retried write take effect only once (thesis §6.3). The store remembers the response to every (id, seq) until the client
- * acknowledges it with `ackedBelow`.
+ * Makes a retried write take effect only once (thesis §6.3). The store remembers the response to every (id, seq) until
+ * the client acknowledges it with `ackedBelow`.
  */
 export interface CommandSession {
   readonly id: number;
@@ -23,9 +23,9 @@ export type Command =
       readonly budget?: Budget;
     }
   /**
-   * Opens a session. The leader generates a random id, so that no other client can guess the id, and a store that was restored
-   * from a backup does not reuse it. If `id` is undefined, the index of the entry is used. If the session table is full, the
-   * least recently used session is evicted.
+   * Opens a session. The leader generates a random id, so that no other client can guess the id, and a store that was
+   * restored from a backup does not reuse it. If `id` is undefined, the index of the entry is used. If the session
+   * table is full, the least recently used session is evicted.
    */
   | { readonly kind: 'openSession'; readonly id: number | undefined };
 

@@ -1,9 +1,9 @@
 /**
  * The format in which etcd stores its state in bbolt: rows of bytes, ordered by their keys.
  *
- * The row of a version has the revision as its key: `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a tombstone. The
- * row's value is the message `mvccpb.KeyValue`. The row of a lease has the lease id as its key, and the message `leasepb.Lease`
- * as its value.
+ * The row of a version has the revision as its key: `main` (eight bytes), `_`, `sub` (eight bytes), and `t` for a
+ * tombstone. The row's value is the message `mvccpb.KeyValue`. The row of a lease has the lease id as its key, and the
+ * message `leasepb.Lease` as its value.
  */
 import { bigInteger, latin1, natural, clampedInteger, struct } from '../lib/codec/schema.ts';
 import { throwBadRequest } from '../lib/errors.ts';
@@ -60,8 +60,8 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
 export function encodeVersionRow(version: Version, hasRegularLease = false): EtcdRow {
   const { key, revision, subRevision, lease } = version;
   const isTombstone = version.version === 0;
-  // A version outlives its lease, so a single-key lease is recognized by its id, which derives from this or an earlier revision
-  // (`Store.nextChangeId`). The margin allows for large transactions.
+  // A version outlives its lease, so a single-key lease is recognized by its id, which derives from this or an earlier
+  // revision (`Store.nextChangeId`). The margin allows for large transactions.
   const isSingleKeyLease =
     !hasRegularLease && lease < LOW_LEASE_ID_END && LOW_LEASE_ID_END - lease < 4096n * BigInt(revision + 256);
   return {
@@ -76,7 +76,10 @@ export function encodeLeaseRow(lease: EtcdLease): EtcdRow {
   return { key: encodeBigEndian(lease.id), value: LEASE.encode(lease) };
 }
 
-/** Returns the id that a single-key lease has in etcd. It is positive, since etcd 3.4 drops leases with negative ids at startup. */
+/**
+ * Returns the id that a single-key lease has in etcd. It is positive, since etcd 3.4 drops leases with negative ids at
+ * startup.
+ */
 export function toEtcdLeaseId(singleKeyLease: bigint): bigint {
   return BigInt.asIntN(64, -singleKeyLease);
 }

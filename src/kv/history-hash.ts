@@ -1,6 +1,6 @@
 /**
- * Computes the same hash of the history as etcd's `HashKV`. It is a CRC-32C over the rows as etcd stores them (etcd-rows.ts), so
- * a store can also be compared with an etcd cluster.
+ * Computes the same hash of the history as etcd's `HashKV`. It is a CRC-32C over the rows as etcd stores them
+ * (etcd-rows.ts), so a store can also be compared with an etcd cluster.
  */
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32c } from '../lib/crc32.ts';
@@ -34,8 +34,8 @@ export function* hashHistory(store: Store, revision: number): Steps<number | und
     return hasVersions;
   }
   yield* addVersions(store.changesInSteps(ALL_KEYS, compactedRevision, revision), revision);
-  // Of the versions at or before the compacted revision, etcd hashes only those that are still current at `revision`. The
-  // exception is a store without any key at `revision`: then etcd hashes all versions that survived the compaction.
+  // Of the versions at or before the compacted revision, etcd hashes only those that are still current at `revision`.
+  // The exception is a store without any key at `revision`: then etcd hashes all versions that survived the compaction.
   const hasKeys = yield* addVersions(store.scanInSteps(ALL_KEYS, revision), compactedRevision);
   if (!hasKeys && compactedRevision > 0) yield* addVersions(store.scanInSteps(ALL_KEYS, compactedRevision), revision);
   if (bytes > HASH_BYTES_MAX) return undefined;

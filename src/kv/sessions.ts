@@ -1,6 +1,6 @@
 /**
- * Client sessions ensure that a retried command is applied only once (Ongaro's thesis §6.3). The table is replicated state. Only
- * applied commands change it, so every replica has the same sessions in the same order.
+ * Client sessions ensure that a retried command is applied only once (Ongaro's thesis §6.3). The table is replicated
+ * state. Only applied commands change it, so every replica has the same sessions in the same order.
  */
 import { assert } from '../lib/assert.ts';
 import { InFlightMap } from '../lib/in-flight.ts';
@@ -10,22 +10,28 @@ import type { KeyValue, OperationResult, TxnStepResult } from './operation.ts';
 /** The maximum number of open sessions. Opening one more evicts the least recently used session. */
 export const SESSIONS_MAX = 10_000;
 /**
- * The maximum number of unacknowledged responses in a session. At the limit new commands fail with `sessionExpired`, and the
- * client opens another session.
+ * The maximum number of unacknowledged responses in a session. At the limit new commands fail with `sessionExpired`,
+ * and the client opens another session.
  */
 export const SESSION_RESPONSES_MAX = 4_096;
-/** The maximum size of the unacknowledged responses in a session. At this limit, too, new commands fail with `sessionExpired`. */
+/**
+ * The maximum size of the unacknowledged responses in a session. At this limit, too, new commands fail with
+ * `sessionExpired`.
+ */
 export const SESSION_RESPONSE_BYTES_MAX = 8_388_608;
 /** The maximum size of the responses in all sessions. Above it the least recently used sessions are evicted. */
 export const SESSIONS_BYTES_MAX = 67_108_864;
 
-/** The estimated memory overhead of a result, and of each key-value in it. The estimates must be the same on all replicas. */
+/**
+ * The estimated memory overhead of a result, and of each key-value in it. The estimates must be the same on all
+ * replicas.
+ */
 const RESULT_OVERHEAD_BYTES = 64;
 const KEY_VALUE_OVERHEAD_BYTES = 320;
 
 /**
- * The result of an applied operation. Only such results are stored, because `sessionExpired` and `sessionRejected` mean that the
- * command changed nothing.
+ * The result of an applied operation. Only such results are stored, because `sessionExpired` and `sessionRejected` mean
+ * that the command changed nothing.
  */
 export type SessionResponse = Extract<Result, { kind: 'done' }>;
 
@@ -69,11 +75,11 @@ export class SessionTable {
   }
 
   /**
-   * Checks whether a command is new or a retry. It also marks the session as recently used, and drops the responses that the
-   * command acknowledges.
+   * Checks whether a command is new or a retry. It also marks the session as recently used, and drops the responses
+   * that the command acknowledges.
    *
-   * @returns undefined for a new command, which the caller applies and then passes to {@link storeResponse}. Otherwise it returns
-   * the earlier response or a rejection, and the command must not be applied
+   * @returns undefined for a new command, which the caller applies and then passes to {@link storeResponse}. Otherwise
+   *   it returns the earlier response or a rejection, and the command must not be applied
    */
   admit(commandSession: CommandSession): Result | undefined {
     const session =
@@ -109,7 +115,11 @@ export class SessionTable {
     return this.#sessions.values();
   }
 
-  /** Adds a session from a snapshot. Sessions must be added in the snapshot's order. @returns false if the session is invalid */
+  /**
+   * Adds a session from a snapshot. Sessions must be added in the snapshot's order.
+   *
+   * @returns false if the session is invalid
+   */
   restore(state: SessionState): boolean {
     if (this.#sessions.has(state.id) || this.#sessions.size >= SESSIONS_MAX) return false;
     const session: Session = {
@@ -149,8 +159,8 @@ export class SessionTable {
 
   #acknowledge(session: Session, ackedBelow: number): void {
     const bytesBefore = session.bytes;
-    // The client chooses the sequence numbers and may leave huge gaps, so the loop must be bounded by the number of stored
-    // responses.
+    // The client chooses the sequence numbers and may leave huge gaps, so the loop must be bounded by the number of
+    // stored responses.
     if (ackedBelow - session.ackedBelow <= session.responses.size) {
       for (let seq = session.ackedBelow; seq < ackedBelow; seq++) dropResponse(session, seq);
     } else {

@@ -1,8 +1,8 @@
 /**
- * An incremental hash of a set, independent of order. Each element is hashed with two independent 32-bit hash functions, called
- * lanes A and B, and the results are summed per lane. A store hashes each of its changes once. Replicas with equal logs have
- * equal hashes, and different sets collide with a probability of 2^-64. The hash detects bugs, and does not protect against
- * values that were chosen to collide.
+ * An incremental hash of a set, independent of order. Each element is hashed with two independent 32-bit hash
+ * functions, called lanes A and B, and the results are summed per lane. A store hashes each of its changes once.
+ * Replicas with equal logs have equal hashes, and different sets collide with a probability of 2^-64. The hash detects
+ * bugs, and does not protect against values that were chosen to collide.
  */
 import { formatHex32 } from '../lib/bytes.ts';
 import type { Version } from '../storage/version-engine.ts';
@@ -50,6 +50,7 @@ export class SetHash {
 
   /**
    * The inverse of {@link toHex}.
+   *
    * @returns false if the text is invalid
    */
   restore(hex: string): boolean {
@@ -72,8 +73,8 @@ export class SetHash {
 }
 
 /*
- * The state of the MurmurHash3 (Appleby) of one element. It is in module variables, because returning a pair would allocate
- * memory for every element.
+ * The state of the MurmurHash3 (Appleby) of one element. It is in module variables, because returning a pair would
+ * allocate memory for every element.
  */
 let laneA = 0;
 let laneB = 0;
@@ -148,8 +149,8 @@ function copyToTextBuffer(text: string, start: number): number {
 }
 
 /**
- * Mixes one 32-bit word into both lanes. The lanes use different constants and rotations, so that a collision in one lane is not
- * also a collision in the other.
+ * Mixes one 32-bit word into both lanes. The lanes use different constants and rotations, so that a collision in one
+ * lane is not also a collision in the other.
  */
 function mix(word: number): void {
   laneA = mixLaneA(laneA, word);

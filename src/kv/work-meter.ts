@@ -1,6 +1,7 @@
 /**
- * Counts the work of all reads and writes of a store, in versions visited. Work is not measured in time, so that a simulation is
- * deterministic. It differs between replicas, so it must never affect a result; budget.ts counts what does.
+ * Counts the work of all reads and writes of a store, in versions visited. Work is not measured in time, so that a
+ * simulation is deterministic. It differs between replicas, so it must never affect a result; budget.ts counts what
+ * does.
  */
 import type { Version } from '../storage/version-engine.ts';
 
@@ -14,7 +15,10 @@ export const KEY_VALUE_HEAP_BYTES = 384;
 /** A read that yields whenever {@link WorkMeter.shouldPause} is true. node/read-queue.ts decides when it continues. */
 export type Steps<T> = Generator<undefined, T>;
 
-/** Thrown by a paused read whose revision was compacted, or whose iterator a snapshot has ended. The read must begin again. */
+/**
+ * Thrown by a paused read whose revision was compacted, or whose iterator a snapshot has ended. The read must begin
+ * again.
+ */
 export class StaleReadError extends Error {}
 
 export class WorkMeter {
@@ -48,7 +52,10 @@ export class WorkMeter {
     return this.shouldPause;
   }
 
-  /** Charges memory to the running read, and returns whether it holds too much. That is never so while an entry is applied. */
+  /**
+   * Charges memory to the running read, and returns whether it holds too much. That is never so while an entry is
+   * applied.
+   */
   hold(bytes: number): boolean {
     this.heldBytes += bytes;
     return this.heldBytes > this.heldBytesMax && this.pauseAtWork < Infinity;

@@ -5,7 +5,10 @@ export class AssertionError extends Error {
   override readonly name = 'AssertionError';
 }
 
-/** Throws an {@link AssertionError} unless `condition` holds. Check one condition per call, so that the message identifies it. */
+/**
+ * Throws an {@link AssertionError} unless `condition` holds. Check one condition per call, so that the message
+ * identifies it.
+ */
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }

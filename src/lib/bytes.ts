@@ -1,8 +1,9 @@
 /**
  * Conversions between bytes, text and integers.
  *
- * Keys and values are bytes. The store holds both as *latin-1 strings*, with one character per byte. JavaScript compares such
- * strings in byte order, a Map finds them by value, and a short one needs a fifth of the memory of a typed array.
+ * Keys and values are bytes. The store holds both as *latin-1 strings*, with one character per byte. JavaScript
+ * compares such strings in byte order, a Map finds them by value, and a short one needs a fifth of the memory of a
+ * typed array.
  */
 // oxlint-disable-next-line no-restricted-imports -- jsdom does not provide these classes as globals
 import { TextDecoder, TextEncoder } from 'node:util';
@@ -12,12 +13,15 @@ const encoder = new TextEncoder();
 const lossyDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /**
- * A byte array that occupies its whole ArrayBuffer. The type is written as an intersection, because TypeScript before 5.7 does
- * not support `Uint8Array<ArrayBuffer>`.
+ * A byte array that occupies its whole ArrayBuffer. The type is written as an intersection, because TypeScript before
+ * 5.7 does not support `Uint8Array<ArrayBuffer>`.
  */
 export type OwnedBytes = Uint8Array & { readonly buffer: ArrayBuffer };
 
-/** Returns whether a value is a `Uint8Array`, even from another realm. For example, jsdom has its own class of that name. */
+/**
+ * Returns whether a value is a `Uint8Array`, even from another realm. For example, jsdom has its own class of that
+ * name.
+ */
 export function isBytes(value: unknown): value is Uint8Array {
   return value instanceof Uint8Array || Object.prototype.toString.call(value) === '[object Uint8Array]';
 }
@@ -39,7 +43,10 @@ export function stripByteOrderMark(bytes: Uint8Array): Uint8Array {
   return bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf ? bytes.subarray(3) : bytes;
 }
 
-/** Decodes UTF-8 for display, replacing invalid bytes with U+FFFD. The result must be sanitized before it reaches a terminal. */
+/**
+ * Decodes UTF-8 for display, replacing invalid bytes with U+FFFD. The result must be sanitized before it reaches a
+ * terminal.
+ */
 export function decodeUtf8Lossy(bytes: Uint8Array): string {
   return lossyDecoder.decode(bytes);
 }
@@ -72,8 +79,8 @@ export function fromLatin1(text: string): Uint8Array {
 }
 
 /**
- * Returns the bytes in an ArrayBuffer that holds nothing else. Users can then transfer the buffer, and it keeps no other data
- * alive.
+ * Returns the bytes in an ArrayBuffer that holds nothing else. Users can then transfer the buffer, and it keeps no
+ * other data alive.
  */
 export function toOwnedBuffer(bytes: Uint8Array): Buffer {
   if (bytes.length === bytes.buffer.byteLength) return Buffer.from(bytes.buffer);
@@ -92,8 +99,8 @@ export function latin1ToOwnedBuffer(text: string): Buffer {
 /** Above this length, Buffer is faster than a loop. */
 const LOOP_CHARS_MAX = 256;
 /**
- * Matches a character above 0xff. This test is fast, because V8 knows without scanning that a string stored with one byte per
- * character cannot match. Testing that all characters are valid would scan the string, at 0.4 ms per megabyte.
+ * Matches a character above 0xff. This test is fast, because V8 knows without scanning that a string stored with one
+ * byte per character cannot match. Testing that all characters are valid would scan the string, at 0.4 ms per megabyte.
  */
 // oxlint-disable-next-line no-control-regex -- latin-1 includes the control characters
 const NON_LATIN1_CHARACTER = /[^\0-\xff]/;
@@ -142,7 +149,9 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
   return Buffer.compare(a, b) === 0;
 }
 
-/** Returns the smallest key that sorts after all keys with this prefix, or undefined if the prefix is empty or all 0xff. */
+/**
+ * Returns the smallest key that sorts after all keys with this prefix, or undefined if the prefix is empty or all 0xff.
+ */
 export function getPrefixEnd(prefix: string): string | undefined {
   for (let i = prefix.length - 1; i >= 0; i--) {
     const code = prefix.charCodeAt(i);
@@ -182,7 +191,9 @@ export function writeUint64(view: DataView, offset: number, value: number): void
   view.setUint32(offset + 4, Math.floor(value / TWO_POW_32), true);
 }
 
-/** The inverse of {@link writeUint64}. Untrusted bytes may yield an integer above 2^53 - 1, so callers must check it. */
+/**
+ * The inverse of {@link writeUint64}. Untrusted bytes may yield an integer above 2^53 - 1, so callers must check it.
+ */
 export function readUint64(view: DataView, offset: number): number {
   return view.getUint32(offset, true) + view.getUint32(offset + 4, true) * TWO_POW_32;
 }

@@ -1,7 +1,10 @@
 /** Computes CRC-32 eight bytes at a time ("slicing-by-8", Kounavis and Berry 2005). */
 import { at } from './assert.ts';
 
-/** Computes the checksum of `bytes[start..end)`. To continue a checksum, pass the checksum of the preceding bytes as `seed`. */
+/**
+ * Computes the checksum of `bytes[start..end)`. To continue a checksum, pass the checksum of the preceding bytes as
+ * `seed`.
+ */
 type Checksum = (bytes: Uint8Array, start?: number, end?: number, seed?: number) => number;
 
 /** @param polynomial the generator polynomial, bit-reversed so that its highest power is in the lowest bit */
@@ -32,8 +35,8 @@ function createChecksum(polynomial: number): Checksum {
 }
 
 /**
- * Computes the checksum of two concatenated byte strings from the checksum of each, in time logarithmic in the length. It
- * multiplies `first` by x^(8 * secondBytes), modulo the polynomial (Adler, `crc32_combine` of zlib).
+ * Computes the checksum of two concatenated byte strings from the checksum of each, in time logarithmic in the length.
+ * It multiplies `first` by x^(8 * secondBytes), modulo the polynomial (Adler, `crc32_combine` of zlib).
  *
  * @param secondBytes the length of the second byte string
  */

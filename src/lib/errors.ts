@@ -1,11 +1,11 @@
 /**
- * The error classes. A bug causes an assertion to fail (assert.ts), an expected failure is an `OxideError` with a code, and any
- * other error stops the node.
+ * The error classes. A bug causes an assertion to fail (assert.ts), an expected failure is an `OxideError` with a code,
+ * and any other error stops the node.
  */
 
 /**
- * The error codes of failed requests. Every code except `unknown` means that the request certainly had no effect. Nodes send a
- * code as its position in this list, so new codes must be appended.
+ * The error codes of failed requests. Every code except `unknown` means that the request certainly had no effect. Nodes
+ * send a code as its position in this list, so new codes must be appended.
  */
 export const ERROR_CODES = [
   'bad_request', // The request is malformed, has a wrong type, or contains invalid UTF-8.
@@ -36,18 +36,18 @@ export function isErrorCode(value: unknown): value is ErrorCode {
 }
 
 /**
- * An expected failure. Programs should check `code`, which is stable, and not the message, which may change. The codes are
- * explained in {@link ERROR_CODES}.
+ * An expected failure. Programs should check `code`, which is stable, and not the message, which may change. The codes
+ * are explained in {@link ERROR_CODES}.
  *
  * @example
- * import { OxideError } from 'oxide-kv/client';
+ *   import { OxideError } from 'oxide-kv/client';
  *
- * try {
- *   await client.set('color', 'green');
- * } catch (error) {
- *   if (error instanceof OxideError && error.code === 'unknown') console.log('The write may have been applied');
- *   else throw error;
- * }
+ *   try {
+ *     await client.set('color', 'green');
+ *   } catch (error) {
+ *     if (error instanceof OxideError && error.code === 'unknown') console.log('The write may have been applied');
+ *     else throw error;
+ *   }
  */
 export class OxideError extends Error {
   override readonly name = 'OxideError';
@@ -74,19 +74,24 @@ export function ignoreExpectedError(error: unknown): void {
   if (!(error instanceof OxideError)) throw error;
 }
 
-/** Stored data are invalid or inconsistent. The node stops, reports the file and offset, and leaves its files unchanged. */
+/**
+ * Stored data are invalid or inconsistent. The node stops, reports the file and offset, and leaves its files unchanged.
+ */
 export class CorruptionError extends Error {
   override readonly name = 'CorruptionError';
 }
 
 /**
- * A wrong checksum or broken framing proves that a file no longer contains the data that were written. This is the only error
- * after which a node may discard its data and fetch them again from its peers. That is safe because disks fail independently. In
- * contrast, invalid data with a valid checksum come from a bug, which may affect all nodes at once.
+ * A wrong checksum or broken framing proves that a file no longer contains the data that were written. This is the only
+ * error after which a node may discard its data and fetch them again from its peers. That is safe because disks fail
+ * independently. In contrast, invalid data with a valid checksum come from a bug, which may affect all nodes at once.
  */
 export class DiskDamageError extends CorruptionError {}
 
-/** The damaged file is a snapshot or an LSM state file. A running node has the state in memory, and can write the file again. */
+/**
+ * The damaged file is a snapshot or an LSM state file. A running node has the state in memory, and can write the file
+ * again.
+ */
 export class SnapshotDamageError extends DiskDamageError {}
 
 /** A resource that has run out. The disk is intact, and the operation may succeed later. */
@@ -112,7 +117,10 @@ export function getExhaustedResource(error: unknown): ExhaustedResource | undefi
     : RESOURCE_BY_ERROR_CODE.get(getErrorCode(error));
 }
 
-/** The error codes of file systems that do not support syncing a directory. Any other code means that the sync has failed. */
+/**
+ * The error codes of file systems that do not support syncing a directory. Any other code means that the sync has
+ * failed.
+ */
 export const SYNC_UNSUPPORTED_CODES: ReadonlySet<unknown> = new Set(['EINVAL', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS']);
 
 /** A file system operation failed. If a resource was exhausted, a retry may succeed. Any other failure is permanent. */
@@ -125,22 +133,22 @@ export class StorageError extends Error {
 }
 
 /**
- * A change to the files failed midway, and can be neither undone nor repeated. The data on disk are still intact. If the cause
- * was an exhausted resource, the node can continue after a restart.
+ * A change to the files failed midway, and can be neither undone nor repeated. The data on disk are still intact. If
+ * the cause was an exhausted resource, the node can continue after a restart.
  */
 export class IncompleteFileChangeError extends StorageError {}
 
 /**
- * Another replica has committed different entries at the same indexes, or a majority has reached a different state from the same
- * entries. Either side may be wrong, so this replica stops, and keeps its data.
+ * Another replica has committed different entries at the same indexes, or a majority has reached a different state from
+ * the same entries. Either side may be wrong, so this replica stops, and keeps its data.
  */
 export class CorruptionAlarmError extends Error {
   override readonly name = 'CorruptionAlarmError';
 }
 
 /**
- * Runs an operation that must not be retried. Any {@link StorageError} is rethrown without its cause, so that callers treat it as
- * permanent even if a resource was exhausted.
+ * Runs an operation that must not be retried. Any {@link StorageError} is rethrown without its cause, so that callers
+ * treat it as permanent even if a resource was exhausted.
  */
 export function runWithoutRetry<T>(run: () => T): T {
   try {
@@ -151,7 +159,8 @@ export function runWithoutRetry<T>(run: () => T): T {
 }
 
 /*
- * System errors are recognized by their fields, because a test runner may create them with an `Error` class from another realm.
+ * System errors are recognized by their fields, because a test runner may create them with an `Error` class from
+ * another realm.
  */
 
 /** Returns the `code` of any thrown value, such as `ENOENT`. */

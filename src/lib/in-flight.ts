@@ -1,9 +1,11 @@
 /**
- * A map from numbers to short-lived items, such as requests in flight. It is cheaper for the garbage collector than a Map.
+ * A map from numbers to short-lived items, such as requests in flight. It is cheaper for the garbage collector than a
+ * Map.
  *
- * When a Map rehashes, V8 links its old hash table to the new one. If an old table has reached the old generation of the heap,
- * this link keeps all later tables and their deleted items alive until the next major GC. Meanwhile, minor GCs waste time copying
- * those items. This class stores each key in a slot of a ring buffer instead, so a deleted item can be collected at once.
+ * When a Map rehashes, V8 links its old hash table to the new one. If an old table has reached the old generation of
+ * the heap, this link keeps all later tables and their deleted items alive until the next major GC. Meanwhile, minor
+ * GCs waste time copying those items. This class stores each key in a slot of a ring buffer instead, so a deleted item
+ * can be collected at once.
  */
 
 const SLOTS_MIN = 16;

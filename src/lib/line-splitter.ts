@@ -30,8 +30,8 @@ export class LineSplitter {
   }
 
   /**
-   * The bytes of the unfinished line. Read this only after {@link next} has returned undefined. Any later call of {@link next}
-   * may overwrite the bytes.
+   * The bytes of the unfinished line. Read this only after {@link next} has returned undefined. Any later call of
+   * {@link next} may overwrite the bytes.
    */
   get unfinishedLine(): Uint8Array {
     return this.#partialLine.subarray(0, this.#partialBytes);
@@ -46,8 +46,8 @@ export class LineSplitter {
   }
 
   /**
-   * Returns the next line without its LF or CR LF, or undefined if no line is complete. The next call may overwrite the returned
-   * bytes.
+   * Returns the next line without its LF or CR LF, or undefined if no line is complete. The next call may overwrite the
+   * returned bytes.
    */
   next(): Uint8Array | undefined {
     const end = this.#chunk.indexOf(LF, this.#offset);

@@ -2,8 +2,9 @@
 import { at } from './assert.ts';
 
 /**
- * If exactly one known word starts with `input`, returns that word. Otherwise returns the known word with the smallest edit
- * distance from `input`. Returns undefined if no word is close enough, which means within a third of the word's length.
+ * If exactly one known word starts with `input`, returns that word. Otherwise returns the known word with the smallest
+ * edit distance from `input`. Returns undefined if no word is close enough, which means within a third of the word's
+ * length.
  */
 export function findNearestWord(input: string, knownWords: readonly string[]): string | undefined {
   const completions = knownWords.filter((word) => input.length > 0 && word.startsWith(input));

@@ -32,7 +32,9 @@ export class NodeClock {
     return this.#baseLocalMs + (trueMs - this.#baseTrueMs) * this.#rate;
   }
 
-  /** Returns the true time at which the clock shows `localMs`, apart from rounding errors. Infinity maps to Infinity. */
+  /**
+   * Returns the true time at which the clock shows `localMs`, apart from rounding errors. Infinity maps to Infinity.
+   */
   toTrueTime(localMs: number): number {
     return this.#baseTrueMs + (localMs - this.#baseLocalMs) / this.#rate;
   }

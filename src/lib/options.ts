@@ -23,7 +23,10 @@ export function checkArgument<T>(callName: string, name: string, value: unknown,
   }
 }
 
-/** The options type of a method that takes no options. Without a check, JavaScript would silently ignore any that are passed. */
+/**
+ * The options type of a method that takes no options. Without a check, JavaScript would silently ignore any that are
+ * passed.
+ */
 export type NoOptions = Readonly<Record<string, never>>;
 
 /** @throws OxideError `bad_request` if any option is passed */
@@ -32,8 +35,8 @@ export function checkNoOptions(callName: string, options: NoOptions | undefined)
 }
 
 /**
- * Runs the argument checks of a call, and makes the stack trace of an error begin at the caller. V8 keeps only ten stack frames,
- * so the frames of the checks could otherwise push out those of the user's code.
+ * Runs the argument checks of a call, and makes the stack trace of an error begin at the caller. V8 keeps only ten
+ * stack frames, so the frames of the checks could otherwise push out those of the user's code.
  */
 export function runArgumentChecks<T>(check: () => T): T {
   try {
@@ -52,7 +55,8 @@ export function checkFunction(callName: string, run: unknown): void {
 }
 
 /**
- * Checks the options of a call such as `Cluster.start()`, since JavaScript can pass anything, and returns a copy of them.
+ * Checks the options of a call such as `Cluster.start()`, since JavaScript can pass anything, and returns a copy of
+ * them.
  *
  * @throws OxideError `bad_request` for the first option that is invalid or unknown
  */

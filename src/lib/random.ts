@@ -5,14 +5,15 @@
 import { at } from './assert.ts';
 
 /**
- * Randomness for delays and timeouts. Users can choose the same seed for several runs, so this source must not be used to
- * generate ids.
+ * Randomness for delays and timeouts. Users can choose the same seed for several runs, so this source must not be used
+ * to generate ids.
  */
 export type DelayRandomSource = Pick<Random, 'fraction'>;
 
 /**
- * Randomness for boot ids and request ids, which must never repeat. On a real node, this source does not depend on the user's
- * seed. In a simulation, it is derived from the seed of the simulation and the number of times that the node has started.
+ * Randomness for boot ids and request ids, which must never repeat. On a real node, this source does not depend on the
+ * user's seed. In a simulation, it is derived from the seed of the simulation and the number of times that the node has
+ * started.
  */
 export type IdRandomSource = Pick<Random, 'uint32' | 'peekedUint32'>;
 

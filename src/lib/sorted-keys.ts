@@ -1,12 +1,15 @@
 /**
- * An ordered set of keys in sorted chunks: an insert or a removal moves only the keys of one chunk. In a single sorted array,
- * each random insert into a million keys would move half of them.
+ * An ordered set of keys in sorted chunks: an insert or a removal moves only the keys of one chunk. In a single sorted
+ * array, each random insert into a million keys would move half of them.
  */
 import { assert, at } from './assert.ts';
 
 /** A chunk with more keys than this is split in two. */
 const CHUNK_KEYS_MAX = 512;
-/** Two adjacent chunks are merged if their total key count is at most this, so that removals do not leave many small chunks. */
+/**
+ * Two adjacent chunks are merged if their total key count is at most this, so that removals do not leave many small
+ * chunks.
+ */
 const MERGED_CHUNK_KEYS_MAX = 256;
 
 export class SortedKeys {
@@ -24,8 +27,8 @@ export class SortedKeys {
       this.#chunks.push([key]);
       return;
     }
-    // Keys often arrive in ascending order. If an append overfills the last chunk, only the new key moves to a new chunk, so that
-    // the old chunk stays full.
+    // Keys often arrive in ascending order. If an append overfills the last chunk, only the new key moves to a new
+    // chunk, so that the old chunk stays full.
     const isLastChunk = chunkIndex === this.#chunks.length - 1;
     const i = isLastChunk && at(chunk, chunk.length - 1) < key ? chunk.length : lowerBound(chunk, key);
     assert(chunk[i] !== key, 'The key is already in the set');
@@ -69,8 +72,8 @@ export class SortedKeys {
   }
 
   /**
-   * Yields the keys from `start` on, in order. The set may change during the iteration, and the iterator yields the keys that are
-   * present when it reaches them.
+   * Yields the keys from `start` on, in order. The set may change during the iteration, and the iterator yields the
+   * keys that are present when it reaches them.
    */
   *iterateFrom(start: string): IterableIterator<string> {
     let chunkIndex = this.#findChunk(start);

@@ -1,17 +1,22 @@
-/** Makes untrusted text safe for terminals, where it could otherwise move the cursor, fake links, or write to the clipboard. */
+/**
+ * Makes untrusted text safe for terminals, where it could otherwise move the cursor, fake links, or write to the
+ * clipboard.
+ */
 
 /*
  * These characters are unsafe: C0, DEL and C1; the Arabic letter mark; zero-width and bidi controls; line and paragraph
  * separators; invisible operators; the byte order mark; interlinear annotations; tag characters; and lone surrogates.
- * Joiners and variation selectors only change how the preceding character looks, and Persian, Hindi and emoji need them. They
- * are therefore safe after a character whose look they can change, and unsafe elsewhere, where they would be invisible.
+ * Joiners and variation selectors only change how the preceding character looks, and Persian, Hindi and emoji need
+ * them. They are therefore safe after a character whose look they can change, and unsafe elsewhere, where they would be
+ * invisible.
  */
 const UNSAFE_CHARACTER =
   // oxlint-disable-next-line no-control-regex -- matching control characters is the purpose
   /[\u0000-\u001f\u007f-\u009f\u00ad\u061c\u180e\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff\ufff9-\ufffb\u{e0000}-\u{e00ff}\u{e01f0}-\u{e0fff}]|(?:(?<![\p{L}\p{M}\p{S}])|(?<=\p{ASCII}))[\u200c\u200d]|(?:(?<![\p{L}\p{N}\p{P}\p{S}])|(?<=[A-Za-z]))\p{Variation_Selector}|\p{Surrogate}/gu;
 
 /**
- * Replaces each character that could control a terminal with a visible form: ESC with ␛, others like ⟨U+202E⟩. It is idempotent.
+ * Replaces each character that could control a terminal with a visible form: ESC with ␛, others like ⟨U+202E⟩. It is
+ * idempotent.
  */
 export function sanitize(text: string): string {
   return replaceUnsafe(text, (c) => {

@@ -1,11 +1,13 @@
 /**
- * Validators for untrusted values, such as arguments and results of `JSON.parse`. A validator returns the value with its type, or
- * throws an error that says what is wrong. lib/codec/schema.ts does the same for bytes.
+ * Validators for untrusted values, such as arguments and results of `JSON.parse`. A validator returns the value with
+ * its type, or throws an error that says what is wrong. lib/codec/schema.ts does the same for bytes.
  */
 import { CorruptionError } from './errors.ts';
 import { sanitize } from './text.ts';
 
-/** Returns the value if it is valid. Otherwise throws a CorruptionError, whose message refers to the value as `name`. */
+/**
+ * Returns the value if it is valid. Otherwise throws a CorruptionError, whose message refers to the value as `name`.
+ */
 export type Validator<T> = (value: unknown, name: string) => T;
 
 interface OptionalValidator<T> {
@@ -47,7 +49,10 @@ export function expectText(pattern: RegExp = /(?:)/): Validator<string> {
 export const expectBoolean: Validator<boolean> = (value, name) =>
   typeof value === 'boolean' ? value : throwValidationError(value, name, 'true or false');
 
-/** Returns whether a value is an `AbortSignal`, even from another realm. For example, jsdom has its own class of that name. */
+/**
+ * Returns whether a value is an `AbortSignal`, even from another realm. For example, jsdom has its own class of that
+ * name.
+ */
 export function isAbortSignal(value: unknown): value is AbortSignal {
   return Object.prototype.toString.call(value) === '[object AbortSignal]';
 }

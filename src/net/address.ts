@@ -43,8 +43,8 @@ export function isWildcardHost(host: string): boolean {
 }
 
 /**
- * Makes the address that a node has reported usable for connecting. If its host is a wildcard such as `0.0.0.0`, that host is
- * replaced by the host of `dialledEndpoint`, at which we reached the node.
+ * Makes the address that a node has reported usable for connecting. If its host is a wildcard such as `0.0.0.0`, that
+ * host is replaced by the host of `dialledEndpoint`, at which we reached the node.
  */
 export function resolveReportedAddress(dialledEndpoint: string, reportedText: string): string {
   const { isEtcd, address } = splitEndpoint(dialledEndpoint);
@@ -86,7 +86,10 @@ const CONNECT_FAILURES: ReadonlyMap<string, string> = new Map([
   ['ETIMEDOUT', 'no answer'],
 ]);
 
-/** Returns whether a connection was refused. For a host name with several addresses, Node.js reports one error per address. */
+/**
+ * Returns whether a connection was refused. For a host name with several addresses, Node.js reports one error per
+ * address.
+ */
 export function isConnectionRefused(error: unknown): boolean {
   return error instanceof AggregateError
     ? error.errors.some(isConnectionRefused)

@@ -4,8 +4,8 @@ import type { Certificates } from './tls.ts';
 
 const DAY_MS = 86_400_000;
 /**
- * How long before its expiry a certificate causes a warning. For a short-lived certificate, the period is capped at a fifth of
- * its lifetime.
+ * How long before its expiry a certificate causes a warning. For a short-lived certificate, the period is capped at a
+ * fifth of its lifetime.
  */
 const WARNING_PERIOD_MS = 14 * DAY_MS;
 

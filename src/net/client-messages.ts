@@ -1,7 +1,7 @@
 /**
- * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them for
- * sending between threads, and client-stream.ts for sending between processes. Client-only programs load this file, so it must
- * not import the Raft implementation.
+ * The messages between clients and nodes, which are lists of requests, replies and watch events. codec.ts encodes them
+ * for sending between threads, and client-stream.ts for sending between processes. Client-only programs load this file,
+ * so it must not import the Raft implementation.
  */
 import { type Schema, bytes, array, literalTrue, natural, optional, text, taggedUnion } from '../lib/codec/schema.ts';
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
@@ -48,8 +48,8 @@ export const request: Schema<Request> = taggedUnion(
 );
 
 /**
- * The schema of all replies except `status`. The schema of `status` is in codec.ts, because it needs imports from the Raft
- * implementation.
+ * The schema of all replies except `status`. The schema of `status` is in codec.ts, because it needs imports from the
+ * Raft implementation.
  */
 export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status' }>> = taggedUnion(
   {

@@ -1,7 +1,7 @@
 /**
- * The internal protocol between clients and nodes in different processes. Each connection carries one bidirectional streaming
- * gRPC call, `/oxide_kv.Clients/Stream`. The client sends the name of its cluster in a header, and a node of another cluster
- * rejects the call.
+ * The internal protocol between clients and nodes in different processes. Each connection carries one bidirectional
+ * streaming gRPC call, `/oxide_kv.Clients/Stream`. The client sends the name of its cluster in a header, and a node of
+ * another cluster rejects the call.
  */
 import { isErrorCode } from '../lib/errors.ts';
 import type { HeaderField } from './http2/frames.ts';
@@ -25,13 +25,13 @@ const MESSAGE_BYTES_TARGET = 1_048_576;
 /** A client's messages are smaller, so that a batch of valid requests stays below `LIMITS.messageItemsMax`. */
 const CLIENT_MESSAGE_BYTES_TARGET = 65_536;
 /**
- * An upper bound on the size of a message from a client: a message that is just below {@link MESSAGE_BYTES_TARGET}, plus one
- * request of the maximum size.
+ * An upper bound on the size of a message from a client: a message that is just below {@link MESSAGE_BYTES_TARGET},
+ * plus one request of the maximum size.
  */
 export const CLIENT_MESSAGE_BYTES_MAX: number = MESSAGE_BYTES_TARGET + 2 * LIMITS.requestBytesMax;
 /**
- * An upper bound on the size of a message from a node: a message that is just below {@link MESSAGE_BYTES_TARGET}, plus one result
- * of the maximum size.
+ * An upper bound on the size of a message from a node: a message that is just below {@link MESSAGE_BYTES_TARGET}, plus
+ * one result of the maximum size.
  */
 export const NODE_MESSAGE_BYTES_MAX: number = MESSAGE_BYTES_TARGET + 2 * LIMITS.resultBytesMax;
 const STATUS_CHARS_MAX = 1_048_576;
@@ -66,7 +66,9 @@ export function encodeNodeItems(items: readonly NodeItem<RemoteReply>[]): readon
   return encodeMessages(NODE_ITEMS_CODEC, items, MESSAGE_BYTES_TARGET);
 }
 
-/** Decodes a client's message without its prefix, or throws `bad_request`. The bytes must not be modified afterwards. */
+/**
+ * Decodes a client's message without its prefix, or throws `bad_request`. The bytes must not be modified afterwards.
+ */
 export function decodeClientItems(message: Uint8Array): readonly ClientItem[] {
   return CLIENT_ITEMS_CODEC.decode(message, LIMITS.messageItemsMax);
 }
@@ -106,8 +108,8 @@ export function createRejectionTrailers({ code, message }: ErrorReply): readonly
 }
 
 /**
- * Parses the error with which a node has rejected a call. Returns undefined if the call was not rejected, or if the server is not
- * an Oxide-KV node.
+ * Parses the error with which a node has rejected a call. Returns undefined if the call was not rejected, or if the
+ * server is not an Oxide-KV node.
  */
 export function parseRejection(fields: readonly HeaderField[]): ErrorReply | undefined {
   const code = fields.find(({ name }) => name === ERROR_CODE_HEADER)?.value;

@@ -1,6 +1,6 @@
 /**
- * The messages of etcd's API and of gRPC health checks. Names and field numbers are those of etcd 3.5 (`rpc.proto`, `kv.proto`,
- * `v3lock.proto` and `v3election.proto`). Requests or responses with identical fields share one message.
+ * The messages of etcd's API and of gRPC health checks. Names and field numbers are those of etcd 3.5 (`rpc.proto`,
+ * `kv.proto`, `v3lock.proto` and `v3election.proto`). Requests or responses with identical fields share one message.
  */
 import {
   type Schema,
@@ -25,8 +25,8 @@ import { message } from '../lib/codec/message.ts';
 import { TXN_OPERATIONS_MAX } from '../kv/operation.ts';
 
 /**
- * The maximum length of a list in a request. It is higher than etcd's own limits, so that a list that exceeds those limits can
- * still be decoded, and is rejected with etcd's error.
+ * The maximum length of a list in a request. It is higher than etcd's own limits, so that a list that exceeds those
+ * limits can still be decoded, and is rejected with etcd's error.
  */
 const ITEMS_MAX = 4_096;
 const stringField = text(65_536);

@@ -1,14 +1,14 @@
 /**
- * The table of injected link faults, which decides whether each frame is delivered, dropped or delayed. The table is in shared
- * memory, so that cutting a link takes effect at once, even while the thread of a node is paused.
+ * The table of injected link faults, which decides whether each frame is delivered, dropped or delayed. The table is in
+ * shared memory, so that cutting a link takes effect at once, even while the thread of a node is paused.
  */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
 
 /**
- * The highest node id that a table supports. It exceeds the size of any cluster, because the ids of removed nodes are not reused
- * right away.
+ * The highest node id that a table supports. It exceeds the size of any cluster, because the ids of removed nodes are
+ * not reused right away.
  */
 export const LINK_NODE_ID_MAX = 64;
 const CELLS_PER_LINK = 3;

@@ -1,7 +1,7 @@
 /**
- * Applies the faults of a {@link LinkFaultTable} to any transport, so that the faults have the same effect on MessagePorts and on
- * sockets. The envelopes of one `send` call form a frame, which is dropped or delayed as a whole. The underlying connection stays
- * open.
+ * Applies the faults of a {@link LinkFaultTable} to any transport, so that the faults have the same effect on
+ * MessagePorts and on sockets. The envelopes of one `send` call form a frame, which is dropped or delayed as a whole.
+ * The underlying connection stays open.
  */
 import type { Random } from '../lib/random.ts';
 import type { NodeId } from '../raft/entry.ts';
@@ -11,7 +11,8 @@ import { type TrafficCounters, NO_TRAFFIC } from './peer-traffic.ts';
 import type { Envelope, Transport } from './protocol.ts';
 
 /**
- * The maximum number of frames that are delayed at the same time. Further frames are lost, as in a router whose queue is full.
+ * The maximum number of frames that are delayed at the same time. Further frames are lost, as in a router whose queue
+ * is full.
  */
 const DELAYED_FRAMES_MAX = 4096;
 
@@ -27,7 +28,10 @@ interface FaultyTransportOptions {
 
 export class FaultyTransport implements Transport {
   readonly #options: FaultyTransportOptions;
-  /** For each peer that has ever connected: how often it has connected, and how many frames to that peer a fault has dropped. */
+  /**
+   * For each peer that has ever connected: how often it has connected, and how many frames to that peer a fault has
+   * dropped.
+   */
   readonly #peers: Map<NodeId, { connectionCount: number; droppedCount: number }> = new Map();
   #delayedCount = 0;
 
@@ -46,8 +50,8 @@ export class FaultyTransport implements Transport {
   }
 
   /**
-   * Records a new connection to a peer. Frames to that peer that are still being delayed are dropped, since the peer may have
-   * restarted.
+   * Records a new connection to a peer. Frames to that peer that are still being delayed are dropped, since the peer
+   * may have restarted.
    */
   handleConnected(id: NodeId): void {
     const peer = this.#peers.get(id) ?? { connectionCount: 0, droppedCount: 0 };

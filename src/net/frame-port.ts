@@ -11,12 +11,15 @@ export interface FramePort {
   close(): void;
 }
 
-/** Frames of at least this size are transferred to the other thread. Smaller frames are copied, which is faster for them. */
+/**
+ * Frames of at least this size are transferred to the other thread. Smaller frames are copied, which is faster for
+ * them.
+ */
 const TRANSFERRED_BYTES_MIN = 16 * 1024;
 
 /**
- * Sends a frame, which must fill its whole ArrayBuffer. The buffer may be transferred to the receiver, so the caller must not
- * read the frame again.
+ * Sends a frame, which must fill its whole ArrayBuffer. The buffer may be transferred to the receiver, so the caller
+ * must not read the frame again.
  */
 export function postFrame(port: Pick<FramePort, 'postMessage'>, frame: OwnedBytes): void {
   if (frame.length < TRANSFERRED_BYTES_MIN) port.postMessage(frame);

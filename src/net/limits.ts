@@ -6,7 +6,10 @@ import { decodeCommand } from '../kv/command-codec.ts';
 import type { Operation, Put, TxnStep } from '../kv/operation.ts';
 import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, createErrorReply } from './protocol.ts';
 
-/** Returns the error with which a request is rejected, or undefined if it is valid. Every replica can apply a valid request. */
+/**
+ * Returns the error with which a request is rejected, or undefined if it is valid. Every replica can apply a valid
+ * request.
+ */
 export function validateRequest(request: Request): ErrorReply | undefined {
   try {
     const problem = findExceededLimit(request);
@@ -17,7 +20,9 @@ export function validateRequest(request: Request): ErrorReply | undefined {
   }
 }
 
-/** Describes the limit that a request exceeds, if any. Throws a CorruptionError for a command that no client may send. */
+/**
+ * Describes the limit that a request exceeds, if any. Throws a CorruptionError for a command that no client may send.
+ */
 function findExceededLimit(request: Request): string | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {
@@ -78,7 +83,8 @@ function checkPutLimits({ key, value, onlyIf }: Put): string | undefined {
 }
 
 function checkRangeLimits(range: KeyRange): string | undefined {
-  // A range that begins right after a key starts at that key plus `\0`, so its start may exceed the key limit by one byte.
+  // A range that begins right after a key starts at that key plus `\0`, so its start may exceed the key limit by one
+  // byte.
   return checkSize('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 

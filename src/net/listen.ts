@@ -9,8 +9,8 @@ import { removePath } from '../storage/fs.ts';
 import { type Address, ListenError, isSocketPath } from './address.ts';
 
 /**
- * Listens on a port. The port stays open when a connection cannot be accepted, for example for lack of file descriptors. After a
- * failure, the function may be called again with the same server.
+ * Listens on a port. The port stays open when a connection cannot be accepted, for example for lack of file
+ * descriptors. After a failure, the function may be called again with the same server.
  *
  * @returns the bound port, which the system chooses if `port` is 0
  * @throws ListenError when the port cannot be opened
@@ -36,8 +36,8 @@ export async function listenOn(server: Server, { host, port }: Address, options:
 }
 
 /**
- * Removes the socket file that a killed server has left behind. A socket that still accepts connections is kept, and so is any
- * other kind of file.
+ * Removes the socket file that a killed server has left behind. A socket that still accepts connections is kept, and so
+ * is any other kind of file.
  */
 async function removeStaleSocket(path: string): Promise<void> {
   const socket = connect(path);
@@ -55,9 +55,9 @@ export interface PortReservation {
 /**
  * Reserves a port, so that no other cluster takes it, whether in this process or in another.
  *
- * The reservation does not listen on the TCP port, because users' scripts often treat an open port as a sign that the server is
- * ready. It binds the UDP port of the same number instead. Port 0 is the exception: the reservation listens on the TCP port that
- * the system chooses, which no script can know yet.
+ * The reservation does not listen on the TCP port, because users' scripts often treat an open port as a sign that the
+ * server is ready. It binds the UDP port of the same number instead. Port 0 is the exception: the reservation listens
+ * on the TCP port that the system chooses, which no script can know yet.
  *
  * @throws ListenError when the port is taken or reserved, or the system does not permit it
  */
@@ -82,7 +82,10 @@ export async function reservePort(address: Address): Promise<PortReservation> {
   }
 }
 
-/** Whether any port can be opened on a host. If so, a failure to listen concerns only its port, whatever its error code is. */
+/**
+ * Whether any port can be opened on a host. If so, a failure to listen concerns only its port, whatever its error code
+ * is.
+ */
 export async function canListenOn(host: string): Promise<boolean> {
   const reservation = await reservePort({ host, port: 0 }).catch(() => undefined);
   reservation?.release();
@@ -90,8 +93,8 @@ export async function canListenOn(host: string): Promise<boolean> {
 }
 
 /**
- * Checks that a TCP port can be bound, without listening on it. In Node.js, the only way to bind without listening is to make an
- * outgoing connection, so this function connects the port to itself.
+ * Checks that a TCP port can be bound, without listening on it. In Node.js, the only way to bind without listening is
+ * to make an outgoing connection, so this function connects the port to itself.
  */
 async function checkBindable(ip: string, port: number): Promise<void> {
   const socket = connect({ host: ip, port, localAddress: ip, localPort: port });

@@ -1,7 +1,7 @@
 /**
- * The wire format between the threads of a cluster. A frame is a MessagePack array of the envelopes of one `send` call, in which
- * log entries are opaque bytes. Frames may be lost, so no frame may depend on an earlier frame. That is why msgpackr's shared
- * record structures are not used.
+ * The wire format between the threads of a cluster. A frame is a MessagePack array of the envelopes of one `send` call,
+ * in which log entries are opaque bytes. Frames may be lost, so no frame may depend on an earlier frame. That is why
+ * msgpackr's shared record structures are not used.
  */
 // Unlike the package's main entry point, this one does not look for a native add-on.
 import { Packr, RESET_BUFFER_MODE } from 'msgpackr/pack';
@@ -19,7 +19,10 @@ const INITIAL_BUFFER_BYTES = 8192;
 const FRAME_ENCODING = compileTupleEncoding(array(envelope));
 const packr = new Packr({ useRecords: false });
 
-/** Encodes a frame into an ArrayBuffer of its own. Posting a view of msgpackr's reused buffer would copy that whole buffer. */
+/**
+ * Encodes a frame into an ArrayBuffer of its own. Posting a view of msgpackr's reused buffer would copy that whole
+ * buffer.
+ */
 export function packFrame(envelopes: readonly Envelope[]): OwnedBytes {
   const frame = new Uint8Array(packr.pack(FRAME_ENCODING.write(envelopes), RESET_BUFFER_MODE));
   if (frame.length > RETAINED_BUFFER_BYTES_MAX) packr.useBuffer(Buffer.allocUnsafeSlow(INITIAL_BUFFER_BYTES));
@@ -27,7 +30,8 @@ export function packFrame(envelopes: readonly Envelope[]): OwnedBytes {
 }
 
 /**
- * Decodes a frame and checks every field. Byte strings in the result are views of the frame, and keep only that frame alive.
+ * Decodes a frame and checks every field. Byte strings in the result are views of the frame, and keep only that frame
+ * alive.
  *
  * @returns undefined if any part of the frame is malformed
  */
@@ -43,8 +47,8 @@ export function unpackFrame(frame: unknown): readonly Envelope[] | undefined {
 }
 
 /**
- * Maps each allowed type byte to the size of the operand that follows it. The operand is either the value itself, or the length
- * of an array or a byte string.
+ * Maps each allowed type byte to the size of the operand that follows it. The operand is either the value itself, or
+ * the length of an array or a byte string.
  */
 const OPERAND_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
   0xc0: 0, // nil
@@ -67,9 +71,10 @@ const OPERAND_BYTES_BY_TYPE: Readonly<Record<number, number>> = {
 };
 
 /**
- * Returns whether the bytes are exactly one complete MessagePack value, and use only the types that the tuple encoding produces.
- * This check rejects msgpackr's extensions, which cannot be turned off with an option. The extensions are unsafe on untrusted
- * input, because they compile record definitions to code and let a short frame refer to one large value many times.
+ * Returns whether the bytes are exactly one complete MessagePack value, and use only the types that the tuple encoding
+ * produces. This check rejects msgpackr's extensions, which cannot be turned off with an option. The extensions are
+ * unsafe on untrusted input, because they compile record definitions to code and let a short frame refer to one large
+ * value many times.
  */
 function isPlainMessagePack(bytes: Uint8Array): boolean {
   let offset = 0;

@@ -1,6 +1,6 @@
 /**
- * The wire format between two processes. The envelopes of one `send` form one gRPC message. The message has a checksum, because
- * damaged data would otherwise reach the disk of the receiving node.
+ * The wire format between two processes. The envelopes of one `send` form one gRPC message. The message has a checksum,
+ * because damaged data would otherwise reach the disk of the receiving node.
  */
 import { crc32 } from '../storage/checksum.ts';
 import { isBytes } from '../lib/bytes.ts';
@@ -26,14 +26,14 @@ const BATCH_CODEC = createProtobufCodec(batch);
 /** The field number and wire type of the checksum. */
 const CHECKSUM_TAG = 0x08;
 /**
- * The checksum field is a one-byte tag and a varint. The varint is padded to five bytes, so that its space can be reserved before
- * its value is known.
+ * The checksum field is a one-byte tag and a varint. The varint is padded to five bytes, so that its space can be
+ * reserved before its value is known.
  */
 const CHECKSUM_BYTES = 6;
 
 /**
- * The maximum number of items in all lists of a message, since two bytes can make an object. The largest envelope has fewer than
- * half as many: it lists the keys of a lease, each of which takes more than 32 bytes of `RANGE_BYTES_MAX`.
+ * The maximum number of items in all lists of a message, since two bytes can make an object. The largest envelope has
+ * fewer than half as many: it lists the keys of a lease, each of which takes more than 32 bytes of `RANGE_BYTES_MAX`.
  */
 export const BATCH_ITEMS_MAX = 1_048_576;
 
@@ -58,8 +58,8 @@ export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
 }
 
 /**
- * Decodes a message that is given without its gRPC prefix. The caller must not modify `bytes` afterwards, because the decoded log
- * entries are views of `bytes`.
+ * Decodes a message that is given without its gRPC prefix. The caller must not modify `bytes` afterwards, because the
+ * decoded log entries are views of `bytes`.
  *
  * @returns undefined if the message is damaged or malformed
  */

@@ -1,7 +1,8 @@
 /**
- * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call, `/oxide_kv.Peers/Stream`. Each
- * side identifies itself in a handshake header, which holds its protocol version, its node id, a random id of its process, and
- * its software version. `oxide-kv proto` prints the message definitions for programs in other languages.
+ * The protocol between two nodes. Each connection carries one bidirectional streaming gRPC call,
+ * `/oxide_kv.Peers/Stream`. Each side identifies itself in a handshake header, which holds its protocol version, its
+ * node id, a random id of its process, and its software version. `oxide-kv proto` prints the message definitions for
+ * programs in other languages.
  */
 import type { Duplex } from 'node:stream';
 import { OxideError } from '../lib/errors.ts';
@@ -19,9 +20,9 @@ const QUEUE_BYTES_MAX = 64 * 1024 * 1024;
 /** The maximum size of a message. It is enough for the largest AppendEntries, or for a burst of forwarded requests. */
 const MESSAGE_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * The maximum size of a message until the peer has sent its `hello` (the first envelope on every connection), so that unknown
- * peers cannot exhaust the memory. A `hello` is far smaller than this limit, and no other envelope is accepted before the
- * `hello`.
+ * The maximum size of a message until the peer has sent its `hello` (the first envelope on every connection), so that
+ * unknown peers cannot exhaust the memory. A `hello` is far smaller than this limit, and no other envelope is accepted
+ * before the `hello`.
  */
 const HELLO_BYTES_MAX = 1024 * 1024;
 /** The time that the other end has to read the last messages before the socket is destroyed. */
@@ -48,7 +49,8 @@ export interface Handshake {
 
 interface PeerListener {
   /**
-   * Called once, before `onReceive`, with the handshake of the other end. `peer` is undefined if the other end is not a node.
+   * Called once, before `onReceive`, with the handshake of the other end. `peer` is undefined if the other end is not a
+   * node.
    *
    * @returns false to end the call
    */
@@ -132,12 +134,12 @@ export class PeerCall {
   }
 
   /**
-   * Closes the connection if the other end has sent nothing for too long. Call this method at regular intervals that are long
-   * enough for a healthy peer to send something.
+   * Closes the connection if the other end has sent nothing for too long. Call this method at regular intervals that
+   * are long enough for a healthy peer to send something.
    *
-   * After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. The timeout is measured in
-   * calls of this method rather than in elapsed time. Otherwise a healthy peer would look idle after a pause of this process,
-   * because its input would still be unread.
+   * After an outage TCP retransmits with a growing backoff, so reconnecting is faster than waiting. The timeout is
+   * measured in calls of this method rather than in elapsed time. Otherwise a healthy peer would look idle after a
+   * pause of this process, because its input would still be unread.
    */
   checkIdleTimeout(): void {
     const { bytesRead } = this.socket;
@@ -162,20 +164,24 @@ export class PeerCall {
   readonly #streamListener: StreamListener = {
     onHeaders: (fields) => this.#handleHandshake(parseHandshake(fields)),
     onData: (chunk) => {
-      // A node always sends its handshake before any message, so data without an earlier handshake does not come from a node.
+      // A node always sends its handshake before any message, so data without an earlier handshake does not come from a
+      // node.
       this.#handleHandshake(undefined);
       this.#handleData(chunk);
     },
     onEnd: () => this.end(),
     onClose: () => {
-      // Report that the other end is not a node only if it has sent something. A connection that closes before its first byte may
-      // still have come from a node.
+      // Report that the other end is not a node only if it has sent something. A connection that closes before its
+      // first byte may still have come from a node.
       if (!this.socket.destroyed && this.socket.bytesRead > 0) this.#handleHandshake(undefined);
       this.end();
     },
   };
 
-  /** Only the first invocation has an effect. Later header fields, such as the trailers of a server, contain no handshake. */
+  /**
+   * Only the first invocation has an effect. Later header fields, such as the trailers of a server, contain no
+   * handshake.
+   */
   #handleHandshake(peer: Handshake | undefined): void {
     if (this.#hasHandshake) return;
     this.#hasHandshake = true;
@@ -194,8 +200,8 @@ export class PeerCall {
   #handleMessage(message: Uint8Array): void {
     // Another connection may have replaced this one.
     if (this.#isEnded || this.socket.destroyed) return;
-    // The message is copied because the decoded log entries are long-lived views of it. Without the copy, they would keep the
-    // whole received buffer alive.
+    // The message is copied because the decoded log entries are long-lived views of it. Without the copy, they would
+    // keep the whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
     if (envelopes === undefined) return void this.socket.destroy();
     if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello)) {

@@ -1,6 +1,6 @@
 /**
- * Connections collect their output, so that one socket write carries all replies of a turn. A microtask does that write, but
- * cannot run while the node blocks its thread in a sync. So the node first calls {@link flushPendingWrites}.
+ * Connections collect their output, so that one socket write carries all replies of a turn. A microtask does that
+ * write, but cannot run while the node blocks its thread in a sync. So the node first calls {@link flushPendingWrites}.
  */
 const pendingWrites: Set<() => void> = new Set();
 

@@ -16,7 +16,9 @@ const CODE_BY_REASON: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
   ['leaseFull', 'too_large'],
 ]);
 
-/** Creates the error for a rejection, or for a result of the wrong kind. `action` names what failed, such as "write". */
+/**
+ * Creates the error for a rejection, or for a result of the wrong kind. `action` names what failed, such as "write".
+ */
 export function createRejectionError(result: QueryResult | OperationResult, action = 'read keys'): OxideError {
   if (result.kind !== 'rejected') {
     return new OxideError('unknown', `Cannot ${action}: the response is of kind "${result.kind}"`);

@@ -18,7 +18,9 @@ export function createWriteRequest(operation: Operation, session?: CommandSessio
   return { kind: 'write', command: encodeCommand({ kind: 'operation', operation, session }) };
 }
 
-/** Decodes the operation of a write, with its session. Returns undefined for other requests and for malformed commands. */
+/**
+ * Decodes the operation of a write, with its session. Returns undefined for other requests and for malformed commands.
+ */
 export function decodeWriteOperation(request: Request): Extract<Command, { readonly kind: 'operation' }> | undefined {
   if (request.kind !== 'write') return undefined;
   try {
@@ -41,9 +43,9 @@ export const NO_LEADER: ErrorReply = createErrorReply('unavailable', 'No leader 
 export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer in time');
 
 /**
- * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which the store
- * applies only once. A membership change or leadership transfer is not retried, because the retry would fail if the first attempt
- * had succeeded.
+ * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which
+ * the store applies only once. A membership change or leadership transfer is not retried, because the retry would fail
+ * if the first attempt had succeeded.
  */
 export function isRetryable(request: Request): boolean {
   if (request.kind === 'write') return hasSession(request.command) || isOpenSessionCommand(request.command);
@@ -61,16 +63,17 @@ export function isSerializable(request: LeaderRequest): boolean {
 }
 
 /**
- * Returns whether only the leader can serve a read accurately. This holds for the remaining TTL of a lease, because followers
- * start counting it down slightly later than the leader.
+ * Returns whether only the leader can serve a read accurately. This holds for the remaining TTL of a lease, because
+ * followers start counting it down slightly later than the leader.
  */
 export function isLeaderOnlyRead({ query }: ReadRequest): boolean {
   return query.kind === 'leaseTimeToLive';
 }
 
 /**
- * Returns whether a full store rejects a request. As in etcd, that holds for new leases and for puts, in either branch of a
- * transaction. A put that only renews a lock is accepted, and so is a new session, because a deletion may need one.
+ * Returns whether a full store rejects a request. As in etcd, that holds for new leases and for puts, in either branch
+ * of a transaction. A put that only renews a lock is accepted, and so is a new session, because a deletion may need
+ * one.
  */
 export function addsData(request: Request): boolean {
   const command = decodeWriteOperation(request);
@@ -110,8 +113,8 @@ export function getEffectName({ kind }: Request): 'write' | 'change' | undefined
 }
 
 /**
- * Returns the error to report when a client or a node gives up on a request. A rejection proves only that the rejected attempt
- * had no effect. If an earlier attempt may have taken effect, the error code is `unknown`.
+ * Returns the error to report when a client or a node gives up on a request. A rejection proves only that the rejected
+ * attempt had no effect. If an earlier attempt may have taken effect, the error code is `unknown`.
  */
 export function createFinalError(rejection: ErrorReply, request: Request, mayHaveTakenEffect: boolean): ErrorReply {
   const effect = getEffectName(request);

@@ -1,8 +1,8 @@
 /**
- * Secures the connections between nodes with a shared secret. It uses TLS with a pre-shared key (RFC 5489), so there are no
- * certificates to create or renew. Each end proves that it has the secret, and no third party can read, change or replay their
- * messages. Every connection has its own keys, so a secret that is stolen later cannot decrypt recorded traffic (forward
- * secrecy).
+ * Secures the connections between nodes with a shared secret. It uses TLS with a pre-shared key (RFC 5489), so there
+ * are no certificates to create or renew. Each end proves that it has the secret, and no third party can read, change
+ * or replay their messages. Every connection has its own keys, so a secret that is stolen later cannot decrypt recorded
+ * traffic (forward secrecy).
  */
 import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
@@ -12,14 +12,14 @@ import { getErrorCode } from '../lib/errors.ts';
 import type { Address } from './address.ts';
 
 /**
- * The minimum length of the secret. A shorter one could be brute-forced offline by an attacker who has posed as a node and
- * recorded the handshake.
+ * The minimum length of the secret. A shorter one could be brute-forced offline by an attacker who has posed as a node
+ * and recorded the handshake.
  */
 export const SECRET_BYTES_MIN = 32;
 
 /**
- * Session tickets are disabled to keep forward secrecy. A resumed session skips the key exchange, so a stolen ticket key could
- * decrypt it.
+ * Session tickets are disabled to keep forward secrecy. A resumed session skips the key exchange, so a stolen ticket
+ * key could decrypt it.
  */
 const TLS_OPTIONS = {
   secureOptions: constants.SSL_OP_NO_TICKET,
@@ -51,7 +51,10 @@ export class Secret {
     return connectTls(options, onReady);
   }
 
-  /** Runs the TLS handshake on an accepted connection, and calls `onReady` when the peer has proved that it has the secret. */
+  /**
+   * Runs the TLS handshake on an accepted connection, and calls `onReady` when the peer has proved that it has the
+   * secret.
+   */
   accept(socket: Socket, onReady: (tlsSocket: Socket) => void): Socket {
     const options = { isServer: true, secureContext: this.#context, pskCallback: () => this.#key };
     const tlsSocket = new TLSSocket(socket, options);
@@ -65,7 +68,10 @@ export function dial(address: Address, secret: Secret | undefined, onReady: () =
   return socket.setNoDelay(true).setKeepAlive(true);
 }
 
-/** Infers from a connection error what is wrong with the other end's secret. Returns undefined if the error has another cause. */
+/**
+ * Infers from a connection error what is wrong with the other end's secret. Returns undefined if the error has another
+ * cause.
+ */
 export function diagnoseSecretError(error: unknown): 'no secret' | 'another secret' | undefined {
   const code = String(getErrorCode(error));
   if (!code.startsWith('ERR_SSL_')) return undefined;

@@ -1,25 +1,27 @@
 /**
- * The sending side of a session (thesis §6.3), at a client or a node. It numbers the writes and tracks which are still pending.
+ * The sending side of a session (thesis §6.3), at a client or a node. It numbers the writes and tracks which are still
+ * pending.
  */
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
 
 /**
- * Ids at or above this value belong to the sessions of nodes (node/proxy-session.ts), and lower ids to the sessions of clients.
+ * Ids at or above this value belong to the sessions of nodes (node/proxy-session.ts), and lower ids to the sessions of
+ * clients.
  */
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 
 /**
- * The exclusive upper bound of clients' session ids. The ids have at most 14 digits, because clients written in Lua would round
- * longer numbers when they encode JSON.
+ * The exclusive upper bound of clients' session ids. The ids have at most 14 digits, because clients written in Lua
+ * would round longer numbers when they encode JSON.
  */
 export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
 
 /**
- * Generates the id of a new session, with at least 46 random bits. Ids must be hard to guess, because whoever knows an id can
- * write in that session. The store would then mistake the owner's next writes for retries, and acknowledge them without applying
- * them.
+ * Generates the id of a new session, with at least 46 random bits. Ids must be hard to guess, because whoever knows an
+ * id can write in that session. The store would then mistake the owner's next writes for retries, and acknowledge them
+ * without applying them.
  */
 export function generateSessionId(random: Pick<Random, 'uint32'>, owner: 'client' | 'node'): number {
   const bits = (random.uint32() >>> 12) * 2 ** 32 + random.uint32();
@@ -27,8 +29,8 @@ export function generateSessionId(random: Pick<Random, 'uint32'>, owner: 'client
 }
 
 /**
- * The maximum difference between the sequence numbers of the oldest and the newest pending write. The store keeps the results of
- * far more writes per session for deduplication.
+ * The maximum difference between the sequence numbers of the oldest and the newest pending write. The store keeps the
+ * results of far more writes per session for deduplication.
  */
 const WINDOW_SIZE = 1024;
 
@@ -44,7 +46,9 @@ export class Session {
     this.id = id;
   }
 
-  /** Allocates a sequence number, which is in use until {@link releaseSeq}. Returns undefined while the window is full. */
+  /**
+   * Allocates a sequence number, which is in use until {@link releaseSeq}. Returns undefined while the window is full.
+   */
   allocateSeq(): number | undefined {
     const seq = this.#nextSeq;
     if (seq >= this.#ackedBelow + WINDOW_SIZE) return undefined;
@@ -54,16 +58,16 @@ export class Session {
   }
 
   /**
-   * Creates the session fields to send with write `seq`. They are created anew for every attempt, so that `ackedBelow` is
-   * current.
+   * Creates the session fields to send with write `seq`. They are created anew for every attempt, so that `ackedBelow`
+   * is current.
    */
   createCommandSession(seq: number): CommandSession {
     return { id: this.id, seq, ackedBelow: this.#ackedBelow };
   }
 
   /**
-   * Marks a write as completed or abandoned. Once a later write has carried an `ackedBelow` above `seq`, the store rejects any
-   * delayed attempt of this write.
+   * Marks a write as completed or abandoned. Once a later write has carried an `ackedBelow` above `seq`, the store
+   * rejects any delayed attempt of this write.
    */
   releaseSeq(seq: number): void {
     assert(

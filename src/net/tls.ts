@@ -1,4 +1,6 @@
-/** TLS for clients. This module checks certificates, connects to a node with or without TLS, and explains TLS errors. */
+/**
+ * TLS for clients. This module checks certificates, connects to a node with or without TLS, and explains TLS errors.
+ */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';
@@ -18,7 +20,8 @@ export interface Certificates {
 /**
  * Checks that the certificates and the key are usable.
  *
- * @throws OxideError `bad_request` if a PEM text is invalid, or if the key does not belong to the first certificate of the chain
+ * @throws OxideError `bad_request` if a PEM text is invalid, or if the key does not belong to the first certificate of
+ *   the chain
  */
 export function checkCertificates({ ca, cert, key }: Certificates): void {
   if ((cert === undefined) !== (key === undefined)) {
@@ -32,8 +35,8 @@ export function checkCertificates({ ca, cert, key }: Certificates): void {
 }
 
 /**
- * Checks that the key belongs to the first certificate of the chain. OpenSSL checks this only if both have the same key type. If
- * the types differ, the port would open but every handshake would fail.
+ * Checks that the key belongs to the first certificate of the chain. OpenSSL checks this only if both have the same key
+ * type. If the types differ, the port would open but every handshake would fail.
  */
 function checkKeyMatchesCertificate(cert: string, key: string): void {
   const privateKey = createPrivateKey(key);
@@ -108,7 +111,8 @@ export function dial(
 ): Socket {
   const { host } = address;
   const tcpSocket = connect({ ...address, noDelay: true, keepAlive: true });
-  // SNI does not allow IP addresses. `ALPNProtocols` is set because Go servers speak HTTP/2 only if the client offers it.
+  // SNI does not allow IP addresses. `ALPNProtocols` is set because Go servers speak HTTP/2 only if the client offers
+  // it.
   const sniOptions = isIP(host) === 0 ? { servername: host } : {};
   const socket =
     certificates === undefined
@@ -128,8 +132,8 @@ function explainTlsError(error: Error, certificates: Certificates | undefined): 
       cause: error,
     });
   }
-  // A Go server without TLS closes the connection during the handshake. But so does a server that is stopping, so another attempt
-  // may succeed, and this is not a TlsError.
+  // A Go server without TLS closes the connection during the handshake. But so does a server that is stopping, so
+  // another attempt may succeed, and this is not a TlsError.
   const wasClosedInHandshake = error.message.includes('before secure TLS connection was established');
   return wasClosedInHandshake
     ? new Error('it closed the connection during the TLS handshake: does it speak TLS?', { cause: error })

@@ -30,8 +30,8 @@ export const truncatedText: Schema<string> = converted(
 export const confirmation: Schema<ReadConfirmation> = enumeration('none', 'index', 'lease');
 export const leaderHint: Schema<LeaderHint> = named('LeaderHint', struct({ id: natural(1), client: shortText }));
 /**
- * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. This is the only safe choice, because
- * every other code guarantees that the request had no effect.
+ * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. This is the only safe choice,
+ * because every other code guarantees that the request had no effect.
  */
 export const errorCode: Schema<ErrorCode> = converted(
   openEnumeration(...ERROR_CODES),

@@ -11,8 +11,8 @@ interface OpenWatch {
   /** The last revision that the client had received when the hold began; undefined while the watch is not held. */
   heldAfterRevision: number | undefined;
   /**
-   * The event that is withheld until the release. There is at most one, because the node sends no further event until the client
-   * requests more.
+   * The event that is withheld until the release. There is at most one, because the node sends no further event until
+   * the client requests more.
    */
   heldEvent: WatchEvent | undefined;
 }
@@ -49,9 +49,10 @@ export class WatchFaults {
   }
 
   /**
-   * `disconnect` ends all watches with `unavailable`, after which clients resume them. `hold` withholds changes from all watches,
-   * including those opened later, until `release`. A held watch is like one that has fallen behind in etcd: if the revision that
-   * it needs next is below `compactedRevision` at the release, it ends with the compaction error.
+   * `disconnect` ends all watches with `unavailable`, after which clients resume them. `hold` withholds changes from
+   * all watches, including those opened later, until `release`. A held watch is like one that has fallen behind in
+   * etcd: if the revision that it needs next is below `compactedRevision` at the release, it ends with the compaction
+   * error.
    */
   inject(fault: WatchFault, compactedRevision: number): void {
     if (fault !== 'disconnect') this.#isHolding = fault === 'hold';
@@ -89,8 +90,9 @@ export class WatchFaults {
     const { heldAfterRevision = Infinity, heldEvent, source } = watch;
     watch.heldAfterRevision = undefined;
     watch.heldEvent = undefined;
-    // The compaction error is raised here rather than by the node. After a compaction, the node can still serve as many recent
-    // changes as fit in memory. If the node did the check, the outcome would therefore depend on the size of the changes.
+    // The compaction error is raised here rather than by the node. After a compaction, the node can still serve as many
+    // recent changes as fit in memory. If the node did the check, the outcome would therefore depend on the size of the
+    // changes.
     if (heldAfterRevision + 1 < compactedRevision) {
       const revision = Math.max(source.revision, compactedRevision);
       this.#deliver(watch, { kind: 'rejected', reason: 'compacted', revision, compactedRevision });

@@ -1,10 +1,10 @@
 /**
- * Throttles writes while the storage engine's compactions fall behind, so that writes need not be rejected later. The allowed
- * rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write by a millisecond for
- * the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
+ * Throttles writes while the storage engine's compactions fall behind, so that writes need not be rejected later. The
+ * allowed rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write by
+ * a millisecond for the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
  *
- * Writes also wait while those that are not applied yet could use up the memory quota. They never wait for the whole log to be
- * applied, because the leader's own entries may keep that from ever happening.
+ * Writes also wait while those that are not applied yet could use up the memory quota. They never wait for the whole
+ * log to be applied, because the leader's own entries may keep that from ever happening.
  */
 import { TXN_TREE_OPERATIONS_MAX } from '../kv/operation.ts';
 import type { LogIndex } from '../raft/entry.ts';
@@ -28,7 +28,9 @@ export class BackPressure {
   #bytesPerMs = 0;
   /** The bytes applied since the last {@link update}. */
   #appliedBytes = 0;
-  /** The bytes that may be admitted now under pressure. It is negative after a write that was larger than the budget. */
+  /**
+   * The bytes that may be admitted now under pressure. It is negative after a write that was larger than the budget.
+   */
   #budgetBytes = 0;
   /** The memory that further writes may take. It is computed again once the entry at `#awaitedIndex` is applied. */
   #memoryBudgetBytes = Infinity;
@@ -45,7 +47,8 @@ export class BackPressure {
   /**
    * Updates the budget. Call it before reading {@link state}.
    *
-   * @param pressurePercent how far the engine's compactions are behind, from 0 (no throttling) to 100 (writes are rejected)
+   * @param pressurePercent how far the engine's compactions are behind, from 0 (no throttling) to 100 (writes are
+   *   rejected)
    */
   update(nowMs: number, pressurePercent: number): void {
     const elapsedMs = Math.max(0, nowMs - this.#lastUpdateMs);
@@ -64,14 +67,18 @@ export class BackPressure {
   /** @param spareBytes the unused memory quota at `appliedIndex` */
   updateMemoryBudget(spareBytes: number, appliedIndex: LogIndex, lastIndex: LogIndex, isLeader: boolean): void {
     if (isLeader && appliedIndex < this.#awaitedIndex) return;
-    // A follower has not counted the entries in its log. If it becomes leader, they must be applied before it admits a write.
+    // A follower has not counted the entries in its log. If it becomes leader, they must be applied before it admits a
+    // write.
     const unappliedBytes = appliedIndex === lastIndex ? 0 : isLeader ? this.#admittedBytes : Infinity;
     this.#memoryBudgetBytes = computeInFlightBytes(spareBytes) - unappliedBytes;
     this.#awaitedIndex = lastIndex;
     this.#admittedBytes = 0;
   }
 
-  /** In the state `paused`, writes wait. In the state `rejecting`, they are rejected, because the engine can take no more. */
+  /**
+   * In the state `paused`, writes wait. In the state `rejecting`, they are rejected, because the engine can take no
+   * more.
+   */
   get state(): 'open' | 'paused' | 'rejecting' {
     if (this.#memoryBudgetBytes <= 0) return 'paused';
     if (this.#pressurePercent <= 0) return 'open';

@@ -1,6 +1,6 @@
 /**
- * Writes backups of a node as etcd database files, with the same keys, revisions, history and leases. A backup contains the state
- * at the moment it began. The node writes it incrementally, and serves requests in between.
+ * Writes backups of a node as etcd database files, with the same keys, revisions, history and leases. A backup contains
+ * the state at the moment it began. The node writes it incrementally, and serves requests in between.
  */
 import { assert } from '../lib/assert.ts';
 import { encodeUtf8 } from '../lib/bytes.ts';
@@ -26,9 +26,9 @@ import type { Checkpoints } from './snapshot/checkpoints.ts';
 /** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
 export const BACKUPS_MAX = 4;
 /**
- * The number of generator steps in one call of `next`. Together the steps take about two milliseconds, during which heartbeats
- * and clients wait. The limit counts steps, because a time limit would also count the time during which the process was
- * descheduled.
+ * The number of generator steps in one call of `next`. Together the steps take about two milliseconds, during which
+ * heartbeats and clients wait. The limit counts steps, because a time limit would also count the time during which the
+ * process was descheduled.
  */
 const STEPS_PER_CALL = 2;
 const LEASES_PER_STEP = 1024;
@@ -77,8 +77,8 @@ export class Backups {
   #findRejection(): ErrorReply | undefined {
     const { raft, machine, catchUp } = this.#node;
     if (this.#closeError !== undefined) return this.#closeError;
-    // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A node that
-    // has lost data rejects the backup, because its state is incomplete.
+    // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A
+    // node that has lost data rejects the backup, because its state is incomplete.
     const reason = findExclusionReason(this.#node) ?? raft.abstainReason;
     if (reason !== undefined) return createErrorReply('unavailable', reason);
     const isReplaying = !catchUp.isDone && machine.appliedIndex < raft.log.commit;
@@ -143,7 +143,8 @@ class OpenBackup implements Backup {
 }
 
 /**
- * Generates a backup in steps of about a millisecond each. A step that only sorts data or plans the file layout yields undefined.
+ * Generates a backup in steps of about a millisecond each. A step that only sorts data or plans the file layout yields
+ * undefined.
  */
 function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, void> {
   const { machine, checkpoints } = node;
@@ -163,8 +164,8 @@ function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, v
 }
 
 /**
- * Collects the leases in the order of their keys in the file. A lease that was revoked after the backup began is written with a
- * remaining time of one second.
+ * Collects the leases in the order of their keys in the file. A lease that was revoked after the backup began is
+ * written with a remaining time of one second.
  */
 function* collectLeases(
   leases: readonly Lease[],
@@ -178,8 +179,8 @@ function* collectLeases(
     if (etcdLeases.length % LEASES_PER_STEP === 0) yield undefined;
   }
   const sortedLeases = yield* sortInSteps(etcdLeases, compareLeases);
-  // Duplicate ids are dropped. They can occur because a key with its own time to live gets a generated lease id in the backup,
-  // and a client may have chosen the same id.
+  // Duplicate ids are dropped. They can occur because a key with its own time to live gets a generated lease id in the
+  // backup, and a client may have chosen the same id.
   return sortedLeases.filter(({ id }, i) => id !== sortedLeases[i - 1]?.id);
 }
 
@@ -215,7 +216,9 @@ function* mapIterable<T, U>(items: Iterable<T>, transform: (item: T) => U): Iter
   for (const item of items) yield transform(item);
 }
 
-/** Returns the contents of the `meta` bucket: the configuration, the applied index, the term and the compacted revision. */
+/**
+ * Returns the contents of the `meta` bucket: the configuration, the applied index, the term and the compacted revision.
+ */
 function buildMetaKeyValues({ machine, raft }: BackupContext): readonly BoltKeyValue[] {
   const { compactedRevision } = machine.store;
   const { voters, learners } = raft.log.config;

@@ -5,9 +5,9 @@
  * boot.17.3.2868904731     the 17th boot, with the progress counter at 3 and the random number 2868904731
  * ```
  *
- * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy of the
- * directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically increments the counter in its
- * boot id, so that peers also detect a copy that was made since the last start.
+ * Peers record the newest boot id of a node, and require it in every later handshake. This lets them detect an old copy
+ * of the directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically
+ * increments the counter in its boot id, so that peers also detect a copy that was made since the last start.
  */
 import { defined } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
@@ -16,13 +16,13 @@ import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
 
 /**
- * The number of boot ids that a directory keeps. If the boot id that a peer has recorded is older than all of these, the peer
- * cannot check the directory, and accepts it.
+ * The number of boot ids that a directory keeps. If the boot id that a peer has recorded is older than all of these,
+ * the peer cannot check the directory, and accepts it.
  */
 const BOOT_IDS_MAX = 64;
 /**
- * The interval at which the progress counter is incremented. A copy of the directory that was made since the last increment is
- * not detected.
+ * The interval at which the progress counter is incremented. A copy of the directory that was made since the last
+ * increment is not detected.
  */
 const COUNTER_INTERVAL_MS = 300_000;
 const FILE_NAME_PATTERN = /^boot\.([1-9]\d{0,14})\.(\d{1,15})\.(\d{1,10})$/;
@@ -37,8 +37,8 @@ export class BootIds {
   #lastIncrement: { readonly atMs: number; readonly lastIndex: LogIndex } | undefined;
 
   /**
-   * Durably adds a new boot id. If the directory has its maximum number of boot ids, or no space for another file, the file of
-   * the oldest boot id is reused.
+   * Durably adds a new boot id. If the directory has its maximum number of boot ids, or no space for another file, the
+   * file of the oldest boot id is reused.
    *
    * @throws StorageError
    */
@@ -70,7 +70,8 @@ export class BootIds {
   }
 
   /**
-   * Returns whether {@link incrementCounter} should be called now. Call this method in every iteration of the node's event loop.
+   * Returns whether {@link incrementCounter} should be called now. Call this method in every iteration of the node's
+   * event loop.
    */
   shouldIncrementCounter(nowMs: number, lastIndex: LogIndex): boolean {
     this.#lastIncrement ??= { atMs: nowMs, lastIndex };
@@ -78,7 +79,8 @@ export class BootIds {
   }
 
   /**
-   * Increments the progress counter of the current boot id. The counter may have changed even if the method throws StorageError.
+   * Increments the progress counter of the current boot id. The counter may have changed even if the method throws
+   * StorageError.
    */
   incrementCounter(nowMs: number, lastIndex: LogIndex): void {
     const currentBootId = defined(this.all.at(-1), 'current boot id');
@@ -89,7 +91,10 @@ export class BootIds {
     this.#fs.syncDirectory(this.#directory);
   }
 
-  /** Creates the file of a boot id. If a resource is exhausted, the method returns false, or throws if `mustSucceed` is set. */
+  /**
+   * Creates the file of a boot id. If a resource is exhausted, the method returns false, or throws if `mustSucceed` is
+   * set.
+   */
   #tryCreateFile(bootId: BootId, mustSucceed: boolean): boolean {
     try {
       this.#fs.open(this.#getPath(bootId), 'create').close();

@@ -1,10 +1,10 @@
 /**
- * Sends heartbeats during long synchronous work that the node can neither postpone nor split. For example, one entry may delete
- * all keys, and completing a snapshot or a log segment takes several syncs in a row. Without heartbeats, the followers of a busy
- * leader would start an election, and the leader of busy followers would step down.
+ * Sends heartbeats during long synchronous work that the node can neither postpone nor split. For example, one entry
+ * may delete all keys, and completing a snapshot or a log segment takes several syncs in a row. Without heartbeats, the
+ * followers of a busy leader would start an election, and the leader of busy followers would step down.
  *
- * This module also tells the Raft core how long a computation took, because the followers are then busy with the same entry, and
- * may be unable to respond for as long.
+ * This module also tells the Raft core how long a computation took, because the followers are then busy with the same
+ * entry, and may be unable to respond for as long.
  */
 import { RAFT_CONFIG } from '../raft/config.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -24,7 +24,9 @@ export class BusyHeartbeat {
   readonly #node: BusyHeartbeatContext;
   /** The time at which `sendHeartbeats` last sent heartbeats. */
   #lastSentMs = -Infinity;
-  /** The time at which the current turn (one iteration of the node's event loop) began. Between turns, nothing is sent. */
+  /**
+   * The time at which the current turn (one iteration of the node's event loop) began. Between turns, nothing is sent.
+   */
   turnStartMs: number | undefined;
 
   constructor(node: BusyHeartbeatContext) {
@@ -36,8 +38,8 @@ export class BusyHeartbeat {
   }
 
   /**
-   * Call this before every sync, and every few milliseconds during long work. The heartbeats of a leader carry its commit index,
-   * so that the followers apply the same entries in parallel with the leader.
+   * Call this before every sync, and every few milliseconds during long work. The heartbeats of a leader carry its
+   * commit index, so that the followers apply the same entries in parallel with the leader.
    */
   sendHeartbeats(): void {
     if (this.turnStartMs === undefined) return;
@@ -51,8 +53,8 @@ export class BusyHeartbeat {
   }
 
   /**
-   * Call this after work that may have been long, with the time at which the work began. It tells the Raft core that the
-   * followers may need the same amount of time for the same work.
+   * Call this after work that may have been long, with the time at which the work began. It tells the Raft core that
+   * the followers may need the same amount of time for the same work.
    */
   finishWork(startMs: number): void {
     const { env, raft, nowMs: turnMs } = this.#node;

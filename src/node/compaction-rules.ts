@@ -1,13 +1,14 @@
 /**
- * The rules by which a leader compacts the history of the keys without being asked. They are tried in order, and the first one
- * that has a verdict decides. history-compaction.ts measures the state that they look at.
+ * The rules by which a leader compacts the history of the keys without being asked. They are tried in order, and the
+ * first one that has a verdict decides. history-compaction.ts measures the state that they look at.
  */
 
 /** The number of revisions that a store retains by default. */
 export const HISTORY_REVISIONS = 100_000;
 /**
- * The history may grow to `HISTORY_BYTES_MAX`, or to `HISTORY_RATIO_MAX` times the size of the data if that is more. The limit is
- * low because the memory engine keeps the history in the heap. It is just enough for {@link HISTORY_REVISIONS} small values.
+ * The history may grow to `HISTORY_BYTES_MAX`, or to `HISTORY_RATIO_MAX` times the size of the data if that is more.
+ * The limit is low because the memory engine keeps the history in the heap. It is just enough for
+ * {@link HISTORY_REVISIONS} small values.
  */
 export const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 export const HISTORY_RATIO_MAX = 1 / 4;
@@ -19,7 +20,10 @@ export interface HistoryState {
   readonly compactedRevision: number;
   /** The oldest revision to retain, once the history has too many revisions. */
   readonly oldestRetainedRevision: number | undefined;
-  /** The size of the replaced and deleted versions, and its limit. The limit shrinks with the free disk and heap, down to 0. */
+  /**
+   * The size of the replaced and deleted versions, and its limit. The limit shrinks with the free disk and heap, down
+   * to 0.
+   */
   readonly historyBytes: number;
   readonly historyBytesMax: number;
   /** The size of the keys that exist, measured in the same way as the history. */
@@ -38,7 +42,9 @@ export interface HistoryState {
   readonly findRevisionForSize: (historyBytes: number) => number;
 }
 
-/** A rule names the revision to compact to, forbids a compaction with `keep`, or leaves the decision to the later rules. */
+/**
+ * A rule names the revision to compact to, forbids a compaction with `keep`, or leaves the decision to the later rules.
+ */
 type Verdict = number | 'keep' | undefined;
 export type CompactionRule = (state: HistoryState) => Verdict;
 
@@ -64,8 +70,8 @@ export function chooseCompactionRevision(state: HistoryState, rules = COMPACTION
 }
 
 /**
- * A leader whose disk is full steps down if the others are a majority that can write (raft/leader-exhaustion.ts). One full disk
- * is then no reason to take the history from the whole cluster.
+ * A leader whose disk is full steps down if the others are a majority that can write (raft/leader-exhaustion.ts). One
+ * full disk is then no reason to take the history from the whole cluster.
  */
 function keepHistoryForSuccessor({ diskLevel, lacksWriteQuorum }: HistoryState): Verdict {
   return diskLevel === 'full' && !lacksWriteQuorum ? 'keep' : undefined;
@@ -95,8 +101,8 @@ function dropHistoryWithoutRoom({ revision, compactedRevision, historyBytes, his
 }
 
 /**
- * A compaction keeps the tombstones of its own revision, because a watch may begin there. After a large deletion they can fill
- * the disk, so a nearly full disk compacts one revision more.
+ * A compaction keeps the tombstones of its own revision, because a watch may begin there. After a large deletion they
+ * can fill the disk, so a nearly full disk compacts one revision more.
  */
 function dropTombstonesOnLowDisk({ compactedRevision, hasManyTombstones, diskLevel }: HistoryState): Verdict {
   return hasManyTombstones && diskLevel !== 'ok' ? compactedRevision + 1 : undefined;
@@ -107,7 +113,10 @@ function dropLargeDeletion({ largeDeletion }: HistoryState): Verdict {
   return largeDeletion?.isDue === true ? largeDeletion.revision : undefined;
 }
 
-/** A history above its limit is halved. A deletion takes no new memory, so until it is due it counts only in a full store. */
+/**
+ * A history above its limit is halved. A deletion takes no new memory, so until it is due it counts only in a full
+ * store.
+ */
 function limitBytes(state: HistoryState): Verdict {
   const { revision, historyBytes, historyBytesMax, isStoreFull, largeDeletion } = state;
   const graceBytes = isStoreFull ? 0 : (largeDeletion?.bytes ?? 0);

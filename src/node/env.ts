@@ -9,8 +9,8 @@ import type { FileSystem } from '../storage/fs.ts';
 import type { SafetyHooks } from './safety-hooks.ts';
 
 /**
- * The interfaces through which a node reaches the outside world. The simulator implements them too. A "turn" is one iteration of
- * the node's event loop.
+ * The interfaces through which a node reaches the outside world. The simulator implements them too. A "turn" is one
+ * iteration of the node's event loop.
  */
 export interface NodeEnv {
   readonly fs: FileSystem;
@@ -20,7 +20,10 @@ export interface NodeEnv {
   /** Generates election timeouts. */
   readonly random: DelayRandomSource;
   readonly ids: IdRandomSource;
-  /** Generates session ids, which clients must not be able to predict. Only a replayable run may derive them from a seed. */
+  /**
+   * Generates session ids, which clients must not be able to predict. Only a replayable run may derive them from a
+   * seed.
+   */
   readonly secureRandom: Pick<IdRandomSource, 'uint32'>;
   /** The monotonic clock. The node reads it again within a turn, because a slow disk may have blocked the thread. */
   readonly nowMs: () => number;
@@ -30,7 +33,10 @@ export interface NodeEnv {
   readonly flushReplies: () => void;
   /** Called within a turn when the set of peers has changed. It must not call back into the node. */
   readonly onPeerEndpointsChanged?: (endpoints: readonly PeerEndpoint[]) => void;
-  /** Returns one sentence for each current problem of the environment, such as an unreachable peer or an expiring certificate. */
+  /**
+   * Returns one sentence for each current problem of the environment, such as an unreachable peer or an expiring
+   * certificate.
+   */
   readonly listProblems?: () => readonly string[];
 }
 
@@ -43,21 +49,26 @@ export interface PeerEndpoint {
   readonly addedAtIndex: LogIndex;
 }
 
-/** The identity and settings of a node. Only timing and size settings may change between restarts on one data directory. */
+/**
+ * The identity and settings of a node. Only timing and size settings may change between restarts on one data directory.
+ */
 export interface NodeOptions {
   readonly id: NodeId;
   /**
-   * The initial voters of the cluster, or an empty list for a node that waits to be added. They are used only with a new data
-   * directory. After that, the log defines the members.
+   * The initial voters of the cluster, or an empty list for a node that waits to be added. They are used only with a
+   * new data directory. After that, the log defines the members.
    */
   readonly voters: readonly NodeId[];
-  /** The addresses of the voters. The addresses are written to the log, so that nodes that join later can find the voters. */
+  /**
+   * The addresses of the voters. The addresses are written to the log, so that nodes that join later can find the
+   * voters.
+   */
   readonly addresses?: ReadonlyMap<NodeId, string>;
   /** The client addresses of the members, so that a node can name those that it has not heard from since its start. */
   readonly clientAddresses?: ReadonlyMap<NodeId, string> | undefined;
   /**
-   * Whether a request to add a member must give an address (`needed`), must not give one (`none`), or may do either (`any`, the
-   * default).
+   * Whether a request to add a member must give an address (`needed`), must not give one (`none`), or may do either
+   * (`any`, the default).
    */
   readonly memberAddressPolicy?: 'needed' | 'none' | 'any';
   /** The name of the cluster. A peer that presents another name is rejected. */
@@ -71,39 +82,48 @@ export interface NodeOptions {
   readonly rules?: Rules;
   readonly safetyHooks?: SafetyHooks;
   /**
-   * Whether the initial member with the lowest id starts an election in a new cluster as soon as a majority is connected, instead
-   * of after an election timeout. Default false.
+   * Whether the initial member with the lowest id starts an election in a new cluster as soon as a majority is
+   * connected, instead of after an election timeout. Default false.
    */
   readonly shouldCampaignOnBootstrap?: boolean;
   /**
-   * How long a sole voter with an empty log waits before it elects itself. Such a node may have lost its data after the cluster
-   * has grown. The wait gives the other members time to connect and reject the node, so that it does not start a second cluster.
-   * The wait starts again when a peer reconnects after a rejection. Default 0.
+   * How long a sole voter with an empty log waits before it elects itself. Such a node may have lost its data after the
+   * cluster has grown. The wait gives the other members time to connect and reject the node, so that it does not start
+   * a second cluster. The wait starts again when a peer reconnects after a rejection. Default 0.
    */
   readonly soleVoterWaitMs?: number;
-  /** What the user can do if syncs are too slow for elections. If it is absent, as in simulations, they are not reported. */
+  /**
+   * What the user can do if syncs are too slow for elections. If it is absent, as in simulations, they are not
+   * reported.
+   */
   readonly slowDiskRemedy?: string;
   readonly requestTimeoutMs: number;
   /**
-   * A snapshot is normally saved after this many entries. It is saved later if the store is large, and sooner if the engine's
-   * memory is full.
+   * A snapshot is normally saved after this many entries. It is saved later if the store is large, and sooner if the
+   * engine's memory is full.
    */
   readonly snapshotEntries: number;
-  /** The number of entries before a snapshot that stay in the log, for followers that are slightly behind. Default 10,000. */
+  /**
+   * The number of entries before a snapshot that stay in the log, for followers that are slightly behind. Default
+   * 10,000.
+   */
   readonly trailingEntries?: number;
   /**
-   * The number of old revisions that the leader keeps when it compacts the history. It keeps fewer if the history gets too large.
-   * Default 100,000.
+   * The number of old revisions that the leader keeps when it compacts the history. It keeps fewer if the history gets
+   * too large. Default 100,000.
    */
   readonly historyRevisions?: number;
   /** A fixed size limit of the history. By default the limit depends on the size of the data and the free space. */
   readonly historyBytesMax?: number;
-  /** The share of each turn for reads, in versions visited (read-queue.ts). Default 8,192. Only tests and the fuzzer set it. */
+  /**
+   * The share of each turn for reads, in versions visited (read-queue.ts). Default 8,192. Only tests and the fuzzer set
+   * it.
+   */
   readonly readWorkPerTurn?: number | undefined;
   readonly segmentBytesMax?: number;
   /**
-   * The free space that client writes must leave for elections and other needs of the cluster, in addition to the space for a
-   * snapshot. Default 4 MiB. A value of 0 disables the check.
+   * The free space that client writes must leave for elections and other needs of the cluster, in addition to the space
+   * for a snapshot. Default 4 MiB. A value of 0 disables the check.
    */
   readonly reserveBytes?: number;
   /** The quota of the memory engine (memory-quota.ts). By default there is none. */

@@ -4,8 +4,8 @@ import type { Event, Role, VoteRejection } from '../raft/messages.ts';
 import type { RoleCause } from '../raft/role-cause.ts';
 
 /**
- * The verbosity level of an event. Level 0 is for user actions, level 1 for role changes, term changes and crashes, level 2 for
- * commits and truncations, and level 3 for pre-votes, rejections and dropped messages.
+ * The verbosity level of an event. Level 0 is for user actions, level 1 for role changes, term changes and crashes,
+ * level 2 for commits and truncations, and level 3 for pre-votes, rejections and dropped messages.
  */
 export type EventLevel = 0 | 1 | 2 | 3;
 
@@ -29,15 +29,17 @@ export type NodeEventDetail =
       readonly rejection: VoteRejection | undefined;
     }
   /**
-   * A pre-vote has timed out. `votes` lists the nodes that granted it. `needed` holds the required number of votes, and has two
-   * elements in a joint configuration.
+   * A pre-vote has timed out. `votes` lists the nodes that granted it. `needed` holds the required number of votes, and
+   * has two elements in a joint configuration.
    */
   | { readonly kind: 'noQuorum'; readonly votes: readonly number[]; readonly needed: readonly number[] }
   /** The leader has advanced its commit index. */
   | { readonly kind: 'commit'; readonly index: number }
   /** A follower has deleted the entries after `after`, which conflict with those of its leader. */
   | { readonly kind: 'truncate'; readonly after: number }
-  /** The configuration has changed. `outgoing` holds the old voters of a joint configuration, and is empty otherwise. */
+  /**
+   * The configuration has changed. `outgoing` holds the old voters of a joint configuration, and is empty otherwise.
+   */
   | {
       readonly kind: 'config';
       readonly index: number;
@@ -52,8 +54,8 @@ export type NodeEventDetail =
   | { readonly kind: 'snapshotSent'; readonly to: number; readonly index: number }
   | { readonly kind: 'snapshotInstalled'; readonly from: number; readonly index: number }
   /**
-   * The node has started from its directory. `hasLostData` is true if the node has quarantined damaged data, or lacks entries
-   * that it had acknowledged.
+   * The node has started from its directory. `hasLostData` is true if the node has quarantined damaged data, or lacks
+   * entries that it had acknowledged.
    */
   | {
       readonly kind: 'recover';
@@ -70,7 +72,10 @@ export type NodeEventDetail =
 
 export const NOTICE = { kind: 'notice' } as const;
 
-/** The first connection to a node's client port since the port was opened. It shows that another program uses the cluster. */
+/**
+ * The first connection to a node's client port since the port was opened. It shows that another program uses the
+ * cluster.
+ */
 export const FIRST_CLIENT_EVENT = { level: 2, kind: 'firstClient', text: 'accepts its first client' } as const;
 
 /** An event, both as data and as a sentence. The text is not sanitized. */
@@ -89,7 +94,9 @@ export interface EventSink {
   logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
-/** Once this many events are unread, only events of levels 0 and 1 are added, until the queue holds twice this number. */
+/**
+ * Once this many events are unread, only events of levels 0 and 1 are added, until the queue holds twice this number.
+ */
 const EVENTS_MAX = 512;
 
 /** A bounded queue of events, which drops the least important events first. */
@@ -135,8 +142,8 @@ const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
 };
 
 /**
- * Returns the level of an event of the Raft core. A membership change is more important on the leader, which reports it on behalf
- * of the whole cluster.
+ * Returns the level of an event of the Raft core. A membership change is more important on the leader, which reports it
+ * on behalf of the whole cluster.
  */
 export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
   if (event.kind === 'config' && isLeader) return 1;
@@ -145,8 +152,8 @@ export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
 }
 
 /**
- * Extracts the plain data of an event of the Raft core. The event's `reason` text, and the messages and maps that the event
- * refers to, are left out.
+ * Extracts the plain data of an event of the Raft core. The event's `reason` text, and the messages and maps that the
+ * event refers to, are left out.
  */
 export function toEventDetail(event: Event): NodeEventDetail {
   switch (event.kind) {
@@ -234,8 +241,8 @@ export function describeEvent(event: Event, isLeader: boolean): string {
 }
 
 /**
- * Formats a list of voters. An empty list occurs when the node's own vote is not durable yet, and is formatted as "it", meaning
- * the node itself.
+ * Formats a list of voters. An empty list occurs when the node's own vote is not durable yet, and is formatted as "it",
+ * meaning the node itself.
  */
 function formatNodeNames(ids: readonly number[]): string {
   return ids.length === 0 ? 'it' : ids.map((id) => `n${id}`).join(' ');

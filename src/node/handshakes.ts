@@ -1,12 +1,12 @@
 /**
- * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same storage engine,
- * and still has the newest state of its own data directory. A member that runs on a wiped directory, or on an old copy, has lost
- * its votes and acknowledgements. If such a member counted towards majorities under its old identity, committed entries could be
- * lost. It is therefore rejected until it is removed and added again.
+ * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same
+ * storage engine, and still has the newest state of its own data directory. A member that runs on a wiped directory, or
+ * on an old copy, has lost its votes and acknowledgements. If such a member counted towards majorities under its old
+ * identity, committed entries could be lost. It is therefore rejected until it is removed and added again.
  *
- * Non-members are accepted too. Such a node may be waiting to be added, or may be the leader of a newer configuration that this
- * node has not received yet (§6: servers accept entries from a leader that is not in their configuration). The Raft core counts
- * only members.
+ * Non-members are accepted too. Such a node may be waiting to be added, or may be the leader of a newer configuration
+ * that this node has not received yet (§6: servers accept entries from a leader that is not in their configuration).
+ * The Raft core counts only members.
  */
 import type { EngineKind, EnvelopeOf, BootId } from '../net/protocol.ts';
 import type { LogIndex, NodeId } from '../raft/entry.ts';
@@ -28,15 +28,17 @@ const NON_MEMBERS_MAX = 64;
 const HELLO_INTERVAL_MS_MAX = 200;
 /** The interval between hellos to a peer that is rejected, or that skips the handshake. */
 const REJECTED_HELLO_INTERVAL_MS = 1000;
-/** The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself. */
+/**
+ * The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself.
+ */
 const HELLO_ATTEMPTS_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
 const JOIN_REMEDY =
   'a node that joins needs an empty directory, an --id of its own, and --peers with the addresses of all initial members';
 
 /**
- * A duplicate is a second process that uses the id of a running peer. It is assumed to be gone if it has not connected for this
- * long.
+ * A duplicate is a second process that uses the id of a running peer. It is assumed to be gone if it has not connected
+ * for this long.
  */
 const DUPLICATE_TIMEOUT_MS = 10_000;
 
@@ -47,7 +49,10 @@ interface Peer {
   isAccepted: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasAcceptedOurHello: boolean;
-  /** Whether the peer has accepted a hello from this node since this node last started, perhaps on an earlier connection. */
+  /**
+   * Whether the peer has accepted a hello from this node since this node last started, perhaps on an earlier
+   * connection.
+   */
   knowsOurBootId: boolean;
   /** The peer's last accepted hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
@@ -57,7 +62,9 @@ interface Peer {
   helloAttempts: number;
   /** The reason why this node rejects the peer. It is empty if the peer is not rejected. */
   sentRejectionReason: string;
-  /** The last `sentRejectionReason` that was logged. Each reason is logged once, however often the connection breaks. */
+  /**
+   * The last `sentRejectionReason` that was logged. Each reason is logged once, however often the connection breaks.
+   */
   loggedSentRejectionReason: string;
   /** The message with which the peer has rejected this node. */
   receivedRejection: Rejection | undefined;
@@ -73,8 +80,8 @@ interface HelloResult {
   /** The rejection to send, or undefined if nothing is wrong. */
   readonly rejection: Rejection | undefined;
   /**
-   * Whether the peer's messages are accepted. Messages from a removed member are accepted, but the member also gets a rejection
-   * that tells it of its removal.
+   * Whether the peer's messages are accepted. Messages from a removed member are accepted, but the member also gets a
+   * rejection that tells it of its removal.
    */
   readonly isAccepted: boolean;
   /** Whether the rejection is new, and should be logged. */
@@ -127,8 +134,8 @@ export class Handshakes {
   /**
    * Sets the peers to the members of a configuration. A removed member stays a peer until its removal is committed.
    *
-   * @param previousConfig the previous configuration, if the new one is not committed. This node keeps its identity as a member
-   * until its own removal is committed, because the other members may need its log (thesis §4.2.2).
+   * @param previousConfig the previous configuration, if the new one is not committed. This node keeps its identity as
+   *   a member until its own removal is committed, because the other members may need its log (thesis §4.2.2).
    */
   setConfig(config: Config, index: LogIndex, isCommitted: boolean, previousConfig: Config = config): void {
     const { id: self } = this.#options;
@@ -139,8 +146,8 @@ export class Handshakes {
     const members = listMembers(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
       const addedAtIndex = config.addedAtIndex.get(id) ?? 0;
-      // A node that was removed and added again is a new member, and late messages from the old member must not count (see commit
-      // cecb5de8 of openraft).
+      // A node that was removed and added again is a new member, and late messages from the old member must not count
+      // (see commit cecb5de8 of openraft).
       if (this.#peers.get(id)?.addedAtIndex !== addedAtIndex) this.#resetPeer(id, addedAtIndex);
     }
     if (!isCommitted) return;
@@ -162,8 +169,8 @@ export class Handshakes {
   }
 
   /**
-   * Handles a message from a node that has not completed the handshake. That node may consider an earlier handshake still valid.
-   * If this node has used up its hello attempts, it therefore schedules one more hello.
+   * Handles a message from a node that has not completed the handshake. That node may consider an earlier handshake
+   * still valid. If this node has used up its hello attempts, it therefore schedules one more hello.
    */
   onSkippedHandshake(id: NodeId, nowMs: number): void {
     if (id === this.#options.id) return;
@@ -189,9 +196,9 @@ export class Handshakes {
   }
 
   /**
-   * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two nodes vote for each
-   * other. Otherwise the peer may have accepted only a delayed hello from an earlier boot, and this node's directory may have
-   * been wiped since. This node could then vote twice in one term (§5.2).
+   * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two nodes vote
+   * for each other. Otherwise the peer may have accepted only a delayed hello from an earlier boot, and this node's
+   * directory may have been wiped since. This node could then vote twice in one term (§5.2).
    */
   knowsOurBootId(id: NodeId): boolean {
     return this.#peers.get(id)?.knowsOurBootId ?? false;
@@ -215,7 +222,9 @@ export class Handshakes {
     return deadlineMs;
   }
 
-  /** Returns the peers that need a hello now, and schedules their next one. Hellos are resent until the peer responds. */
+  /**
+   * Returns the peers that need a hello now, and schedules their next one. Hellos are resent until the peer responds.
+   */
   takeDuePeers(nowMs: number): readonly NodeId[] {
     const duePeers: NodeId[] = [];
     for (const [id, peer] of this.#peers) {
@@ -259,8 +268,8 @@ export class Handshakes {
   }
 
   /**
-   * Reports a problem if so many voters have lost their data that the remaining voters are not a majority, and therefore cannot
-   * remove and re-add the wiped voters.
+   * Reports a problem if so many voters have lost their data that the remaining voters are not a majority, and
+   * therefore cannot remove and re-add the wiped voters.
    */
   #describeMajorityLoss(): readonly string[] {
     const { voters } = this.#config;
@@ -273,8 +282,8 @@ export class Handshakes {
   }
 
   /**
-   * Describes the first rejection between this node and a member, in either direction. It is undefined if there is none. A node
-   * that knows no members yet considers all peers.
+   * Describes the first rejection between this node and a member, in either direction. It is undefined if there is
+   * none. A node that knows no members yet considers all peers.
    */
   get firstRejectionText(): string | undefined {
     const { members } = this;
@@ -336,7 +345,8 @@ export class Handshakes {
   }
 
   /**
-   * Creates the rejection for a duplicate process that connects as a live peer, and tells whether the rejection should be logged.
+   * Creates the rejection for a duplicate process that connects as a live peer, and tells whether the rejection should
+   * be logged.
    */
   rejectDuplicate(
     id: NodeId,
@@ -361,15 +371,17 @@ export class Handshakes {
   }
 
   /**
-   * Whether a member rejects this node, because this node was removed or has lost its directory. A rejected node lacks committed
-   * entries and cannot win an election. It does not start elections, because they would only disrupt the other nodes (thesis
-   * §4.2.3).
+   * Whether a member rejects this node, because this node was removed or has lost its directory. A rejected node lacks
+   * committed entries and cannot win an election. It does not start elections, because they would only disrupt the
+   * other nodes (thesis §4.2.3).
    */
   get isRejected(): boolean {
     return this.receivedRejectionText !== undefined;
   }
 
-  /** A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count. */
+  /**
+   * A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count.
+   */
   get receivedRejectionText(): string | undefined {
     for (const [id, { isAccepted, receivedRejection }] of this.#peers) {
       if (isAccepted && receivedRejection !== undefined && receivedRejection.configIndex >= this.#configIndex) {
@@ -379,7 +391,9 @@ export class Handshakes {
     return undefined;
   }
 
-  /** Returns the reason to reject a hello, if there is one. Records the directory with which a member first connects. */
+  /**
+   * Returns the reason to reject a hello, if there is one. Records the directory with which a member first connects.
+   */
   #checkHello(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
@@ -398,8 +412,8 @@ export class Handshakes {
     }
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
-    // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the peer's
-    // directory is recorded later.
+    // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the
+    // peer's directory is recorded later.
     if (peer.addedAtIndex === undefined || hello.addedAtIndex > peer.addedAtIndex) return undefined;
     const { dataDirectoryId } = hello;
     const bootId = getCurrentBootId(hello);
@@ -411,15 +425,15 @@ export class Handshakes {
       recordedDirectory?.runId !== bootId.runId ||
       recordedDirectory.progressCounter !== bootId.progressCounter ||
       recordedDirectory.clientAddress !== clientAddress;
-    // Every voter has recorded on its own disk that it is an initial member, or at which index it was added. A wiped voter lacks
-    // that record, so it is recognized even on its first connection.
+    // Every voter has recorded on its own disk that it is an initial member, or at which index it was added. A wiped
+    // voter lacks that record, so it is recognized even on its first connection.
     const isWiped =
       peer.addedAtIndex === 0 ? !hello.initialMembers.includes(from) : hello.addedAtIndex < peer.addedAtIndex;
     if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
-    // The member was removed and added again, and this hello describes its former directory. Either the hello was delayed, or the
-    // old node has come back with all its data. The hello is accepted, but the directory is not recorded, because the member may
-    // still connect with its new directory. A new directory is recognized by its `addedAtIndex` of 0 and its empty
-    // `initialMembers`.
+    // The member was removed and added again, and this hello describes its former directory. Either the hello was
+    // delayed, or the old node has come back with all its data. The hello is accepted, but the directory is not
+    // recorded, because the member may still connect with its new directory. A new directory is recognized by its
+    // `addedAtIndex` of 0 and its empty `initialMembers`.
     const isFormerDirectory =
       hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
@@ -437,8 +451,8 @@ export class Handshakes {
   }
 
   /**
-   * Explains why a node with another engine is rejected. Of the two nodes, the one that is not a voter yet is told to change its
-   * engine.
+   * Explains why a node with another engine is rejected. Of the two nodes, the one that is not a voter yet is told to
+   * change its engine.
    */
   #describeWrongEngine(from: NodeId, { engine }: Hello): string {
     const { id, getEngineKind } = this.#options;

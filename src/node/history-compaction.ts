@@ -79,7 +79,9 @@ export class HistoryCompaction {
     return Math.max(this.#largeDeletion?.revision ?? 0, isNearLimit ? findMiddleRevision(store) : 0);
   }
 
-  /** Notices large deletions. Call it in every turn, also on a follower, which may lead when their compaction is due. */
+  /**
+   * Notices large deletions. Call it in every turn, also on a follower, which may lead when their compaction is due.
+   */
   trackDeletions(nowMs: number): void {
     const { revision, compactedRevision, liveBytes, keyCount, historyBytes } = this.#node.machine.store;
     const dataBytes = liveBytes + keyCount * OLD_VERSION_OVERHEAD_BYTES;
@@ -90,8 +92,8 @@ export class HistoryCompaction {
     const previous = this.#largeDeletion;
     if (previous !== undefined && previous.revision > compactedRevision) return;
 
-    // Forget what has been compacted. Right after a partial compaction, `historyBytes` is too rough to tell how much the later
-    // deletions have left.
+    // Forget what has been compacted. Right after a partial compaction, `historyBytes` is too rough to tell how much
+    // the later deletions have left.
     if (previous === undefined) {
       this.#deletedBytes = Math.min(this.#deletedBytes, historyBytes);
     } else {

@@ -1,8 +1,8 @@
 /**
  * Repairs a log that is corrupt in the middle, on a node with peers (Alagappan et al., "Protocol-Aware Recovery for
- * Consensus-Based Storage", FAST 2018). The part before the damage is kept, and the rest is quarantined. Before that, a file
- * records the end of the log and the last vote, so that the Raft core abstains from elections until peers have restored the lost
- * entries (rule `mustAbstain`).
+ * Consensus-Based Storage", FAST 2018). The part before the damage is kept, and the rest is quarantined. Before that, a
+ * file records the end of the log and the last vote, so that the Raft core abstains from elections until peers have
+ * restored the lost entries (rule `mustAbstain`).
  *
  * ```text
  * lost.json   {index?, term, lastTerm?, vote, segment?, offset?}   see `LossFile`; `index` is absent if the log's end is unknown
@@ -50,8 +50,8 @@ interface LossRecord {
 
 interface LossFile extends LossRecord {
   /**
-   * The location at which the log must be truncated, stored as `segment` and `offset`. It is undefined once the truncation is
-   * done.
+   * The location at which the log must be truncated, stored as `segment` and `offset`. It is undefined once the
+   * truncation is done.
    */
   readonly truncationPoint: TruncationPoint | undefined;
 }
@@ -69,8 +69,8 @@ export interface LogOptions {
   readonly directory: string;
   readonly segmentBytesMax?: number | undefined;
   /**
-   * Returns whether peers can restore entries that this node loses. `config` is the newest configuration in the undamaged part of
-   * the log, or undefined if there is none.
+   * Returns whether peers can restore entries that this node loses. `config` is the newest configuration in the
+   * undamaged part of the log, or undefined if there is none.
    */
   readonly canRestoreFromPeers: (config: Config | undefined) => boolean;
 }
@@ -103,8 +103,8 @@ export function openLog(options: LogOptions): OpenedLog {
 }
 
 /**
- * Moves the whole log to `damaged/` because the checkpoint that precedes the log is lost, and records the last vote and the end
- * of the log.
+ * Moves the whole log to `damaged/` because the checkpoint that precedes the log is lost, and records the last vote and
+ * the end of the log.
  *
  * @param onBegin a callback that runs before anything is changed
  * @returns false if peers could not restore the log, in which case nothing has changed
@@ -117,8 +117,8 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   const { replay } = replayAll(records, directory);
   if (!canRestoreFromPeers(findNewestConfig(replay))) return false;
   onBegin();
-  // The log was already quarantined before a crash. The empty log that was created afterwards must not replace the quarantined
-  // files.
+  // The log was already quarantined before a crash. The empty log that was created afterwards must not replace the
+  // quarantined files.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const lossRecord = createLossRecord(replay.entries.at(-1) ?? replay.base, replay.hardState, loss);
@@ -128,8 +128,8 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
 }
 
 /**
- * Compares the hard state from the log with the one in the loss record, and returns the newer one. The newest hard state may have
- * been in the lost part of the log.
+ * Compares the hard state from the log with the one in the loss record, and returns the newer one. The newest hard
+ * state may have been in the lost part of the log.
  */
 export function mergeHardState(loss: LossRecord, hardState: HardState): HardState {
   const { term } = loss.lostLog;
@@ -160,8 +160,8 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
 }
 
 /**
- * Determines how far the log reached before it was damaged, from the newest append among the intact records after the damage. If
- * there is no such append, the end is unknown.
+ * Determines how far the log reached before it was damaged, from the newest append among the intact records after the
+ * damage. If there is no such append, the end is unknown.
  */
 function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | undefined): LossRecord | undefined {
   const records = decodeAll(recordsAfter);
@@ -176,8 +176,9 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
 }
 
 /**
- * Describes the loss of a log that ended at `end`, where term 0 means that the term of the last entry is unknown. The result also
- * covers an earlier loss, unless that log had regained the lost entries: the earlier record stays on disk until the next start.
+ * Describes the loss of a log that ended at `end`, where term 0 means that the term of the last entry is unknown. The
+ * result also covers an earlier loss, unless that log had regained the lost entries: the earlier record stays on disk
+ * until the next start.
  */
 function createLossRecord(end: LogPosition, hardState: HardState, earlierLoss: LossRecord | undefined): LossRecord {
   const { term, vote } = earlierLoss === undefined ? hardState : mergeHardState(earlierLoss, hardState);

@@ -74,7 +74,9 @@ export function getLastIndex(replay: ReplayedLog): LogIndex {
   return replay.entries.at(-1)?.index ?? replay.base.index;
 }
 
-/** Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string. */
+/**
+ * Decodes a record, whose entries are views into `payload`. If the record is malformed, returns the reason as a string.
+ */
 export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | string {
   if (type === BASE_RECORD) {
     const baseRecord = BASE_CODEC.decodeIfValid(payload);
@@ -111,9 +113,9 @@ export function replayRecord(
   replay.hardState = record.hardState;
   const { after, entries } = record;
   if (entries === undefined) return undefined;
-  // If older segments were removed, the remaining log begins at this record. A later record can move the beginning further back,
-  // if it replaces entries that were in the removed segments. In both cases the term of the new base is unknown, and the newest
-  // snapshot must cover everything up to the base.
+  // If older segments were removed, the remaining log begins at this record. A later record can move the beginning
+  // further back, if it replaces entries that were in the removed segments. In both cases the term of the new base is
+  // unknown, and the newest snapshot must cover everything up to the base.
   const isLogStartKnown = replay.entries.length > 0 || after <= replay.base.index;
   if (!isLogStartKnown || (replay.base.term === 0 && after < replay.base.index)) {
     replay.base = { index: after, term: 0 };
@@ -157,7 +159,10 @@ export function replayAll(
   return { replay, lastIndexBySegment };
 }
 
-/** Resets the log to an empty log that begins after `base`. If `keepLog` is set, a log that already reaches `base` is kept. */
+/**
+ * Resets the log to an empty log that begins after `base`. If `keepLog` is set, a log that already reaches `base` is
+ * kept.
+ */
 function replayBaseRecord(replay: ReplayedLog, base: LogPosition, keepLog: boolean): void {
   // The last index of an empty log is that of its base.
   if (keepLog && getLastIndex(replay) >= base.index) return;

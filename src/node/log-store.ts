@@ -1,6 +1,6 @@
 /**
- * Stores the log of a replica on disk. It turns the writes of the Raft core into records of the write-ahead log (log-replay.ts),
- * reads them back after a restart, and removes segments that a checkpoint covers.
+ * Stores the log of a replica on disk. It turns the writes of the Raft core into records of the write-ahead log
+ * (log-replay.ts), reads them back after a restart, and removes segments that a checkpoint covers.
  */
 import { assert } from '../lib/assert.ts';
 import { CorruptionError, DiskDamageError } from '../lib/errors.ts';
@@ -28,7 +28,10 @@ export interface RecoveredLog {
   readonly entries: readonly Entry[];
   /** The torn write at the end of the log, which recovery has removed. */
   readonly tornWrite: WalTruncation | undefined;
-  /** The lost part of the log, which this node may have acknowledged. While it is set, the Raft core abstains from elections. */
+  /**
+   * The lost part of the log, which this node may have acknowledged. While it is set, the Raft core abstains from
+   * elections.
+   */
   readonly lostLog: LostLog | undefined;
   /** The reason why recovery truncated a damaged log, or undefined if it did not. */
   readonly damageReason: string | undefined;
@@ -38,16 +41,16 @@ interface LogStoreOptions extends LogOptions {
   /** The checkpoints of the state machine. The newest one covers the log up to `position`. */
   readonly checkpoints: Pick<Checkpoints, 'position'>;
   /**
-   * Whether a newer checkpoint may have been skipped because its checksum failed. A gap between the loaded checkpoint and the
-   * start of the log is then reported as disk damage.
+   * Whether a newer checkpoint may have been skipped because its checksum failed. A gap between the loaded checkpoint
+   * and the start of the log is then reported as disk damage.
    */
   readonly mayHaveLostCheckpoint?: boolean;
   readonly safetyHooks: Pick<SafetyHooks, 'getLastIndexAfterReplay'>;
 }
 
 /**
- * The number of segments deleted per turn (event loop iteration) is limited, because each deletion syncs the directory, which
- * takes 100 ms on a busy disk.
+ * The number of segments deleted per turn (event loop iteration) is limited, because each deletion syncs the directory,
+ * which takes 100 ms on a busy disk.
  */
 const SEGMENTS_REMOVED_PER_TURN_MAX = 1;
 
@@ -57,8 +60,8 @@ export class LogStore {
   readonly #wal: Readonly<Wal>;
   readonly #checkpoints: Pick<Checkpoints, 'position'>;
   /**
-   * The highest log index in each segment. Segments without a record are absent. A segment may be deleted once its highest index
-   * is compacted.
+   * The highest log index in each segment. Segments without a record are absent. A segment may be deleted once its
+   * highest index is compacted.
    */
   readonly #lastIndexBySegment: Map<number, LogIndex>;
   #hardState: HardState;
@@ -82,7 +85,8 @@ export class LogStore {
   /**
    * Opens the log below `directory`.
    *
-   * @throws CorruptionError when durable records are damaged and peers cannot restore them, or when the log does not continue the checkpoint
+   * @throws CorruptionError when durable records are damaged and peers cannot restore them, or when the log does not
+   *   continue the checkpoint
    */
   static open(options: LogStoreOptions): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const openedLog = openLog(options);
@@ -106,8 +110,8 @@ export class LogStore {
     const hasNewHardState = hardState !== replay.hardState;
     replay.hardState = hardState;
     const store = new LogStore(options, wal, hardState, lastIndexBySegment);
-    // If the log was dropped, a base record marks that later entries follow the checkpoint and not the dropped entries. The
-    // record also persists a hard state that was taken from the loss record.
+    // If the log was dropped, a base record marks that later entries follow the checkpoint and not the dropped entries.
+    // The record also persists a hard state that was taken from the loss record.
     if (!continuesCheckpoint || hasNewHardState) store.#appendBaseRecord(checkpoints.position, continuesCheckpoint);
     wal.sync();
     const lastPosition = replay.entries.at(-1) ?? replay.base;
@@ -143,9 +147,9 @@ export class LogStore {
   }
 
   /**
-   * Appends one write of the Raft core. If the write contains a snapshot, the snapshot must already be installed. The write is
-   * durable after {@link sync}. If the call fails because a resource is exhausted ({@link hasFailed} is false), the same write
-   * may be retried.
+   * Appends one write of the Raft core. If the write contains a snapshot, the snapshot must already be installed. The
+   * write is durable after {@link sync}. If the call fails because a resource is exhausted ({@link hasFailed} is
+   * false), the same write may be retried.
    *
    * @param segmentBytesMax the next segment begins at this size, or earlier if the log's own limit is lower
    */
@@ -155,8 +159,8 @@ export class LogStore {
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
     }
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
-    // Every segment but the first must begin with a base record. The current segment may have no record yet, because it is
-    // new, or because a write failed or the node crashed right after the segment's header was written.
+    // Every segment but the first must begin with a base record. The current segment may have no record yet, because it
+    // is new, or because a write failed or the node crashed right after the segment's header was written.
     const { currentSegment, firstSegment } = this.#wal;
     if (currentSegment > firstSegment && !this.#lastIndexBySegment.has(currentSegment)) {
       this.#appendBaseRecord(write.snapshot?.position ?? this.#checkpoints.position, true);
@@ -171,13 +175,13 @@ export class LogStore {
   }
 
   /**
-   * Deletes the segments that have no entry after `index`. A checkpoint must cover `index`. One segment is deleted now, and
-   * {@link removeNextSegment} deletes the rest.
+   * Deletes the segments that have no entry after `index`. A checkpoint must cover `index`. One segment is deleted now,
+   * and {@link removeNextSegment} deletes the rest.
    */
   compact(index: LogIndex): void {
     assert(index <= this.#checkpoints.position.index, 'A checkpoint must cover the compacted entries');
-    // The newest segment that has a record is always kept, because its last record holds the current term and vote. That is the
-    // previous segment if the current one is still empty.
+    // The newest segment that has a record is always kept, because its last record holds the current term and vote.
+    // That is the previous segment if the current one is still empty.
     this.#firstKeptSegment = Math.max(0, ...this.#lastIndexBySegment.keys());
     for (const [segment, lastIndex] of this.#lastIndexBySegment) {
       if (lastIndex > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
@@ -239,7 +243,8 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
 /**
  * Drops the entries that the snapshot covers.
  *
- * @param options.isIncomplete whether records were lost. Entries that the lost records had overwritten may then have reappeared.
+ * @param options.isIncomplete whether records were lost. Entries that the lost records had overwritten may then have
+ *   reappeared.
  * @returns false if the log does not continue the snapshot, in which case the log is reset to begin at the snapshot
  */
 function trimToCheckpoint(
@@ -254,9 +259,9 @@ function trimToCheckpoint(
     );
   }
   const entryAtSnapshot = replay.entries[snapshot.index - replay.base.index - 1];
-  // The term of the base is unknown if the base's segment was deleted. If records were lost too, the base may be an overwritten
-  // entry. It is then trusted only if it was committed, because there is only one committed entry at each index (State Machine
-  // Safety, Figure 3).
+  // The term of the base is unknown if the base's segment was deleted. If records were lost too, the base may be an
+  // overwritten entry. It is then trusted only if it was committed, because there is only one committed entry at each
+  // index (State Machine Safety, Figure 3).
   const isBaseTrusted =
     !isIncomplete || replay.base.term === snapshot.term || replay.hardState.commit >= snapshot.index;
   const continuesSnapshot =

@@ -1,6 +1,6 @@
 /**
- * Writes and syncs what the Raft core asks for, and tells the core when it is durable. While the disk or another resource is
- * exhausted (disk-quota.ts), the writes wait in order, and are retried. A failed sync is never retried.
+ * Writes and syncs what the Raft core asks for, and tells the core when it is durable. While the disk or another
+ * resource is exhausted (disk-quota.ts), the writes wait in order, and are retried. A failed sync is never retried.
  */
 import { IncompleteFileChangeError, StorageError } from '../lib/errors.ts';
 import { RAFT_CONFIG } from '../raft/config.ts';
@@ -14,11 +14,14 @@ import type { Metrics } from './metrics.ts';
 
 /** The interval at which waiting writes are retried. */
 const RETRY_MS = 200;
-/** The maximum number of waiting writes. The leader's window of unacknowledged entries fills up long before this is reached. */
+/**
+ * The maximum number of waiting writes. The leader's window of unacknowledged entries fills up long before this is
+ * reached.
+ */
 const WAITING_WRITES_MAX = 4096;
 /**
- * Space can be freed only by deleting whole log segments. The segment size is therefore limited so that `SEGMENTS_MIN` segments
- * fit in the spare space, but the limit is never below `SEGMENT_BYTES_MIN`.
+ * Space can be freed only by deleting whole log segments. The segment size is therefore limited so that `SEGMENTS_MIN`
+ * segments fit in the spare space, but the limit is never below `SEGMENT_BYTES_MIN`.
  */
 const SEGMENTS_MIN = 8;
 const SEGMENT_BYTES_MIN = 2 ** 20;
@@ -60,16 +63,16 @@ export class LogWriter {
   }
 
   /**
-   * Whether an accepted snapshot is waiting to be installed. Until it is installed, no later entry is applied and no checkpoint
-   * is written.
+   * Whether an accepted snapshot is waiting to be installed. Until it is installed, no later entry is applied and no
+   * checkpoint is written.
    */
   get hasPendingSnapshotInstall(): boolean {
     return this.#waitingWrites.some(({ snapshot }) => snapshot !== undefined);
   }
 
   /**
-   * While this node knows no leader, says whether its disk is to blame. An election needs two syncs in a row, the candidate's and a
-   * voter's, and both must fit into the election timeout.
+   * While this node knows no leader, says whether its disk is to blame. An election needs two syncs in a row, the
+   * candidate's and a voter's, and both must fit into the election timeout.
    */
   get slowSyncProblem(): string | undefined {
     const { raft, options } = this.#node;
@@ -81,8 +84,8 @@ export class LogWriter {
   }
 
   /**
-   * Installs the snapshot of a write, if any, and makes the write durable. If other writes are waiting, it is queued behind them.
-   * Throws any error that is not caused by an exhausted resource.
+   * Installs the snapshot of a write, if any, and makes the write durable. If other writes are waiting, it is queued
+   * behind them. Throws any error that is not caused by an exhausted resource.
    *
    * @returns false if the write has to wait, in which case the core is informed
    */
@@ -106,8 +109,8 @@ export class LogWriter {
   }
 
   /**
-   * Retries the waiting writes, checks the free space, and reports durable writes and exhausted resources to the core. Throws any
-   * error that is not caused by an exhausted resource.
+   * Retries the waiting writes, checks the free space, and reports durable writes and exhausted resources to the core.
+   * Throws any error that is not caused by an exhausted resource.
    */
   retry(nowMs: number): void {
     const { quota } = this.#node;

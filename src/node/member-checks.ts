@@ -1,6 +1,6 @@
 /**
- * Validates a request to add a member, so that a mistyped address is reported at once, rather than later when the new member
- * cannot be reached.
+ * Validates a request to add a member, so that a mistyped address is reported at once, rather than later when the new
+ * member cannot be reached.
  */
 import { tryParseAddress, formatAddress } from '../net/address.ts';
 import { type MemberChange, listMembers } from '../raft/membership.ts';
@@ -23,8 +23,8 @@ export interface AdditionContext {
 }
 
 /**
- * Returns the reason why an addition is invalid, or undefined if all additions are valid. The reason includes the corrected
- * command line if that is known.
+ * Returns the reason why an addition is invalid, or undefined if all additions are valid. The reason includes the
+ * corrected command line if that is known.
  */
 export function validateAdditions(node: AdditionContext, changes: readonly MemberChange[]): string | undefined {
   const additions = changes.filter((change) => 'address' in change);
@@ -46,7 +46,9 @@ function validateAddressFormat({ options }: AdditionContext, { address }: Member
   return undefined;
 }
 
-/** Checks an addition against the existing members, and against the new node's hello if that node has already connected. */
+/**
+ * Checks an addition against the existing members, and against the new node's hello if that node has already connected.
+ */
 function findAdditionConflict(
   { options, raft, peers, handshakes, memoryQuota }: AdditionContext,
   { node, address }: MemberAddition,

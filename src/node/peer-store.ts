@@ -1,7 +1,7 @@
 /**
- * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the cluster. For
- * each member, it also records the id of the member's data directory at first contact, the member's newest boot id, and
- * its client address.
+ * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the
+ * cluster. For each member, it also records the id of the member's data directory at first contact, the member's newest
+ * boot id, and its client address.
  *
  * ```text
  * {"format":7,"initialMembers":[1,2,3],"peers":[
@@ -71,8 +71,8 @@ export class PeerStore {
   }
 
   /**
-   * Returns the directory of the member that was added at index `addedAtIndex`, or undefined if that member has not connected
-   * yet.
+   * Returns the directory of the member that was added at index `addedAtIndex`, or undefined if that member has not
+   * connected yet.
    */
   getDirectory(id: NodeId, addedAtIndex: LogIndex): DirectoryIdentity | undefined {
     const identity = this.#identities.get(id);
@@ -97,7 +97,10 @@ export class PeerStore {
     }
   }
 
-  /** Updates the boot id and address of a member. If a resource is exhausted, the update stays in memory until the next write. */
+  /**
+   * Updates the boot id and address of a member. If a resource is exhausted, the update stays in memory until the next
+   * write.
+   */
   update(id: NodeId, identity: DirectoryIdentity): void {
     this.#identities.set(id, identity);
     try {

@@ -1,6 +1,6 @@
 /**
- * The session (thesis §6.3) that a node uses on behalf of clients that have none. The store applies each write of a session only
- * once, so the node can retry writes that were in flight when a leader crashed.
+ * The session (thesis §6.3) that a node uses on behalf of clients that have none. The store applies each write of a
+ * session only once, so the node can retry writes that were in flight when a leader crashed.
  */
 import { addSession, decodeCommand, encodeCommand, isOpenSessionCommand, readSessionId } from '../kv/command-codec.ts';
 import { defined } from '../lib/assert.ts';
@@ -17,8 +17,8 @@ import { TIMED_OUT } from '../net/request-kinds.ts';
 import { NODE_SESSION_ID_MIN, Session } from '../net/session.ts';
 
 /**
- * The maximum number of writes that wait for the session to open, or for a free sequence number. Further writes are rejected with
- * `overloaded`.
+ * The maximum number of writes that wait for the session to open, or for a free sequence number. Further writes are
+ * rejected with `overloaded`.
  */
 const WAITING_WRITES_MAX = 65_536;
 
@@ -34,7 +34,8 @@ const OPEN_PROXY_SESSION: WriteRequest = {
 };
 
 /**
- * Returns whether a command opens a node's proxy session. The id in the command is only a placeholder, which the leader replaces.
+ * Returns whether a command opens a node's proxy session. The id in the command is only a placeholder, which the leader
+ * replaces.
  */
 export function opensProxySession(bytes: Uint8Array): boolean {
   const command = isOpenSessionCommand(bytes) ? decodeCommand(bytes) : undefined;
@@ -108,8 +109,8 @@ export class ProxySession {
     this.#submitToNode({ kind: 'write', command }, write.options, (reply) => {
       session.releaseSeq(seq);
       if (reply.kind === 'error' && reply.code === 'session_expired') {
-        // If any attempt might have taken effect, the error code would be `unknown` instead of `session_expired`. So it is safe
-        // to retry the write in a new session.
+        // If any attempt might have taken effect, the error code would be `unknown` instead of `session_expired`. So it
+        // is safe to retry the write in a new session.
         if (this.#session === session) this.#session = undefined;
         this.submit(write.request, write.options, write.onReply);
       } else {

@@ -1,6 +1,7 @@
 /**
- * Gives reads a limited share of each turn (event loop iteration), in the units of kv/work-meter.ts. A read runs in slices. If
- * its first slice does not finish it, it continues at the end of this turn and of later ones, in rotation with other paused reads.
+ * Gives reads a limited share of each turn (event loop iteration), in the units of kv/work-meter.ts. A read runs in
+ * slices. If its first slice does not finish it, it continues at the end of this turn and of later ones, in rotation
+ * with other paused reads.
  */
 import { StaleReadError, type Steps, type WorkMeter } from '../kv/work-meter.ts';
 import { Deque } from '../lib/deque.ts';
@@ -11,7 +12,9 @@ export const READ_WORK_PER_TURN = 8192;
 const SLICES_PER_TURN = 4;
 /** The work that a slice counts besides its versions, so that many small reads are also spread over several turns. */
 const SLICE_OVERHEAD_WORK = 8;
-/** A paused read holds an iterator and a partial result. So only this many are kept, and further ones begin again later. */
+/**
+ * A paused read holds an iterator and a partial result. So only this many are kept, and further ones begin again later.
+ */
 export const PAUSED_READS_MAX = 8;
 /** One paused read at a time may hold more than this fraction of the meter's `heldBytesMax`. The others wait for it. */
 const LARGE_READ_RATIO = 1 / 32;
@@ -115,7 +118,8 @@ export class ReadQueue<T extends { readonly kind: string }> {
   #runSlice(task: Task<T>, isNextInLine: boolean): 'done' | 'paused' | 'failed' {
     const meter = this.#getMeter();
     const startWork = meter.work;
-    // A scan also visits the keys that are appended while it pauses. It must be faster than the writers, or it would never end.
+    // A scan also visits the keys that are appended while it pauses. It must be faster than the writers, or it would
+    // never end.
     const catchUpWork = task.steps === undefined ? 0 : 2 * (meter.putWork - (task.putWork ?? 0));
     task.putWork = meter.putWork;
     meter.pauseAtWork = startWork + this.#workPerTurn / SLICES_PER_TURN + catchUpWork;

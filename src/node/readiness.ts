@@ -30,13 +30,14 @@ interface ReadyCheckContext extends ReadinessContext {
 }
 
 /**
- * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies `unavailable` with
- * the reason if that takes too long, if this node is not a member, or if a member rejects this node.
+ * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies
+ * `unavailable` with the reason if that takes too long, if this node is not a member, or if a member rejects this node.
  */
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
   const notReadyReason = findNotReadyReason(node);
   if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
-  // The check is as patient as the longest election timeout, so that a delay which the cluster tolerates does not fail it.
+  // The check is as patient as the longest election timeout, so that a delay which the cluster tolerates does not fail
+  // it.
   const timeoutMs = computeResendMs(node.options.raft);
   node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs }, (reply) => {
     const lagMessage = reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
@@ -66,8 +67,8 @@ function findNotReadyReason(node: ReadinessContext): string | undefined {
 }
 
 /**
- * Returns the reason why a node is excluded from the cluster: it is not a member, or its peers reject it. Returns undefined for
- * an accepted member.
+ * Returns the reason why a node is excluded from the cluster: it is not a member, or its peers reject it. Returns
+ * undefined for an accepted member.
  */
 export function findExclusionReason({ raft, handshakes, options }: ExclusionContext): string | undefined {
   const { config } = raft.log;

@@ -1,6 +1,6 @@
 /**
- * Recovers a node from its directory: the newest checkpoint, the log after that checkpoint, and the state machine. If the data
- * are damaged and peers can restore them, the node quarantines the damaged files and starts without data.
+ * Recovers a node from its directory: the newest checkpoint, the log after that checkpoint, and the state machine. If
+ * the data are damaged and peers can restore them, the node quarantines the damaged files and starts without data.
  */
 import { DiskDamageError, getErrorMessage } from '../lib/errors.ts';
 import { StateMachine } from '../kv/state-machine.ts';
@@ -32,8 +32,8 @@ interface OpenedDirectory {
 /**
  * Opens the directory of a node, which the caller has locked.
  *
- * @throws CorruptionError when the directory is inconsistent, or damaged and peers cannot restore it; StorageError when it cannot be read;
- *   CorruptionAlarmError when its data contradict those of other nodes
+ * @throws CorruptionError when the directory is inconsistent, or damaged and peers cannot restore it; StorageError when
+ *   it cannot be read; CorruptionAlarmError when its data contradict those of other nodes
  */
 export function openDirectory(options: RecoveryOptions): OpenedDirectory {
   checkCorruptionAlarm(options.fs, options.directory);

@@ -1,6 +1,6 @@
 /**
- * The safety hooks are small functions that a node needs for safety, in addition to the rules of Raft. Tests and lessons break
- * one hook at a time, to show its purpose. Production always uses {@link SAFETY_HOOKS}.
+ * The safety hooks are small functions that a node needs for safety, in addition to the rules of Raft. Tests and
+ * lessons break one hook at a time, to show its purpose. Production always uses {@link SAFETY_HOOKS}.
  */
 import { StorageError } from '../lib/errors.ts';
 import type { LeaderRequest, BootId } from '../net/protocol.ts';
@@ -9,57 +9,62 @@ import type { FileSystem } from '../storage/fs.ts';
 
 export interface SafetyHooks {
   /**
-   * Returns the serialized sessions and leases that a snapshot stores besides the keys. The sessions must be included, so that a
-   * retried command is recognized (thesis §6.3).
+   * Returns the serialized sessions and leases that a snapshot stores besides the keys. The sessions must be included,
+   * so that a retried command is recognized (thesis §6.3).
    */
   selectSnapshotState(lines: readonly string[]): readonly string[];
 
   /**
-   * Returns the file system that the node uses. That file system must really sync files, and the directories that contain them
-   * (Pillai et al., 2014).
+   * Returns the file system that the node uses. That file system must really sync files, and the directories that
+   * contain them (Pillai et al., 2014).
    */
   wrapFileSystem(fs: FileSystem): FileSystem;
 
   /**
-   * Returns whether the node stops permanently after this error. The node must stop after a failed write or sync, because the
-   * contents of the disk are then unknown (Rebello et al., 2020).
+   * Returns whether the node stops permanently after this error. The node must stop after a failed write or sync,
+   * because the contents of the disk are then unknown (Rebello et al., 2020).
    */
   shouldStopAfter(error: unknown): boolean;
 
   /**
-   * Returns whether the node waits after this error and later continues by itself. That is correct when disk space, file
-   * descriptors or memory have run out.
+   * Returns whether the node waits after this error and later continues by itself. That is correct when disk space,
+   * file descriptors or memory have run out.
    */
   shouldWaitAfter(error: StorageError): boolean;
 
   /**
-   * Returns the last index of the log after recovery has replayed a write that ended at `writtenIndex`. If that write truncated
-   * the log, the truncated entries must not reappear (§5.3).
+   * Returns the last index of the log after recovery has replayed a write that ended at `writtenIndex`. If that write
+   * truncated the log, the truncated entries must not reappear (§5.3).
    */
   getLastIndexAfterReplay(writtenIndex: LogIndex, previousLastIndex: LogIndex): LogIndex;
 
   /**
-   * Returns whether a member presents the directory id that was recorded for it. A member with a new directory has lost its votes
-   * and acknowledgements (§5.2, §5.4).
+   * Returns whether a member presents the directory id that was recorded for it. A member with a new directory has lost
+   * its votes and acknowledgements (§5.2, §5.4).
    */
   isSameDirectory(recorded: string, presented: string): boolean;
 
   /**
-   * Returns whether the boot history that a member reports includes the last boot that this node recorded for the member, with a
-   * progress counter that is at least as high. If not, there are two possible causes. The member's directory may be an old copy,
-   * which lacks votes and acknowledgements. Or two processes run on copies of one directory, and may vote differently (§5.2, §5.4).
+   * Returns whether the boot history that a member reports includes the last boot that this node recorded for the
+   * member, with a progress counter that is at least as high. If not, there are two possible causes. The member's
+   * directory may be an old copy, which lacks votes and acknowledgements. Or two processes run on copies of one
+   * directory, and may vote differently (§5.2, §5.4).
    *
    * @param bootIds the most recent boot ids of the directory, oldest first
    */
   containsBootId(bootIds: readonly BootId[], recorded: BootId): boolean;
 
   /**
-   * Returns the time to compare with the expiry of the leader's lease. It must be a time after the value was read, not the start
-   * of the event loop turn. The thread may have paused in between, and another leader may have committed a write (thesis §6.4.1).
+   * Returns the time to compare with the expiry of the leader's lease. It must be a time after the value was read, not
+   * the start of the event loop turn. The thread may have paused in between, and another leader may have committed a
+   * write (thesis §6.4.1).
    */
   getLeaseCheckMs(turnStartMs: number, nowMs: () => number): number;
 
-  /** Returns the request to submit. It must keep its session id and sequence number, which identify a retry (thesis §6.3). */
+  /**
+   * Returns the request to submit. It must keep its session id and sequence number, which identify a retry (thesis
+   * §6.3).
+   */
   prepareRequest(request: LeaderRequest): LeaderRequest;
 }
 

@@ -62,8 +62,8 @@ export function buildStatus(node: StatusContext): NodeStatus {
 }
 
 /**
- * Builds the status including its `local` part. `timerTotalMs` is the full duration of the node's current election or heartbeat
- * timer, which fires at `deadlineMs`.
+ * Builds the status including its `local` part. `timerTotalMs` is the full duration of the node's current election or
+ * heartbeat timer, which fires at `deadlineMs`.
  */
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
   const local = {
@@ -91,8 +91,8 @@ function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTim
 }
 
 /**
- * The summaries of log entries are cached, since the screen refreshes many times a second and a 1 MB command takes milliseconds
- * to decode.
+ * The summaries of log entries are cached, since the screen refreshes many times a second and a 1 MB command takes
+ * milliseconds to decode.
  */
 const logSummaryCache: WeakMap<StatusContext, readonly LogEntrySummary[]> = new WeakMap();
 

@@ -1,6 +1,6 @@
 /**
- * A candidate (§5.2), or a pre-candidate that first finds out whether it could win (thesis §9.6). Both count votes in the same
- * way, but a pre-candidate has not changed its term or vote.
+ * A candidate (§5.2), or a pre-candidate that first finds out whether it could win (thesis §9.6). Both count votes in
+ * the same way, but a pre-candidate has not changed its term or vote.
  */
 import { unreachable } from '../lib/assert.ts';
 import type { Core, MessageBody, MessageOf, RoleMessage, RoleState, Transitions } from './core.ts';
@@ -21,10 +21,11 @@ export class Candidate implements RoleState {
   readonly #votes: { readonly from: NodeId; readonly granted: boolean }[] = [];
 
   /**
-   * Requests the vote of every other voter. For a real election, the caller has already recorded the new term and this node's
-   * vote for itself.
+   * Requests the vote of every other voter. For a real election, the caller has already recorded the new term and this
+   * node's vote for itself.
    *
-   * @param transfer in a leadership transfer, the heartbeat round in which the leader chose this node as its successor; undefined after an election timeout
+   * @param transfer in a leadership transfer, the heartbeat round in which the leader chose this node as its successor;
+   *   undefined after an election timeout
    */
   constructor(core: Core, transitions: Transitions, isPreVote: boolean, transfer: LeaderRound | undefined) {
     this.kind = isPreVote ? 'preCandidate' : 'candidate';
@@ -39,8 +40,9 @@ export class Candidate implements RoleState {
 
   requestVote(peer: NodeId): void {
     if (!isVoter(this.#core.log.config, peer)) return;
-    // A real vote request is sent only once the candidate's term and log are durable. A candidate that forgot its term in a crash
-    // could win the same term twice, with two different logs. A pre-vote request does not have to wait for a write.
+    // A real vote request is sent only once the candidate's term and log are durable. A candidate that forgot its term
+    // in a crash could win the same term twice, with two different logs. A pre-vote request does not have to wait for a
+    // write.
     if (this.kind === 'preCandidate') this.#core.send(peer, this.#request, this.#term);
     else this.#core.sendWhenDurable(peer, this.#request, this.#term);
   }

@@ -19,11 +19,13 @@ export interface RaftOptions {
   /** The log entries after `base`. */
   readonly entries: readonly Entry[];
   /**
-   * Describes entries that the disk has lost and that this node may have acknowledged. The node abstains from elections until
-   * they are restored.
+   * Describes entries that the disk has lost and that this node may have acknowledged. The node abstains from elections
+   * until they are restored.
    */
   readonly lostLog?: LostLog | undefined;
-  /** The source of random election timeouts. Each node needs its own seed, or two nodes would split the vote forever. */
+  /**
+   * The source of random election timeouts. Each node needs its own seed, or two nodes would split the vote forever.
+   */
   readonly random: DelayRandomSource;
   /** The source of random ids, such as the first id of a follower's read requests. */
   readonly ids: IdRandomSource;
@@ -44,48 +46,61 @@ export interface RaftConfig {
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
   /**
-   * A leader rejects a proposal that would take the size of its uncommitted entries above this limit. If all entries are
-   * committed, it accepts a proposal of any size.
+   * A leader rejects a proposal that would take the size of its uncommitted entries above this limit. If all entries
+   * are committed, it accepts a proposal of any size.
    */
   readonly uncommittedBytesMax: number;
-  /** Enables lease reads (thesis §6.4.1). All nodes must agree on it, and their clock drift must be within `leaseDrift`. */
+  /**
+   * Enables lease reads (thesis §6.4.1). All nodes must agree on it, and their clock drift must be within `leaseDrift`.
+   */
   readonly leaseReads: boolean;
   /** The fraction by which the fastest clock may run ahead of the slowest, from 0 to below 1. */
   readonly leaseDrift: number;
   /**
-   * A leader steps down when a disk write takes longer than this. The default is twice `electionMs`, the longest election
-   * timeout. If a write blocks the thread, and thus the heartbeats, for that long, every follower has started an election anyway.
+   * A leader steps down when a disk write takes longer than this. The default is twice `electionMs`, the longest
+   * election timeout. If a write blocks the thread, and thus the heartbeats, for that long, every follower has started
+   * an election anyway.
    */
   readonly storageStallMs: number;
-  /** Heartbeats and election timers stop after this much idle time. The value 0 disables quiescence, and so does `leaseReads`. */
+  /**
+   * Heartbeats and election timers stop after this much idle time. The value 0 disables quiescence, and so does
+   * `leaseReads`.
+   */
   readonly quiesceAfterMs: number;
   /**
-   * Shifts the range of election timeouts by `timeoutOffset` × `electionMs`. The range is `timeoutSpread` × `electionMs` wide.
-   * Lessons give the nodes ranges that do not overlap, so that they time out in a known order.
+   * Shifts the range of election timeouts by `timeoutOffset` × `electionMs`. The range is `timeoutSpread` ×
+   * `electionMs` wide. Lessons give the nodes ranges that do not overlap, so that they time out in a known order.
    */
   readonly timeoutOffset: number;
   readonly timeoutSpread: number;
   /**
-   * Scales the election timeouts of a node that has seen neither a leader nor a new term since it started. A long timeout protects
-   * a leader, and a cluster that is starting has none. If there is a leader after all, its followers reject the early pre-vote.
+   * Scales the election timeouts of a node that has seen neither a leader nor a new term since it started. A long
+   * timeout protects a leader, and a cluster that is starting has none. If there is a leader after all, its followers
+   * reject the early pre-vote.
    */
   readonly startupTimeoutFactor: number;
   /**
    * Pre-vote (thesis §9.6): a node increments its term only after a majority has confirmed that it could win. Pre-vote,
-   * `checkQuorum` and `stickiness` improve availability, and are switched off only to teach the algorithm of the paper. Lease
-   * reads need all three.
+   * `checkQuorum` and `stickiness` improve availability, and are switched off only to teach the algorithm of the paper.
+   * Lease reads need all three.
    */
   readonly preVote: boolean;
   /** Check-quorum (thesis §6.2): a leader steps down when no majority has replied to it for an election timeout. */
   readonly checkQuorum: boolean;
-  /** Leader stickiness (§6, thesis §4.2.3): a node ignores RequestVote within an election timeout of hearing from a leader. */
+  /**
+   * Leader stickiness (§6, thesis §4.2.3): a node ignores RequestVote within an election timeout of hearing from a
+   * leader.
+   */
   readonly stickiness: boolean;
   /**
-   * A leader begins its term with a no-op entry (§8). Only a lesson switches this off, to get the logs of Figure 8. Reads and
-   * membership changes then wait until the leader has committed the first command of its term.
+   * A leader begins its term with a no-op entry (§8). Only a lesson switches this off, to get the logs of Figure 8.
+   * Reads and membership changes then wait until the leader has committed the first command of its term.
    */
   readonly noop: boolean;
-  /** A node restarts with its saved commit index. Lessons switch this off, because `commitIndex` is volatile in Figure 2. */
+  /**
+   * A node restarts with its saved commit index. Lessons switch this off, because `commitIndex` is volatile in
+   * Figure 2.
+   */
   readonly restoresCommit: boolean;
 }
 
@@ -123,9 +138,10 @@ export const RAFT_CONFIG: RaftConfig = {
 export const SERVER_TIMING = { electionMs: 1000, startupTimeoutFactor: 0.2 } as const;
 
 /**
- * Returns how long a node waits for a response before it sends a forwarded request or a snapshot probe again. The election
- * timeout is the only hint at how slow the network is. A timeout below the default does not shorten the wait, because the
- * response also depends on disks. The wait is at most half of the 10 s after which requests and idle transfers are given up.
+ * Returns how long a node waits for a response before it sends a forwarded request or a snapshot probe again. The
+ * election timeout is the only hint at how slow the network is. A timeout below the default does not shorten the wait,
+ * because the response also depends on disks. The wait is at most half of the 10 s after which requests and idle
+ * transfers are given up.
  */
 export function computeResendMs({ electionMs = 0 }: Partial<RaftConfig> = {}): number {
   return Math.min(2 * Math.max(electionMs, RAFT_CONFIG.electionMs), 5000);

@@ -1,12 +1,14 @@
 /**
- * The entries of a log in memory. The list stores the chunk (byte buffer) and offset of each entry, and creates {@link Entry} objects on
- * demand. A node keeps hundreds of thousands of entries, and if each were a long-lived object, V8's garbage collector would copy
- * it twice before promoting it to the old generation.
+ * The entries of a log in memory. The list stores the chunk (byte buffer) and offset of each entry, and creates
+ * {@link Entry} objects on demand. A node keeps hundreds of thousands of entries, and if each were a long-lived object,
+ * V8's garbage collector would copy it twice before promoting it to the old generation.
  */
 import { at } from '../lib/assert.ts';
 import { type Entry, type Term, readEntry, readEntrySize, readEntryTerm } from './entry.ts';
 
-/** Behaves like an array of entries, indexed from 0. A chunk is not garbage collected while the list has an entry in it. */
+/**
+ * Behaves like an array of entries, indexed from 0. A chunk is not garbage collected while the list has an entry in it.
+ */
 export class EntryList {
   readonly #chunks: Uint8Array[] = [];
   readonly #starts: number[] = [];

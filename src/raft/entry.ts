@@ -27,8 +27,8 @@ export type EntryKind = 'noop' | 'command' | 'config';
 const KINDS: readonly EntryKind[] = ['noop', 'command', 'config'];
 
 /**
- * An immutable log entry. Its bytes are `chunk[start..end)`, where `chunk` is a buffer that neighbouring entries share. The entry
- * stores offsets, because a separate `Uint8Array` view would cost more memory than the rest of the entry.
+ * An immutable log entry. Its bytes are `chunk[start..end)`, where `chunk` is a buffer that neighbouring entries share.
+ * The entry stores offsets, because a separate `Uint8Array` view would cost more memory than the rest of the entry.
  */
 export class Entry {
   readonly term: Term;
@@ -78,7 +78,9 @@ export function makeEntry(fields: {
   return new Entry(term, index, kind, encoded, 0, encoded.length);
 }
 
-/** Creates command entries, starting at `firstIndex`. They share one chunk, so they are sent and written without a copy. */
+/**
+ * Creates command entries, starting at `firstIndex`. They share one chunk, so they are sent and written without a copy.
+ */
 export function makeCommands(term: Term, firstIndex: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
   let totalBytes = 0;
   for (const payload of payloads) totalBytes += ENTRY_HEADER_BYTES + payload.length;
@@ -157,7 +159,10 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
   return entries;
 }
 
-/** The inverse of {@link decodeEntries}. Returns a view if the entries are contiguous in one chunk, and a copy otherwise. */
+/**
+ * The inverse of {@link decodeEntries}. Returns a view if the entries are contiguous in one chunk, and a copy
+ * otherwise.
+ */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const [first] = entries;
   if (first === undefined) return new Uint8Array(0);

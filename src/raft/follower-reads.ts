@@ -1,7 +1,7 @@
 /**
- * Linearizable reads at a follower (thesis §6.4, last paragraph). The follower requests a read index from the leader. Reads that
- * arrive together share one request, which is repeated until the leader replies. When the leader changes, all waiting reads are
- * rejected.
+ * Linearizable reads at a follower (thesis §6.4, last paragraph). The follower requests a read index from the leader.
+ * Reads that arrive together share one request, which is repeated until the leader replies. When the leader changes,
+ * all waiting reads are rejected.
  */
 import { InFlightMap } from '../lib/in-flight.ts';
 import type { Core, MessageOf } from './core.ts';
@@ -31,8 +31,8 @@ export class FollowerReads {
   #leader: NodeId = 0;
   #term: Term = 0;
   /**
-   * The next request id. The ids start at a random value. An id from before a restart must not be reused, because a late reply to
-   * the old request would give a read index that is too low.
+   * The next request id. The ids start at a random value. An id from before a restart must not be reused, because a
+   * late reply to the old request would give a read index that is too low.
    */
   #nextId: number | undefined;
 
@@ -72,8 +72,8 @@ export class FollowerReads {
   }
 
   /**
-   * Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before the host drains the
-   * output.
+   * Sends a request for the new reads, or rejects all reads if the leader has changed. It is called before the host
+   * drains the output.
    */
   flush(): void {
     this.#rejectIfLeaderChanged();

@@ -1,4 +1,6 @@
-/** A follower appends the leader's entries, acknowledges them once durable, and campaigns after a timeout (§5.2, §5.3). */
+/**
+ * A follower appends the leader's entries, acknowledges them once durable, and campaigns after a timeout (§5.2, §5.3).
+ */
 import { unreachable } from '../lib/assert.ts';
 import {
   type Core,
@@ -32,12 +34,18 @@ export class Follower implements RoleState {
     this.#reads = reads;
   }
 
-  /** When this follower last heard from a leader, or -Infinity if it never did. During quiescence the leader counts as alive. */
+  /**
+   * When this follower last heard from a leader, or -Infinity if it never did. During quiescence the leader counts as
+   * alive.
+   */
   get leaderContactMs(): number {
     return this.#core.isQuiesced ? this.#core.nowMs : this.#leaderContactMs;
   }
 
-  /** A reply that only tells the leader that this follower is alive. It acknowledges no round, so no read or lease rests on it. */
+  /**
+   * A reply that only tells the leader that this follower is alive. It acknowledges no round, so no read or lease rests
+   * on it.
+   */
   get keepAlives(): readonly Message[] {
     const { id, leader, term, config } = this.#core;
     return leader === 0 || !config.checkQuorum ? [] : [withHeader(this.#createHeartbeatReply(0), id, leader, term)];
@@ -105,11 +113,12 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Begins an early election, because the leader refuses connections. This follower grants pre-votes from now on, and soon asks
-   * for them itself. The voters ask in the order of their ids, one heartbeat interval apart, so that they do not split the vote.
-   * They keep asking for an election timeout, because the others may notice the refusal later.
+   * Begins an early election, because the leader refuses connections. This follower grants pre-votes from now on, and
+   * soon asks for them itself. The voters ask in the order of their ids, one heartbeat interval apart, so that they do
+   * not split the vote. They keep asking for an election timeout, because the others may notice the refusal later.
    *
-   * If the leader is alive, its next message undoes all this, and the followers that still hear from it reject the pre-vote.
+   * If the leader is alive, its next message undoes all this, and the followers that still hear from it reject the
+   * pre-vote.
    */
   suspectLeader(): void {
     const core = this.#core;
@@ -152,15 +161,17 @@ export class Follower implements RoleState {
   #handleHeartbeat(message: MessageOf<'heartbeat'>): void {
     const core = this.#core;
     const { from, round, commit } = message;
-    // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to start an election (§5.2).
+    // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to start an election
+    // (§5.2).
     this.recordLeaderContact(from, round);
-    // Commit only entries that an append from this leader has verified, because later entries may be from an old leader.
+    // Commit only entries that an append from this leader has verified, because later entries may be from an old
+    // leader.
     this.#commitTo(core.rules.heartbeatCommit(commit, core.log.verifiedMark, core.term));
     if (round === 0) return;
     // A reply would wake the leader, so it is sent only if this follower cannot quiesce.
     if (message.quiesce === true && this.#canQuiesce(commit)) return this.#quiesce(round);
-    // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that (thesis
-    // §6.4).
+    // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that
+    // (thesis §6.4).
     core.replyToLeader(from, this.#createHeartbeatReply(round));
     // The leader is alive, so this is a good time to resend read requests that may have been lost.
     this.#reads.resendRequests();
@@ -182,8 +193,8 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Starts an election because the leader transfers leadership to this node (thesis §3.10). The pre-vote is skipped, because
-   * voters that still hear from the leader would reject it.
+   * Starts an election because the leader transfers leadership to this node (thesis §3.10). The pre-vote is skipped,
+   * because voters that still hear from the leader would reject it.
    */
   #handleTimeoutNow(message: MessageOf<'timeoutNow'>): void {
     const core = this.#core;
@@ -199,18 +210,18 @@ export class Follower implements RoleState {
   #handleAppend(message: MessageOf<'append'>): void {
     const { log, rules } = this.#core;
     const { prev, entries, from, round } = message;
-    // A leader's log has no gaps, and its terms never decrease. An append that violates this comes from a bug in the sender, and
-    // must not reach the disk.
+    // A leader's log has no gaps, and its terms never decrease. An append that violates this comes from a bug in the
+    // sender, and must not reach the disk.
     const problem = this.#validateAppend(message);
     if (problem !== undefined) return this.#core.drop(message, problem);
-    // Committed entries never change (§5.4.3). If the leader has different entries, some node has lost data, so this node stops
-    // and leaves its own log untouched.
+    // Committed entries never change (§5.4.3). If the leader has different entries, some node has lost data, so this
+    // node stops and leaves its own log untouched.
     const conflictingEntry = this.#findCommittedConflict(entries);
     if (conflictingEntry !== undefined) return this.#stopOnConflict(from, conflictingEntry);
     this.#core.recordJoinPosition(prev);
-    // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3). Entries
-    // before the base of the log (its last compacted entry) are committed, so the leader has the same ones (Leader Completeness,
-    // §5.4.3).
+    // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3).
+    // Entries before the base of the log (its last compacted entry) are committed, so the leader has the same ones
+    // (Leader Completeness, §5.4.3).
     const isPrevCompacted = prev.index < log.base.index;
     if (!isPrevCompacted && !rules.matchesPrevious(log.term(prev.index), prev.term)) {
       const hint = log.findConflictHint(Math.min(prev.index, log.last.index), prev.term);
@@ -221,18 +232,20 @@ export class Follower implements RoleState {
           : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
       this.#core.emitEvent({ kind: 'reject', peer: from, reason });
       const rejection = { kind: 'appendReject', rejectedIndex: prev.index, hint, round } as const;
-      // If this node has lost entries, the rejection makes the leader lower its match index. So the record of the loss must be
-      // durable before the rejection is sent.
+      // If this node has lost entries, the rejection makes the leader lower its match index. So the record of the loss
+      // must be durable before the rejection is sent.
       if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, rejection);
       return this.#core.sendWhenDurable(from, { ...rejection, hasLostEntries: true });
     }
-    // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends have added.
+    // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends
+    // have added.
     const ownLastIndex = log.last.index;
     const configIndex = log.configIndex;
     log.markVerified(message.term, Math.max(prev.index, log.base.index));
     this.#mergeEntries(isPrevCompacted ? entries.filter((entry) => entry.index > log.base.index) : entries);
     if (log.configIndex !== configIndex) this.#reportConfigChange(from, configIndex);
-    // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old leader.
+    // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old
+    // leader.
     const verifiedIndex = rules.verifiedIndex({
       prevIndex: prev.index,
       entryCount: entries.length,
@@ -249,8 +262,9 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Handles the leader's notice that this node's disk has lost acknowledged entries up to `index`. The node then abstains from
-   * elections (rule `mustAbstain`). Its next `appendReject` confirms the loss, which makes the leader send the entries again.
+   * Handles the leader's notice that this node's disk has lost acknowledged entries up to `index`. The node then
+   * abstains from elections (rule `mustAbstain`). Its next `appendReject` confirms the loss, which makes the leader
+   * send the entries again.
    */
   #handleLossNotice(message: MessageOf<'lossNotice'>): void {
     const core = this.#core;
@@ -271,8 +285,8 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Returns the reason why an append is malformed, or undefined if it is well-formed. The check does not depend on this node's
-   * log.
+   * Returns the reason why an append is malformed, or undefined if it is well-formed. The check does not depend on this
+   * node's log.
    */
   #validateAppend({ prev, entries, term }: MessageOf<'append'>): string | undefined {
     let last = prev;
@@ -289,8 +303,8 @@ export class Follower implements RoleState {
   /** Returns the first of these entries that differs from a committed entry. */
   #findCommittedConflict(entries: readonly Entry[]): Entry | undefined {
     const { log } = this.#core;
-    // Terms never decrease in a log, so no committed entry has a later term than the entry at the commit index. Comparing with
-    // that term also detects conflicts with compacted entries.
+    // Terms never decrease in a log, so no committed entry has a later term than the entry at the commit index.
+    // Comparing with that term also detects conflicts with compacted entries.
     const termMax = log.term(log.commit) ?? Infinity;
     return entries.find(
       ({ index, term }) => index <= log.commit && (term > termMax || areTermsDifferent(log.term(index), term)),
@@ -305,8 +319,8 @@ export class Follower implements RoleState {
   }
 
   /**
-   * Reports a new configuration or a rollback. A configuration takes effect when its entry is appended, and is rolled back if
-   * that entry is truncated (§6).
+   * Reports a new configuration or a rollback. A configuration takes effect when its entry is appended, and is rolled
+   * back if that entry is truncated (§6).
    */
   #reportConfigChange(leader: NodeId, previousIndex: LogIndex): void {
     const { log } = this.#core;

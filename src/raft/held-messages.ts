@@ -1,7 +1,7 @@
 /**
- * Messages that wait until a write is durable (Figure 2, "persistent state"), and are then sent in order. If several messages of
- * the same kind, recipient and term wait for the same write, they are merged into one. This bounds the number of held messages,
- * however slow the disk is.
+ * Messages that wait until a write is durable (Figure 2, "persistent state"), and are then sent in order. If several
+ * messages of the same kind, recipient and term wait for the same write, they are merged into one. This bounds the
+ * number of held messages, however slow the disk is.
  */
 import type { NodeId, Term } from './entry.ts';
 import type { Message } from './messages.ts';
@@ -9,7 +9,8 @@ import type { Message } from './messages.ts';
 interface HeldMessage {
   readonly message: Message;
   /**
-   * The sequence number of the write that must be durable first. It is undefined until the host next drains the core's output.
+   * The sequence number of the write that must be durable first. It is undefined until the host next drains the core's
+   * output.
    */
   readonly seq: number | undefined;
 }
@@ -39,8 +40,8 @@ export class HeldMessages {
   }
 
   /**
-   * Makes the messages that were held since the last call wait for write `seq`. If that write is not durable yet, each message is
-   * merged with any earlier message that it supersedes (see {@link canReplace}).
+   * Makes the messages that were held since the last call wait for write `seq`. If that write is not durable yet, each
+   * message is merged with any earlier message that it supersedes (see {@link canReplace}).
    */
   assignWrite(seq: number, isDurable: boolean): void {
     const first = this.#queue.findIndex((held) => held.seq === undefined);
@@ -56,8 +57,8 @@ export class HeldMessages {
   }
 
   /**
-   * Takes the messages that may be sent now, in order. Messages of a term before `term` are dropped, because the receiver would
-   * ignore them. Replies to pre-votes are kept regardless of their term.
+   * Takes the messages that may be sent now, in order. Messages of a term before `term` are dropped, because the
+   * receiver would ignore them. Replies to pre-votes are kept regardless of their term.
    */
   release(term: Term, canSend: (seq: number) => boolean): readonly Message[] {
     const stillHeld: HeldMessage[] = [];
@@ -100,8 +101,8 @@ function canReplace(later: Message, earlier: Message): boolean {
 }
 
 /**
- * Merges a message with an earlier one that it supersedes. Appends may have arrived out of order, so the highest index and
- * heartbeat round are kept.
+ * Merges a message with an earlier one that it supersedes. Appends may have arrived out of order, so the highest index
+ * and heartbeat round are kept.
  */
 function mergeMessages(earlier: Message, later: Message): Message {
   if (earlier.kind === 'appendReply' && later.kind === 'appendReply') {

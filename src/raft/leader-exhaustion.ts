@@ -1,6 +1,6 @@
 /**
- * Tracks which voters cannot write because they have run out of disk space, file descriptors or memory. Followers report this in
- * their replies to heartbeats. The tracker does not influence which entries are committed.
+ * Tracks which voters cannot write because they have run out of disk space, file descriptors or memory. Followers
+ * report this in their replies to heartbeats. The tracker does not influence which entries are committed.
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -35,9 +35,9 @@ export class ExhaustionTracker {
   }
 
   /**
-   * Returns how long this node has been unable to write while a majority of other nodes could, or 0 if that is not the case now.
-   * It must be called at each heartbeat. The caller steps down only after a while, because nodes that share a disk notice freed
-   * space at slightly different times.
+   * Returns how long this node has been unable to write while a majority of other nodes could, or 0 if that is not the
+   * case now. It must be called at each heartbeat. The caller steps down only after a while, because nodes that share a
+   * disk notice freed space at slightly different times.
    */
   measureOwnExhaustionMs(): number {
     const { isOutOfResources, nowMs } = this.#core;
@@ -56,8 +56,8 @@ export class ExhaustionTracker {
    * Called when a heartbeat is due.
    *
    * @param oldestIndex the index of the oldest uncommitted proposal, if there is one
-   * @returns true if no majority has been able to write that proposal for an election timeout, so the waiting proposals should
-   * fail
+   * @returns true if no majority has been able to write that proposal for an election timeout, so the waiting proposals
+   *   should fail
    */
   checkStalledProposal(oldestIndex: LogIndex | undefined): boolean {
     const { nowMs, config } = this.#core;

@@ -1,7 +1,7 @@
 /**
- * The heartbeat rounds of a leader. A round is one numbered broadcast of heartbeats. Every heartbeat and append carries the
- * number of the newest round, so a reply proves that its sender still followed this leader after the round began. Three features
- * rely on this: linearizable reads (thesis §6.4), the leader's lease (§6.4.1), and check-quorum (§6.2).
+ * The heartbeat rounds of a leader. A round is one numbered broadcast of heartbeats. Every heartbeat and append carries
+ * the number of the newest round, so a reply proves that its sender still followed this leader after the round began.
+ * Three features rely on this: linearizable reads (thesis §6.4), the leader's lease (§6.4.1), and check-quorum (§6.2).
  */
 import type { Core } from './core.ts';
 import type { LogIndex, NodeId } from './entry.ts';
@@ -11,11 +11,14 @@ import { type Progress, getProgress } from './progress.ts';
 import { computeQuorumValue } from './quorum.ts';
 
 /**
- * The maximum number of rounds that no majority has acknowledged yet. At this limit, reads do not begin a new round, but wait for
- * the next heartbeat.
+ * The maximum number of rounds that no majority has acknowledged yet. At this limit, reads do not begin a new round,
+ * but wait for the next heartbeat.
  */
 const UNCONFIRMED_ROUNDS_MAX = 64;
-/** The maximum number of pending read requests from followers. Further requests are ignored, and the followers repeat them. */
+/**
+ * The maximum number of pending read requests from followers. Further requests are ignored, and the followers repeat
+ * them.
+ */
 const REQUESTS_MAX = 4_096;
 
 interface PendingRead {
@@ -32,7 +35,10 @@ export class LeaderRounds {
   readonly noopIndex: LogIndex;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   newestRound: Round = 0;
-  /** The send time of the newest round that a majority has acknowledged. This node was certainly the leader at that time. */
+  /**
+   * The send time of the newest round that a majority has acknowledged. This node was certainly the leader at that
+   * time.
+   */
   confirmedRoundSentMs: number;
   /** Until this time, check-quorum does not count missing replies against the leader. */
   #graceUntilMs = -Infinity;
@@ -61,9 +67,9 @@ export class LeaderRounds {
   }
 
   /**
-   * The time from which check-quorum measures the followers' silence. It is normally the send time of the last confirmed round.
-   * But if the leader's own process was paused and sent nothing, the followers are not to blame. So the time is at least the send
-   * time of the oldest unconfirmed round, minus one heartbeat interval.
+   * The time from which check-quorum measures the followers' silence. It is normally the send time of the last
+   * confirmed round. But if the leader's own process was paused and sent nothing, the followers are not to blame. So
+   * the time is at least the send time of the oldest unconfirmed round, minus one heartbeat interval.
    */
   get quorumContactMs(): number {
     const { nowMs, config } = this.#core;
@@ -77,8 +83,8 @@ export class LeaderRounds {
   }
 
   /**
-   * Handles a follower that is alive, but too busy to read the newest round. Check-quorum then counts from the time at which a
-   * majority last sent any reply.
+   * Handles a follower that is alive, but too busy to read the newest round. Check-quorum then counts from the time at
+   * which a majority last sent any reply.
    */
   excuseBusyFollowers(): void {
     const { quorums, id, nowMs } = this.#core;
@@ -96,8 +102,8 @@ export class LeaderRounds {
     const { stickiness, term, nowMs, config } = this.#core;
     this.newestRound += 1;
     stickiness.recordRound(term, this.newestRound);
-    // Without check-quorum, an isolated leader begins rounds forever, so the oldest round is dropped. That is safe: reads do not
-    // need old rounds, and leases are disabled without check-quorum.
+    // Without check-quorum, an isolated leader begins rounds forever, so the oldest round is dropped. That is safe:
+    // reads do not need old rounds, and leases are disabled without check-quorum.
     if (!config.checkQuorum && this.#unconfirmedRounds.length >= UNCONFIRMED_ROUNDS_MAX) {
       this.#unconfirmedRounds.shift();
     }
@@ -136,7 +142,10 @@ export class LeaderRounds {
     this.confirmRounds();
   }
 
-  /** Handles reads at the leader. A valid lease confirms them immediately. Otherwise they wait for a round that begins later. */
+  /**
+   * Handles reads at the leader. A valid lease confirms them immediately. Otherwise they wait for a round that begins
+   * later.
+   */
   read(ids: readonly number[], mode: ReadMode): void {
     const { nowMs } = this.#core;
     const validUntilMs = this.leaseUntilMs;
@@ -158,8 +167,9 @@ export class LeaderRounds {
   }
 
   /**
-   * Suspends new rounds until {@link resume} is called, because `timeoutNow` is being sent to the target of a transfer. Voters
-   * that heard a later round would reject the target. The rounds so far can no longer support a lease (see leader-stickiness.ts).
+   * Suspends new rounds until {@link resume} is called, because `timeoutNow` is being sent to the target of a transfer.
+   * Voters that heard a later round would reject the target. The rounds so far can no longer support a lease (see
+   * leader-stickiness.ts).
    */
   suspend(): void {
     this.isSuspended = true;
@@ -168,8 +178,8 @@ export class LeaderRounds {
   }
 
   /**
-   * Resumes rounds after an aborted transfer or after quiescence. No round began meanwhile, so check-quorum must not count the
-   * missing replies.
+   * Resumes rounds after an aborted transfer or after quiescence. No round began meanwhile, so check-quorum must not
+   * count the missing replies.
    */
   resume(): void {
     const { nowMs, config } = this.#core;
@@ -190,8 +200,8 @@ export class LeaderRounds {
   }
 
   /**
-   * Rejects this node's own reads when leadership ends. Each follower rejects its waiting reads when it notices the leader
-   * change.
+   * Rejects this node's own reads when leadership ends. Each follower rejects its waiting reads when it notices the
+   * leader change.
    */
   rejectOwnReads(): void {
     const ownReadIds = this.#reads.filter(({ from }) => from === 0).map(({ id }) => id);
@@ -200,7 +210,8 @@ export class LeaderRounds {
   }
 
   /**
-   * Confirms the rounds that a majority has acknowledged, renews the lease, and completes the reads that waited for those rounds.
+   * Confirms the rounds that a majority has acknowledged, renews the lease, and completes the reads that waited for
+   * those rounds.
    */
   confirmRounds(): void {
     const { rules, quorums, id, nowMs, config } = this.#core;

@@ -1,16 +1,18 @@
 /**
- * Leader stickiness: a voter does not help to depose a leader that it has heard from within an election timeout (thesis §4.2.3).
- * With lease reads this is a promise not to vote, which outlasts changes of the voter's role and term (thesis §6.4.1).
+ * Leader stickiness: a voter does not help to depose a leader that it has heard from within an election timeout (thesis
+ * §4.2.3). With lease reads this is a promise not to vote, which outlasts changes of the voter's role and term (thesis
+ * §6.4.1).
  *
- * Leases stay safe during a leadership transfer, however late a `timeoutNow` arrives. A leader numbers its heartbeat rounds
- * (broadcasts to all followers). Leader L of term T tags `timeoutNow` with its newest round R. L begins no other round until the
- * transfer is over, and never again bases a lease on rounds up to R. If the transfer fails, L begins round R + 1, and has a lease
- * again only once a quorum Q has acknowledged a round above R.
+ * Leases stay safe during a leadership transfer, however late a `timeoutNow` arrives. A leader numbers its heartbeat
+ * rounds (broadcasts to all followers). Leader L of term T tags `timeoutNow` with its newest round R. L begins no other
+ * round until the transfer is over, and never again bases a lease on rounds up to R. If the transfer fails, L begins
+ * round R + 1, and has a lease again only once a quorum Q has acknowledged a round above R.
  *
- * Suppose that `timeoutNow`, or the target's RequestVote, arrives late. The target needs a majority, which shares a voter v with
- * Q.
- * - If v heard the later round first, it rejects the request, which names the lower round R. This also holds if v is L, which
- *   treats its own rounds as heard, or if v is the target, which checks its own vote in the same way.
+ * Suppose that `timeoutNow`, or the target's RequestVote, arrives late. The target needs a majority, which shares a
+ * voter v with Q.
+ *
+ * - If v heard the later round first, it rejects the request, which names the lower round R. This also holds if v is L,
+ *   which treats its own rounds as heard, or if v is the target, which checks its own vote in the same way.
  * - If v voted first, it is in term T + 1. It never acknowledges the round of term T, so it is not a member of Q.
  * - If v restarted in between and has forgotten what it heard, it does not vote for an election timeout.
  *
@@ -63,8 +65,8 @@ export class LeaderStickiness {
   }
 
   /**
-   * Records that this replica has begun `round` as the leader of `term`, or has received a message of that round. Unlike
-   * {@link recordLeaderContact}, this does not make the replica withhold its vote for an election timeout.
+   * Records that this replica has begun `round` as the leader of `term`, or has received a message of that round.
+   * Unlike {@link recordLeaderContact}, this does not make the replica withhold its vote for an election timeout.
    */
   recordRound(term: Term, round: Round): void {
     if (term < this.#term) return;
@@ -75,9 +77,11 @@ export class LeaderStickiness {
   /**
    * Returns why this replica must not vote now, or undefined if it may.
    *
-   * @param contactInCurrentRoleMs the last time at which this replica, in its current role, knew that a leader was alive
+   * @param contactInCurrentRoleMs the last time at which this replica, in its current role, knew that a leader was
+   *   alive
    * @param term the term of the election
-   * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election timeout
+   * @param transfer the round in which the leader chose the candidate as its successor; undefined after an election
+   *   timeout
    */
   findReasonNotToVote(
     contactInCurrentRoleMs: number,

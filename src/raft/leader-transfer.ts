@@ -1,7 +1,7 @@
 /**
- * Leadership transfer (thesis §3.10). The leader lets the target catch up and then sends `timeoutNow`, which makes the target
- * start an election immediately. The leader gives up after an election timeout. leader-stickiness.ts explains why a late
- * `timeoutNow` does no harm.
+ * Leadership transfer (thesis §3.10). The leader lets the target catch up and then sends `timeoutNow`, which makes the
+ * target start an election immediately. The leader gives up after an election timeout. leader-stickiness.ts explains
+ * why a late `timeoutNow` does no harm.
  */
 import { assert } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -14,7 +14,10 @@ import { type Progress, getProgress } from './progress.ts';
 
 /** After it has stepped down, the old leader waits this many election timeouts for a message from the next leader. */
 const WAIT_ELECTION_TIMEOUTS = 2;
-/** A voter that has missed this many heartbeats may have just been stopped, as in a rolling restart, so it is a poor successor. */
+/**
+ * A voter that has missed this many heartbeats may have just been stopped, as in a rolling restart, so it is a poor
+ * successor.
+ */
 const MISSED_HEARTBEATS_MAX = 5;
 
 export class LeaderTransfer {
@@ -22,7 +25,10 @@ export class LeaderTransfer {
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   readonly #rounds: Readonly<LeaderRounds>;
   readonly #exhaustion: ExhaustionTracker;
-  /** The target, or 0 without a transfer. During a transfer the leader rejects proposals, so that the target can catch up. */
+  /**
+   * The target, or 0 without a transfer. During a transfer the leader rejects proposals, so that the target can catch
+   * up.
+   */
   target: NodeId = 0;
   /** When the transfer is aborted, or Infinity if there is no transfer. */
   deadlineMs: number = Infinity;
@@ -60,7 +66,10 @@ export class LeaderTransfer {
     this.#core.emitEvent({ kind: 'transfer', to: target, phase: 'started', reason });
   }
 
-  /** Sends `timeoutNow` once the target has the whole log. It is called during a transfer, before the host drains the output. */
+  /**
+   * Sends `timeoutNow` once the target has the whole log. It is called during a transfer, before the host drains the
+   * output.
+   */
   flush(): void {
     if (this.#rounds.isSuspended) return;
     const { log } = this.#core;
@@ -112,8 +121,8 @@ export class LeaderTransfer {
   }
 
   /**
-   * Returns the other voter with the highest match index, or 0 if there is no other voter. Voters that are reachable and can
-   * write are preferred.
+   * Returns the other voter with the highest match index, or 0 if there is no other voter. Voters that are reachable
+   * and can write are preferred.
    */
   #chooseSuccessor(): NodeId {
     const { log, id, nowMs, config } = this.#core;
@@ -146,7 +155,8 @@ export function reportTransferOutcome(
     core.pendingTransfer = undefined;
     return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });
   }
-  // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in time.
+  // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in
+  // time.
   if (core.leader !== 0 || role !== 'follower' || core.hasFailed || hasTimedOut) failTransferRequest(core);
 }
 

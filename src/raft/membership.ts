@@ -1,7 +1,7 @@
 /**
- * A configuration lists the members of the cluster, and is stored as an entry of the log (§6, thesis §4.3). A change of voters
- * goes through a joint configuration, in which majorities of both the old and the new voters must agree. This file has only pure
- * functions. The leader and the rules decide when a change is allowed.
+ * A configuration lists the members of the cluster, and is stored as an entry of the log (§6, thesis §4.3). A change of
+ * voters goes through a joint configuration, in which majorities of both the old and the new voters must agree. This
+ * file has only pure functions. The leader and the rules decide when a change is allowed.
  */
 import { decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import {
@@ -17,7 +17,10 @@ import {
 } from '../lib/validate.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 
-/** The lists of a configuration are sorted. `promoting` is a subset of `learners`, and `outgoing` may overlap any other list. */
+/**
+ * The lists of a configuration are sorted. `promoting` is a subset of `learners`, and `outgoing` may overlap any other
+ * list.
+ */
 export interface Config {
   readonly voters: readonly NodeId[];
   /** The old voters of a joint configuration. The list is empty in any other configuration. */
@@ -29,8 +32,8 @@ export interface Config {
   /** The network addresses, which are opaque to Raft. An address is missing if the host knows it from elsewhere. */
   readonly addresses: ReadonlyMap<NodeId, string>;
   /**
-   * Maps each member to the index of the entry that added it. Initial members are omitted. If a node is removed and added again,
-   * the index distinguishes the new membership from the old one.
+   * Maps each member to the index of the entry that added it. Initial members are omitted. If a node is removed and
+   * added again, the index distinguishes the new membership from the old one.
    */
   readonly addedAtIndex: ReadonlyMap<NodeId, LogIndex>;
 }
@@ -60,7 +63,10 @@ export type ChangeProblem =
 export const MEMBERS_MAX = 15;
 const ADDRESS_PATTERN = /^[^]{0,256}$/;
 
-/** The groups of voters, each of which must agree by a majority. A joint configuration has two groups, and any other has one. */
+/**
+ * The groups of voters, each of which must agree by a majority. A joint configuration has two groups, and any other has
+ * one.
+ */
 export type Quorums = readonly (readonly NodeId[])[];
 
 /** Creates the first configuration of a cluster. */
@@ -76,8 +82,9 @@ export function isJoint(config: Config): boolean {
 }
 
 /**
- * A `learner` receives the log but does not vote. A `promoting` member is a learner that becomes a voter once it has caught up.
- * During joint consensus, a `joining` member votes only in the new configuration, and a `leaving` member only in the old one.
+ * A `learner` receives the log but does not vote. A `promoting` member is a learner that becomes a voter once it has
+ * caught up. During joint consensus, a `joining` member votes only in the new configuration, and a `leaving` member
+ * only in the old one.
  */
 export type MemberRole = 'voter' | 'learner' | 'promoting' | 'joining' | 'leaving';
 
@@ -128,8 +135,8 @@ export function applyMemberChanges(
   for (const change of changes) {
     const { node } = change;
     const isMember = voters.has(node) || learners.has(node);
-    // A node may be named only once. If it were removed and added in one step, it might have lost its data, but would still count
-    // among the old voters.
+    // A node may be named only once. If it were removed and added in one step, it might have lost its data, but would
+    // still count among the old voters.
     if (changedNodes.has(node)) return { ok: false, problem: 'named_twice', node };
     changedNodes.add(node);
     const isNew = isAddition(change);

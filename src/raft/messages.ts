@@ -1,6 +1,6 @@
 /**
- * The messages between peers, and the inputs and outputs of the core. They are closed unions, so the compiler shows every place
- * that must handle a new variant. Names follow Figure 2 of the paper (Ongaro and Ousterhout 2014).
+ * The messages between peers, and the inputs and outputs of the core. They are closed unions, so the compiler shows
+ * every place that must handle a new variant. Names follow Figure 2 of the paper (Ongaro and Ousterhout 2014).
  */
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import type { ChangeProblem, Config, MemberChange } from './membership.ts';
@@ -13,13 +13,13 @@ export interface LogPosition {
 }
 
 /**
- * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `acceptedTerm`. `acceptedTerm` is
- * the last term in which this node accepted entries. If two marks have the same `acceptedTerm`, the one with the lower index is a
- * prefix of the other.
+ * Identifies a prefix of a leader's log: the entries up to `index` in the log of the leader of `acceptedTerm`.
+ * `acceptedTerm` is the last term in which this node accepted entries. If two marks have the same `acceptedTerm`, the
+ * one with the lower index is a prefix of the other.
  *
- * Without the term, a late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So reports for
- * an older `acceptedTerm` are ignored. CockroachDB's fork of etcd's Raft library prevents this ABA race with its `LogMark` in the
- * same way.
+ * Without the term, a late report that entry 5 is durable could refer to an entry 5 that has been replaced since. So
+ * reports for an older `acceptedTerm` are ignored. CockroachDB's fork of etcd's Raft library prevents this ABA race
+ * with its `LogMark` in the same way.
  */
 export interface LogMark {
   readonly acceptedTerm: Term;
@@ -36,13 +36,16 @@ export interface HardState {
 }
 
 /**
- * Entries that the disk has lost, up to `index` (Infinity when unknown). The node may have acknowledged them to leaders of terms
- * up to `term`.
+ * Entries that the disk has lost, up to `index` (Infinity when unknown). The node may have acknowledged them to leaders
+ * of terms up to `term`.
  */
 export interface LostLog {
   readonly index: LogIndex;
   readonly term: Term;
-  /** No lost entry has a later term than this one. It defaults to `term`, and is lower if the node had no entry of that term. */
+  /**
+   * No lost entry has a later term than this one. It defaults to `term`, and is lower if the node had no entry of that
+   * term.
+   */
   readonly lastTerm?: Term | undefined;
 }
 
@@ -52,7 +55,10 @@ interface Header {
   readonly term: Term;
 }
 
-/** The number of a leader's heartbeat round within its term, starting at 1. Reads, leases and check-quorum rely on rounds. */
+/**
+ * The number of a leader's heartbeat round within its term, starting at 1. Reads, leases and check-quorum rely on
+ * rounds.
+ */
 export type Round = number;
 
 /** A heartbeat round of the leader of `term`. */
@@ -63,8 +69,8 @@ export interface LeaderRound {
 
 export type Message = Header &
   /**
-   * `vote` is RequestVote. `last` is the end of the candidate's log. `transfer` is set only in a leadership transfer, to the
-   * heartbeat round in which the leader sent this candidate `timeoutNow`.
+   * `vote` is RequestVote. `last` is the end of the candidate's log. `transfer` is set only in a leadership transfer,
+   * to the heartbeat round in which the leader sent this candidate `timeoutNow`.
    */
   (
     | {
@@ -82,8 +88,8 @@ export type Message = Header &
         readonly round: Round;
       }
     /**
-     * The follower's log matches the leader's and is durable up to `match`. `hasWaitingRequest` means that a client request on
-     * the follower is waiting for these entries to commit (see the {@link Input} `waitingRequest`).
+     * The follower's log matches the leader's and is durable up to `match`. `hasWaitingRequest` means that a client
+     * request on the follower is waiting for these entries to commit (see the {@link Input} `waitingRequest`).
      */
     | {
         readonly kind: 'appendReply';
@@ -92,9 +98,9 @@ export type Message = Header &
         readonly hasWaitingRequest?: true;
       }
     /**
-     * `rejectedIndex` is the index of `prev` in the rejected append. `hint` is the position to try next, which skips a whole
-     * term of conflicts (§5.3, last paragraph). `hasLostEntries` means that the follower's disk has lost acknowledged entries
-     * after the hint.
+     * `rejectedIndex` is the index of `prev` in the rejected append. `hint` is the position to try next, which skips a
+     * whole term of conflicts (§5.3, last paragraph). `hasLostEntries` means that the follower's disk has lost
+     * acknowledged entries after the hint.
      */
     | {
         readonly kind: 'appendReject';
@@ -104,8 +110,8 @@ export type Message = Header &
         readonly hasLostEntries?: true;
       }
     /**
-     * A heartbeat with `round` 0 only carries the commit index, and gets no reply. `quiesce` marks the last heartbeat before
-     * quiescence. An up-to-date follower that receives that heartbeat stops its timer and does not reply.
+     * A heartbeat with `round` 0 only carries the commit index, and gets no reply. `quiesce` marks the last heartbeat
+     * before quiescence. An up-to-date follower that receives that heartbeat stops its timer and does not reply.
      */
     | {
         readonly kind: 'heartbeat';
@@ -138,8 +144,8 @@ export interface ReceivedSnapshot {
 }
 
 /**
- * How a read is confirmed. `index` uses a round of heartbeats (ReadIndex). `lease` uses the leader's lease if it is valid, and
- * otherwise falls back to `index`.
+ * How a read is confirmed. `index` uses a round of heartbeats (ReadIndex). `lease` uses the leader's lease if it is
+ * valid, and otherwise falls back to `index`.
  */
 export type ReadMode = 'index' | 'lease';
 
@@ -151,8 +157,8 @@ export type Input =
   /** Each proposal has exactly one {@link RequestOutcome}. Payloads are copied. */
   | { readonly kind: 'propose'; readonly proposals: readonly Proposal[] }
   /**
-   * Requests linearizable reads. Each read has one outcome, with the index that the host must have applied before it reads. A
-   * follower gets the index from its leader. `mode` is `index` by default.
+   * Requests linearizable reads. Each read has one outcome, with the index that the host must have applied before it
+   * reads. A follower gets the index from its leader. `mode` is `index` by default.
    */
   | { readonly kind: 'read'; readonly ids: readonly number[]; readonly mode?: ReadMode }
   /** Changes the members atomically (§6). The outcome is `committed` when the joint configuration has ended. */
@@ -169,25 +175,25 @@ export type Input =
   /** Every {@link Write} up to `seq` is durable. */
   | { readonly kind: 'persisted'; readonly seq: number }
   /**
-   * Reports whether this node cannot write because it has run out of disk space, file descriptors or memory. Writes that wait for
-   * the resource do not count as slow, provided that the host reports `isOutOfResources: false` before it reports those writes as
-   * `persisted`.
+   * Reports whether this node cannot write because it has run out of disk space, file descriptors or memory. Writes
+   * that wait for the resource do not count as slow, provided that the host reports `isOutOfResources: false` before it
+   * reports those writes as `persisted`.
    */
   | { readonly kind: 'exhaustion'; readonly isOutOfResources: boolean }
   /**
-   * Reports whether a client request on this node is waiting for entries to be applied. If so, the leader sends this node each
-   * new commit index immediately, instead of with the next append or heartbeat.
+   * Reports whether a client request on this node is waiting for entries to be applied. If so, the leader sends this
+   * node each new commit index immediately, instead of with the next append or heartbeat.
    */
   | { readonly kind: 'waitingRequest'; readonly hasWaitingRequest: boolean }
   /**
-   * A peer reports that this node was once removed from the cluster. If this node's log is empty, it has lost its disk. It then
-   * no longer counts as an initial member, and waits for a leader like a newly added node.
+   * A peer reports that this node was once removed from the cluster. If this node's log is empty, it has lost its disk.
+   * It then no longer counts as an initial member, and waits for a leader like a newly added node.
    */
   | { readonly kind: 'previouslyRemoved' }
   /**
-   * Other members reject this node, because it has lost its data or is no longer a member. If this node is the leader and the
-   * only voter in its own configuration, it steps down. If there are other voters, nothing needs to be done, since this node can
-   * lead only if they elect it.
+   * Other members reject this node, because it has lost its data or is no longer a member. If this node is the leader
+   * and the only voter in its own configuration, it steps down. If there are other voters, nothing needs to be done,
+   * since this node can lead only if they elect it.
    */
   | { readonly kind: 'rejectedByPeers'; readonly reason: string }
   /** A write failed. This core never votes, acknowledges or leads again. */
@@ -195,24 +201,29 @@ export type Input =
   /** Every entry up to `index` is applied. */
   | { readonly kind: 'applied'; readonly index: LogIndex }
   /**
-   * The host has done slow work, which every replica has to do when it reaches the same log index. The other replicas may be busy
-   * with that work until `untilMs`, so a leader does not step down if they do not reply before then.
+   * The host has done slow work, which every replica has to do when it reaches the same log index. The other replicas
+   * may be busy with that work until `untilMs`, so a leader does not step down if they do not reply before then.
    */
   | { readonly kind: 'busy'; readonly untilMs: number }
   /** The host has a snapshot up to `index`, so the core drops those entries. */
   | { readonly kind: 'compact'; readonly index: LogIndex }
   /**
-   * The leader of `term` has sent a part of a snapshot. The part counts as a heartbeat, since heartbeats may be queued behind it
-   * (§7).
+   * The leader of `term` has sent a part of a snapshot. The part counts as a heartbeat, since heartbeats may be queued
+   * behind it (§7).
    */
   | { readonly kind: 'snapshotPart'; readonly from: NodeId; readonly term: Term }
   /** A whole snapshot has arrived from the leader. If the core accepts it, the next {@link Write} contains it. */
   | { readonly kind: 'snapshotArrived'; readonly snapshot: ReceivedSnapshot }
   /** The host has sent a whole snapshot to `peer`, or has given up. */
   | { readonly kind: 'snapshotSent'; readonly peer: NodeId; readonly ok: boolean }
-  /** The connections to a peer have closed, and its address refuses a new one. The peer has probably ended, but it may be alive. */
+  /**
+   * The connections to a peer have closed, and its address refuses a new one. The peer has probably ended, but it may
+   * be alive.
+   */
   | { readonly kind: 'connectionRefused'; readonly peer: NodeId }
-  /** A peer accepts messages again, and earlier ones may be lost. A candidate repeats its request to that peer (§5.1). */
+  /**
+   * A peer accepts messages again, and earlier ones may be lost. A candidate repeats its request to that peer (§5.1).
+   */
   | { readonly kind: 'reconnected'; readonly peer: NodeId }
   /** The connection to a peer broke, and the messages in flight are lost. */
   | { readonly kind: 'unreachable'; readonly peer: NodeId };
@@ -232,8 +243,9 @@ export interface SnapshotToInstall {
 }
 
 /**
- * Changes that the host must make durable as one unit, in the order of `seq`. The host writes the snapshot, then the hard state,
- * and then truncates the log after `append.after` and appends the entries. The host owns a write once it has drained it.
+ * Changes that the host must make durable as one unit, in the order of `seq`. The host writes the snapshot, then the
+ * hard state, and then truncates the log after `append.after` and appends the entries. The host owns a write once it
+ * has drained it.
  */
 export interface Write {
   readonly seq: number;
@@ -247,12 +259,15 @@ export interface Write {
   readonly append?: { readonly after: LogIndex; readonly entries: readonly Entry[] } | undefined;
 }
 
-/** The outcome of a request. A rejected request had no effect, unless the reason is `transferAborted` or has `mayCommit` set. */
+/**
+ * The outcome of a request. A rejected request had no effect, unless the reason is `transferAborted` or has `mayCommit`
+ * set.
+ */
 export type RequestOutcome =
   | { readonly id: number; readonly ok: true; readonly kind: 'committed'; readonly index: LogIndex }
   /**
-   * `validUntilMs` is set if the read relies on a lease. If the host gets the value after that time, it must discard the value
-   * and read again with mode `index`.
+   * `validUntilMs` is set if the read relies on a lease. If the host gets the value after that time, it must discard
+   * the value and read again with mode `index`.
    */
   | {
       readonly id: number;
@@ -271,11 +286,14 @@ export type Rejection =
   | { readonly kind: 'notLeader'; readonly leader: NodeId }
   | { readonly kind: 'overloaded'; readonly uncommittedBytes: number }
   | { readonly kind: 'storageFailed' }
-  /** No majority can write, because nodes have run out of a resource. `mayCommit` is set if the proposal was already appended. */
+  /**
+   * No majority can write, because nodes have run out of a resource. `mayCommit` is set if the proposal was already
+   * appended.
+   */
   | { readonly kind: 'exhaustion'; readonly mayCommit: boolean }
   /**
-   * The configuration at `index` is uncommitted or still joint. This rejection is also used if a learner is to be promoted before
-   * it has received enough of the log.
+   * The configuration at `index` is uncommitted or still joint. This rejection is also used if a learner is to be
+   * promoted before it has received enough of the log.
    */
   | { readonly kind: 'configPending'; readonly index: LogIndex }
   /** A new leader may not change members before it has committed an entry of its own term. */
@@ -322,8 +340,8 @@ export type Event =
       readonly reason: string;
     }
   /**
-   * A pre-vote failed. `voters` lists the nodes that granted it, including this node. `majorities` has the number of votes needed
-   * in each group of voters.
+   * A pre-vote failed. `voters` lists the nodes that granted it, including this node. `majorities` has the number of
+   * votes needed in each group of voters.
    */
   | {
       readonly kind: 'noQuorum';
@@ -358,9 +376,9 @@ export type Event =
   /** The disk of `node` has lost entries up to `index` that it had acknowledged. */
   | { readonly kind: 'logLoss'; readonly node: NodeId; readonly index: LogIndex; readonly reason: string }
   /**
-   * The leader's log conflicts with entries that are committed on this node, or the leader's election violated Raft's safety
-   * rules. In both cases acknowledged writes are lost, either on this node or in the leader's log. This node stops permanently,
-   * and keeps its data for a repair.
+   * The leader's log conflicts with entries that are committed on this node, or the leader's election violated Raft's
+   * safety rules. In both cases acknowledged writes are lost, either on this node or in the leader's log. This node
+   * stops permanently, and keeps its data for a repair.
    */
   | { readonly kind: 'corruption'; readonly leader: NodeId; readonly reason: string }
   /** This node has restored the part of its log that it had lost, and votes again. */
@@ -379,7 +397,10 @@ export type Event =
     }
   | { readonly kind: 'drop'; readonly message: Message; readonly reason: string };
 
-/** The work for the host. It may send the messages immediately, because the core holds back those that depend on a write. */
+/**
+ * The work for the host. It may send the messages immediately, because the core holds back those that depend on a
+ * write.
+ */
 export interface Output {
   readonly write?: Write | undefined;
   readonly send: readonly Message[];
@@ -431,6 +452,8 @@ export interface RaftStatus {
   readonly transferTo: NodeId;
   /** When the leader's lease expires, or 0 if there is no lease. */
   readonly leaseUntilMs: number;
-  /** Whether heartbeats and the election timer have stopped because the cluster is idle. `deadlineMs` is then Infinity. */
+  /**
+   * Whether heartbeats and the election timer have stopped because the cluster is idle. `deadlineMs` is then Infinity.
+   */
   readonly isQuiesced: boolean;
 }

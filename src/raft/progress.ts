@@ -26,8 +26,9 @@ export class Progress {
   /** The last index that the follower has acknowledged (`matchIndex` in the paper). */
   match: LogIndex = 0;
   /**
-   * The leader's heartbeat round at the time `match` was acknowledged. A round is one numbered broadcast of heartbeats. This
-   * field detects data loss: if the follower rejects the entry at `match` in a later round, its disk has lost that entry.
+   * The leader's heartbeat round at the time `match` was acknowledged. A round is one numbered broadcast of heartbeats.
+   * This field detects data loss: if the follower rejects the entry at `match` in a later round, its disk has lost that
+   * entry.
    */
   matchRound: Round = 0;
   /** The next index to send (`nextIndex` in the paper). It is always above `match`. */
@@ -35,8 +36,8 @@ export class Progress {
   /** The highest heartbeat round that the follower has acknowledged. */
   ackedRound: Round = 0;
   /**
-   * Whether the leader has told the follower that its disk has lost acknowledged entries (`lossNotice`), and still awaits the
-   * follower's confirmation.
+   * Whether the leader has told the follower that its disk has lost acknowledged entries (`lossNotice`), and still
+   * awaits the follower's confirmation.
    */
   hasUnconfirmedLoss = false;
   /** In probe mode, whether the leader waits for the reply to an append. */
@@ -49,11 +50,14 @@ export class Progress {
   /** The last commit index that was sent to the follower. */
   sentCommit: LogIndex = 0;
   /**
-   * Whether a client request on the follower is waiting for entries to commit. If so, the leader sends the follower each new
-   * commit index immediately.
+   * Whether a client request on the follower is waiting for entries to commit. If so, the leader sends the follower
+   * each new commit index immediately.
    */
   hasWaitingRequest = false;
-  /** Whether the follower last reported that it cannot write because it has run out of disk space, file descriptors or memory. */
+  /**
+   * Whether the follower last reported that it cannot write because it has run out of disk space, file descriptors or
+   * memory.
+   */
   isOutOfResources = false;
   #inflight: InflightAppend[] = [];
   #inflightBytes = 0;
@@ -116,8 +120,8 @@ export class Progress {
     }
     if (ackedCount > 0) this.#inflight.splice(0, ackedCount);
     if (hasAdvanced) this.lastProgressMs = nowMs;
-    // Leave snapshot mode once `match` reaches the leader's last compacted index, whichever snapshot the follower installed
-    // (etcd-io/raft #84, #110).
+    // Leave snapshot mode once `match` reaches the leader's last compacted index, whichever snapshot the follower
+    // installed (etcd-io/raft #84, #110).
     if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.compactedIndex)) {
       // The last common entry is known now. Until now `next` may have been a guess, for example after a snapshot.
       this.next = match + 1;
@@ -127,9 +131,9 @@ export class Progress {
   }
 
   /**
-   * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries that were committed with
-   * the follower's acknowledgement stay committed, because the follower neither votes nor campaigns until it has those entries
-   * again.
+   * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries that were
+   * committed with the follower's acknowledgement stay committed, because the follower neither votes nor campaigns
+   * until it has those entries again.
    */
   lowerMatch(match: LogIndex): void {
     this.hasUnconfirmedLoss = false;

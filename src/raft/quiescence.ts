@@ -1,7 +1,7 @@
 /**
- * Quiescence stops heartbeats and election timers when the cluster is idle and all followers are up to date. This file decides
- * when quiescence begins, and which inputs end it. The leader announces quiescence in a final heartbeat. A follower that misses
- * this heartbeat starts an election when its timer fires, and that election wakes the other nodes.
+ * Quiescence stops heartbeats and election timers when the cluster is idle and all followers are up to date. This file
+ * decides when quiescence begins, and which inputs end it. The leader announces quiescence in a final heartbeat. A
+ * follower that misses this heartbeat starts an election when its timer fires, and that election wakes the other nodes.
  */
 import { unreachable } from '../lib/assert.ts';
 import type { Core } from './core.ts';
@@ -14,8 +14,8 @@ export class Quiescence {
   readonly #core: Core;
   readonly #progress: ReadonlyMap<NodeId, Progress>;
   /**
-   * The current idle period. Since the heartbeat round `round` began, the whole log has been committed and stored on every
-   * member. The log ends at `lastIndex`.
+   * The current idle period. Since the heartbeat round `round` began, the whole log has been committed and stored on
+   * every member. The log ends at `lastIndex`.
    */
   #idlePeriod: { readonly lastIndex: LogIndex; readonly round: Round; readonly sinceMs: number } | undefined;
 
@@ -30,8 +30,8 @@ export class Quiescence {
   }
 
   /**
-   * Returns whether the cluster may quiesce after the heartbeat round `nextRound`. The leader calls this method before it begins
-   * that round.
+   * Returns whether the cluster may quiesce after the heartbeat round `nextRound`. The leader calls this method before
+   * it begins that round.
    */
   canQuiesce(nextRound: Round): boolean {
     const { config, log, nowMs } = this.#core;
@@ -44,8 +44,8 @@ export class Quiescence {
     }
     const idlePeriod = this.#idlePeriod;
     if (idlePeriod === undefined || nowMs - idlePeriod.sinceMs < config.quiesceAfterMs) return false;
-    // Heartbeats carry the commit index, so a follower that has replied to a heartbeat of the idle period knows that the whole
-    // log is committed.
+    // Heartbeats carry the commit index, so a follower that has replied to a heartbeat of the idle period knows that
+    // the whole log is committed.
     for (const progress of this.#progress.values()) if (progress.ackedRound < idlePeriod.round) return false;
     return true;
   }
@@ -55,8 +55,8 @@ export class Quiescence {
     if (log.commit < lastIndex || log.durable < lastIndex || isJoint(log.config) || log.config.promoting.length > 0) {
       return false;
     }
-    // A node that has run out of a resource reports its recovery only in replies to heartbeats, so heartbeats must continue while
-    // any node cannot write.
+    // A node that has run out of a resource reports its recovery only in replies to heartbeats, so heartbeats must
+    // continue while any node cannot write.
     if (this.#core.isOutOfResources) return false;
     for (const progress of this.#progress.values()) {
       if (progress.match < lastIndex || progress.isOutOfResources) return false;

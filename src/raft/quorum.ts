@@ -1,6 +1,6 @@
 /**
- * Quorum arithmetic. `Quorums` lists one group of voters, or two groups (old and new) in a joint configuration. A majority of
- * each group must agree, which is floor(n/2) + 1 of its n voters.
+ * Quorum arithmetic. `Quorums` lists one group of voters, or two groups (old and new) in a joint configuration. A
+ * majority of each group must agree, which is floor(n/2) + 1 of its n voters.
  */
 import { assert, at } from '../lib/assert.ts';
 import type { NodeId } from './entry.ts';
@@ -12,8 +12,8 @@ export function majority(voterCount: number): number {
 }
 
 /**
- * Returns the largest value that a majority of every group has reached (Raft §5.3, §5.4.2, §6). For match indexes, this is the
- * index that a quorum stores. For heartbeat rounds, it is the round that a quorum has acknowledged.
+ * Returns the largest value that a majority of every group has reached (Raft §5.3, §5.4.2, §6). For match indexes, this
+ * is the index that a quorum stores. For heartbeat rounds, it is the round that a quorum has acknowledged.
  *
  * @param getValue returns the value that a voter has reached
  */

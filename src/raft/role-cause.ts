@@ -13,8 +13,8 @@ export type RoleCause =
   /** The leader `from` chose this node as its successor (thesis §3.10). */
   | { readonly kind: 'transfer'; readonly from: NodeId }
   /**
-   * `voterCounts` has one element, the number of voters. In a joint configuration it has two: the numbers of old and of new
-   * voters.
+   * `voterCounts` has one element, the number of voters. In a joint configuration it has two: the numbers of old and of
+   * new voters.
    */
   | {
       readonly kind: 'preVoteWon' | 'electionWon';
@@ -24,7 +24,10 @@ export type RoleCause =
     }
   /** `splitVote` means that the election timed out, and `electionLost` that a majority rejected the candidate. */
   | { readonly kind: 'splitVote' | 'electionLost'; readonly term: Term }
-  /** A message from the node `from` had a higher term (§5.1), or showed that this sender is the leader of the term (§5.2). */
+  /**
+   * A message from the node `from` had a higher term (§5.1), or showed that this sender is the leader of the term
+   * (§5.2).
+   */
   | { readonly kind: 'higherTerm' | 'leaderFound'; readonly from: NodeId; readonly term: Term }
   /** Check-quorum: the leader has not heard from a majority for `silentMs` (thesis §6.2). */
   | { readonly kind: 'lostQuorum'; readonly silentMs: number }
@@ -32,8 +35,8 @@ export type RoleCause =
   | { readonly kind: 'removed' }
   | { readonly kind: 'diskFailed' }
   /**
-   * `slowDisk` means that the leader's writes take too long. `refused` means that other members reject the leader, because it has
-   * lost its data or is no longer a member. `why` is the explanation that users see.
+   * `slowDisk` means that the leader's writes take too long. `refused` means that other members reject the leader,
+   * because it has lost its data or is no longer a member. `why` is the explanation that users see.
    */
   | { readonly kind: 'slowDisk' | 'refused'; readonly why: string };
 

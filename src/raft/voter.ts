@@ -3,8 +3,9 @@ import type { Core, MessageOf } from './core.ts';
 import type { VoteRejection } from './messages.ts';
 
 /**
- * Replies to a vote request of the current term, or to a pre-vote for a later term. A pre-vote changes no state on the voter. It
- * only finds out whether an election could be won, so that a node that was partitioned does not depose a healthy leader.
+ * Replies to a vote request of the current term, or to a pre-vote for a later term. A pre-vote changes no state on the
+ * voter. It only finds out whether an election could be won, so that a node that was partitioned does not depose a
+ * healthy leader.
  *
  * @param leaderContactMs when this replica last had proof of a live leader
  * @returns whether the request was granted
@@ -24,7 +25,8 @@ export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leader
       (message.isPreVote ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
   });
   if (message.isPreVote) {
-    // A granted pre-vote carries the requested term. A rejection carries the current term, which the candidate may not know.
+    // A granted pre-vote carries the requested term. A rejection carries the current term, which the candidate may not
+    // know.
     core.send(message.from, { kind: 'voteReply', isPreVote: true, granted }, granted ? message.term : core.term);
     return granted;
   }
@@ -48,9 +50,9 @@ function findRejection(
   if (message.isPreVote && message.term <= core.term) {
     return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
   }
-  // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that check already
-  // ran when this node adopted the request's term. With lease reads the check runs again: this node may have adopted the term
-  // from another message, while the old leader's lease is still valid.
+  // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that
+  // check already ran when this node adopted the request's term. With lease reads the check runs again: this node may
+  // have adopted the term from another message, while the old leader's lease is still valid.
   if (message.isPreVote || config.leaseReads) {
     const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
     if (reason !== undefined) return { kind: 'leaderAlive', reason };

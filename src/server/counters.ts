@@ -1,4 +1,7 @@
-/** The counters of a server: requests by kind and outcome, calls by method, and traffic by client. metrics.ts publishes them. */
+/**
+ * The counters of a server: requests by kind and outcome, calls by method, and traffic by client. metrics.ts publishes
+ * them.
+ */
 import type { Socket } from 'node:net';
 import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
 import { Histogram } from '../lib/histogram.ts';
@@ -55,8 +58,8 @@ export class ServerMetrics {
   readonly traffic: ClientTraffic = new ClientTraffic();
 
   /**
-   * Wraps a service so that it counts the requests of all protocols. If `findOverload` returns an error, that error replaces the
-   * reply to a readiness request.
+   * Wraps a service so that it counts the requests of all protocols. If `findOverload` returns an error, that error
+   * replaces the reply to a readiness request.
    */
   instrument(service: NodeService, findOverload: () => ErrorReply | undefined = () => undefined): NodeService {
     return {
@@ -111,7 +114,8 @@ interface ClientRecord {
 }
 
 /**
- * Tracks the traffic of clients by address. Sockets count their own bytes, so tracking costs nothing until the totals are read.
+ * Tracks the traffic of clients by address. Sockets count their own bytes, so tracking costs nothing until the totals
+ * are read.
  */
 class ClientTraffic {
   readonly #clients: Map<string, ClientRecord> = new Map();

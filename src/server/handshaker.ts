@@ -8,7 +8,8 @@ export class Handshaker {
   readonly #pendingHandshakes: Map<string, (tlsSocket: Socket) => void> = new Map();
 
   /**
-   * If the certificates include `ca`, every client must present a certificate. Throws the errors of {@link checkCertificates}.
+   * If the certificates include `ca`, every client must present a certificate. Throws the errors of
+   * {@link checkCertificates}.
    *
    * @param prefersHttp1 whether a client that offers both versions of HTTP gets HTTP/1.1 at present
    */
@@ -33,8 +34,8 @@ export class Handshaker {
   }
 
   /**
-   * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `onSecure` is not
-   * called.
+   * Begins a handshake on a socket that has not been read yet. If the handshake fails, the socket closes and `onSecure`
+   * is not called.
    */
   begin(socket: Socket, onSecure: (tlsSocket: Socket) => void): void {
     const socketKey = getSocketKey(socket);

@@ -1,9 +1,9 @@
 /**
  * Detects stalled and idle clients by comparing the counters of their sockets at intervals.
  *
- * Data that the client's HTTP/2 flow-control windows hold back never reaches the socket, so it does not count as a stall. This is
- * intended, because the client may be paused in a debugger. Admission control limits the size of that data, and TCP keep-alive
- * detects a dead machine.
+ * Data that the client's HTTP/2 flow-control windows hold back never reaches the socket, so it does not count as a
+ * stall. This is intended, because the client may be paused in a debugger. Admission control limits the size of that
+ * data, and TCP keep-alive detects a dead machine.
  */
 import type { Socket } from 'node:net';
 import type { ConnectionHost } from './connection.ts';
@@ -29,8 +29,8 @@ export class IdleTimeout {
   /**
    * Compares the socket's counters with those of the previous call.
    *
-   * @returns `stalled` if the client has read none of the pending output for `writeStallMs`, `idle` if there has been no
-   * traffic for `idleMs`, and otherwise undefined
+   * @returns `stalled` if the client has read none of the pending output for `writeStallMs`, `idle` if there has been
+   *   no traffic for `idleMs`, and otherwise undefined
    */
   check(): 'stalled' | 'idle' | undefined {
     const { bytesRead, bytesWritten, writableLength } = this.#socket;

@@ -1,4 +1,6 @@
-/** A strict JSON parser (RFC 8259). It rejects duplicate names, deep nesting, lone surrogates, and numbers out of range. */
+/**
+ * A strict JSON parser (RFC 8259). It rejects duplicate names, deep nesting, lone surrogates, and numbers out of range.
+ */
 import { OxideError } from '../lib/errors.ts';
 import { parseJson as parseJsonText, describeValue } from '../lib/validate.ts';
 
@@ -7,8 +9,8 @@ type JsonValue = string | number | boolean | null | readonly JsonValue[] | { rea
 
 export const JSON_DEPTH_MAX = 32;
 /**
- * The maximum number of values in one text, which limits the memory for input such as `[[],[],…`. A typical request has about a
- * dozen values.
+ * The maximum number of values in one text, which limits the memory for input such as `[[],[],…`. A typical request has
+ * about a dozen values.
  */
 export const JSON_VALUES_MAX = 1024;
 
@@ -121,7 +123,10 @@ class Parser {
     return value.isWellFormed() ? value : this.#fail('a lone surrogate in a string', start);
   }
 
-  /** Whether the quote at `index` follows an odd number of backslashes. Each run of backslashes is counted once, so parsing stays linear. */
+  /**
+   * Whether the quote at `index` follows an odd number of backslashes. Each run of backslashes is counted once, so
+   * parsing stays linear.
+   */
   #isEscaped(index: number): boolean {
     let first = index;
     while (this.#text[first - 1] === '\\') first -= 1;

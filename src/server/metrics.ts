@@ -1,6 +1,6 @@
 /**
- * Renders `/metrics` in the text format of Prometheus, from the counters of a node and its server and the values of `status`.
- * Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
+ * Renders `/metrics` in the text format of Prometheus, from the counters of a node and its server and the values of
+ * `status`. Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
  */
 import { BUCKET_BOUNDS_SECONDS, Histogram } from '../lib/histogram.ts';
 import { type TrafficCounters, NO_TRAFFIC } from '../net/peer-traffic.ts';

@@ -22,8 +22,8 @@ const PROTOCOL_PREFIXES: readonly (readonly [text: string, protocol: Protocol])[
 ];
 
 /**
- * Detects the protocol of a client that has sent `text`, or returns undefined if more bytes are needed. An unknown protocol is
- * treated as JSON lines, so that the client gets an error that people can read.
+ * Detects the protocol of a client that has sent `text`, or returns undefined if more bytes are needed. An unknown
+ * protocol is treated as JSON lines, so that the client gets an error that people can read.
  */
 export function detectProtocol(text: string): Protocol | undefined {
   const match = PROTOCOL_PREFIXES.find(([prefix]) => text.startsWith(prefix));
@@ -69,8 +69,8 @@ export class MuxConnection implements Connection {
   check(): void {
     if (this.#inner !== undefined) return this.#inner.check();
     const { idleMs, partialRequestMs } = this.#host.limits;
-    // A client that has sent nothing is merely idle. Once it has begun to send, or if it must begin with a TLS handshake, the
-    // shorter timeout for partly received input (`partialRequestMs`) applies.
+    // A client that has sent nothing is merely idle. Once it has begun to send, or if it must begin with a TLS
+    // handshake, the shorter timeout for partly received input (`partialRequestMs`) applies.
     const timeoutMs = this.#firstBytes.length === 0 && !this.#needsTls ? idleMs : partialRequestMs;
     if (this.#host.nowMs() - this.#waitingSinceMs > timeoutMs) this.finish();
   }

@@ -1,6 +1,6 @@
 /**
- * The server of a node listens on one TCP port, in the node's thread, for clients of every protocol. The server limits the number
- * of connections and their idle time. mux.ts serves each connection.
+ * The server of a node listens on one TCP port, in the node's thread, for clients of every protocol. The server limits
+ * the number of connections and their idle time. mux.ts serves each connection.
  */
 import { type Server, type Socket, createServer } from 'node:net';
 import { type Address, ListenError } from '../net/address.ts';
@@ -21,13 +21,17 @@ export interface ServerSettings {
   /** Port 0 selects any free port. See {@link NodeServer.port}. */
   readonly port: number;
   readonly service: NodeService;
-  /** Whether to forward requests to the leader. Otherwise the server responds "Not a leader" with the leader's address. */
+  /**
+   * Whether to forward requests to the leader. Otherwise the server responds "Not a leader" with the leader's address.
+   */
   readonly forward: boolean;
   /** How long to keep retrying while the port is in use. Default: 0. */
   readonly portWaitMs?: number;
   /** The limit on connections from one remote address. It overrides {@link SERVER_LIMITS}. */
   readonly connectionsPerAddress?: number;
-  /** Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text. */
+  /**
+   * Accepts TLS only, with this certificate; with `ca`, clients must present a certificate, too. Default: plain text.
+   */
   readonly tls?: Certificates;
   /** The addresses of the probe ports (see {@link ProbePort}). Default: none. */
   readonly probes?: Address | readonly Address[];
@@ -131,8 +135,8 @@ export class NodeServer {
   }
 
   /**
-   * Closes the port. Pending requests get `lingerMs` to complete, and then the connections are reset. Calling this method again
-   * has no further effect.
+   * Closes the port. Pending requests get `lingerMs` to complete, and then the connections are reset. Calling this
+   * method again has no further effect.
    */
   close(lingerMs: number = this.#host.limits.lingerMs): Promise<void> {
     this.#closePromise ??= this.#close(lingerMs);
@@ -163,8 +167,8 @@ export class NodeServer {
   }
 
   /**
-   * Returns the error with which a readiness check fails while the server rejects all new clients. Returns undefined if the
-   * server accepts new clients.
+   * Returns the error with which a readiness check fails while the server rejects all new clients. Returns undefined if
+   * the server accepts new clients.
    */
   #findOverload(): ErrorReply | undefined {
     const { budget, limits } = this.#host;
@@ -223,7 +227,10 @@ export class NodeServer {
     this.#notifyIfAllConnectionsClosed();
   }
 
-  /** Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything yet. */
+  /**
+   * Rejects a connection with a line of JSON. The protocol is unknown, because the client may not have sent anything
+   * yet.
+   */
   #reject(socket: Socket, reason: string): void {
     this.#host.metrics.traffic.rejectedConnectionCount += 1;
     if (this.#rejectedConnections.size >= this.#host.limits.rejectedConnectionsMax) return void socket.destroy();
@@ -237,8 +244,8 @@ export class NodeServer {
   }
 
   /**
-   * Checks all timeouts. The server's clock advances by at most two sweep intervals per call, so that clients do not time out
-   * just because the thread was paused.
+   * Checks all timeouts. The server's clock advances by at most two sweep intervals per call, so that clients do not
+   * time out just because the thread was paused.
    */
   #sweep(): void {
     const nowMs = performance.now();
@@ -278,7 +285,10 @@ export class AddressCounts {
     return (this.#counts.get(remoteAddress) ?? 0) >= this.#perAddressMax;
   }
 
-  /** Counts a connection. Returns the address to pass to {@link remove}, or undefined if that address has reached its limit. */
+  /**
+   * Counts a connection. Returns the address to pass to {@link remove}, or undefined if that address has reached its
+   * limit.
+   */
   add({ remoteAddress = '', localAddress = '' }: Pick<Socket, 'remoteAddress' | 'localAddress'>): string | undefined {
     if (remoteAddress === localAddress) return '';
     if (this.isFull(remoteAddress)) return undefined;

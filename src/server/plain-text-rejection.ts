@@ -1,6 +1,6 @@
 /**
- * Rejects a client that sends plain text to a TLS port. Such a client is not authenticated, so it gets one fixed reply in its own
- * protocol and never reaches the code that serves requests.
+ * Rejects a client that sends plain text to a TLS port. Such a client is not authenticated, so it gets one fixed reply
+ * in its own protocol and never reaches the code that serves requests.
  */
 import { RESPONSE_FIELDS } from '../net/grpc-frames.ts';
 import { FieldReader, encodeFields } from '../net/http2/hpack.ts';
@@ -57,8 +57,8 @@ export class PlainTextRejection implements Connection {
 }
 
 /**
- * Rejects the first request of an HTTP/2 client. A gRPC client shows an error message only as the status of a call, and may wait
- * for SETTINGS before it begins that call. So the server sends SETTINGS, and then waits for the request.
+ * Rejects the first request of an HTTP/2 client. A gRPC client shows an error message only as the status of a call, and
+ * may wait for SETTINGS before it begins that call. So the server sends SETTINGS, and then waits for the request.
  */
 function rejectHttp2(socket: FairSocket): void {
   const writer = new FrameWriter(socket);

@@ -1,6 +1,6 @@
 /**
- * The probe port serves health, readiness and metrics over plain HTTP, without access to the data. A kubelet, a load balancer or
- * Prometheus needs no certificate on this port, even if the main port requires one.
+ * The probe port serves health, readiness and metrics over plain HTTP, without access to the data. A kubelet, a load
+ * balancer or Prometheus needs no certificate on this port, even if the main port requires one.
  */
 import { type Server, type Socket, createServer } from 'node:net';
 import type { Address } from '../net/address.ts';
@@ -15,8 +15,8 @@ import { FairSocket } from './turns.ts';
 /** Beyond this number the oldest connection is closed, so that idle connections cannot lock out a probe. */
 const CONNECTIONS_MAX = 64;
 /**
- * The port has its own memory budget, so that its unauthenticated connections cannot use up the memory of clients, and so that
- * probes work under overload.
+ * The port has its own memory budget, so that its unauthenticated connections cannot use up the memory of clients, and
+ * so that probes work under overload.
  */
 const LIMITS = { inFlightMax: 1, readBufferBytesMax: 524_288, memoryBudgetBytes: 67_108_864 };
 

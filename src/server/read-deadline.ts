@@ -6,8 +6,8 @@ export class ReadDeadline {
   readonly #admission: ConnectionAdmission;
   readonly #nowMs: () => number;
   /**
-   * When the incomplete request began. The value is undefined between the requests of a stream, and Infinity once no more
-   * requests are expected.
+   * When the incomplete request began. The value is undefined between the requests of a stream, and Infinity once no
+   * more requests are expected.
    */
   #startedAtMs: number | undefined;
   /** The number of bytes of the incomplete request that have arrived. */
@@ -17,8 +17,8 @@ export class ReadDeadline {
   #reservedBytes = 0;
 
   /**
-   * @param isRequestRequired whether the deadline starts at once. It is false for a stream, which may stay open without sending
-   * any request.
+   * @param isRequestRequired whether the deadline starts at once. It is false for a stream, which may stay open without
+   *   sending any request.
    */
   constructor(admission: ConnectionAdmission, nowMs: () => number, isRequestRequired: boolean) {
     this.#admission = admission;
@@ -27,8 +27,8 @@ export class ReadDeadline {
   }
 
   /**
-   * Whether a request has stalled or arrives too slowly. A request is late if no chunk has arrived for `partialRequestMs`, or if
-   * it has taken longer than `partialRequestMs` plus 1 ms per byte received.
+   * Whether a request has stalled or arrives too slowly. A request is late if no chunk has arrived for
+   * `partialRequestMs`, or if it has taken longer than `partialRequestMs` plus 1 ms per byte received.
    */
   get isLate(): boolean {
     const startedAtMs = this.#startedAtMs ?? Infinity;
@@ -48,8 +48,8 @@ export class ReadDeadline {
   }
 
   /**
-   * Restarts the deadline of an incomplete request. Call it while the server is not reading, because that delay is not the
-   * client's fault.
+   * Restarts the deadline of an incomplete request. Call it while the server is not reading, because that delay is not
+   * the client's fault.
    */
   postpone(): void {
     if (this.#startedAtMs !== undefined) this.#startedAtMs = Math.max(this.#startedAtMs, this.#nowMs());
@@ -64,7 +64,8 @@ export class ReadDeadline {
   }
 
   /**
-   * Frees the memory of a stream's complete requests. `pendingBytes` is the part of the next request that has already arrived.
+   * Frees the memory of a stream's complete requests. `pendingBytes` is the part of the next request that has already
+   * arrived.
    */
   releaseCompleted(pendingBytes: number): void {
     this.#release(Math.max(0, this.#reservedBytes - pendingBytes));

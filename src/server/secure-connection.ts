@@ -1,4 +1,7 @@
-/** The connection of a client that speaks TLS. It waits for the handshake, and then delegates to the connection inside TLS. */
+/**
+ * The connection of a client that speaks TLS. It waits for the handshake, and then delegates to the connection inside
+ * TLS.
+ */
 import type { Socket } from 'node:net';
 import type { Connection, ConnectionHost } from './connection.ts';
 
@@ -18,7 +21,8 @@ export class SecureConnection implements Connection {
     this.#socket = socket;
     this.#host = host;
     this.#openedAtMs = host.nowMs();
-    // The handshake goes through the scheduler, because it computes an expensive signature and many clients may connect at once.
+    // The handshake goes through the scheduler, because it computes an expensive signature and many clients may connect
+    // at once.
     host.scheduler.run(() => {
       if (!socket.destroyed) host.handshaker?.begin(socket, (tlsSocket) => (this.#inner = createConnection(tlsSocket)));
     });

@@ -1,10 +1,14 @@
 /**
- * Encodes large responses, one slice in each turn of the event loop. Encoding the largest response at once would keep the node
- * from sending heartbeats for longer than an election timeout. The outputs take turns, and each keeps the order of its messages.
+ * Encodes large responses, one slice in each turn of the event loop. Encoding the largest response at once would keep
+ * the node from sending heartbeats for longer than an election timeout. The outputs take turns, and each keeps the
+ * order of its messages.
  */
 import { at } from '../lib/assert.ts';
 
-/** The work of one turn, which takes about ten milliseconds. It is counted in encoded bytes, plus an overhead for each piece. */
+/**
+ * The work of one turn, which takes about ten milliseconds. It is counted in encoded bytes, plus an overhead for each
+ * piece.
+ */
 const SLICE_BYTES = 262_144;
 const PIECE_OVERHEAD_BYTES = 64;
 

@@ -1,7 +1,8 @@
 /**
- * Shares the time of the node's thread among its clients. One read from a socket can hold thousands of requests, and while they
- * are served the node sends no heartbeat. So input reaches the protocols in small slices, and the connections are served
- * round-robin. A turn is one iteration of the event loop, and all connections together get a limited time in each turn.
+ * Shares the time of the node's thread among its clients. One read from a socket can hold thousands of requests, and
+ * while they are served the node sends no heartbeat. So input reaches the protocols in small slices, and the
+ * connections are served round-robin. A turn is one iteration of the event loop, and all connections together get a
+ * limited time in each turn.
  */
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
@@ -29,8 +30,8 @@ export class TurnScheduler {
   }
 
   /**
-   * Runs a task at once if the turn has time left and no other task is waiting. Otherwise the task is queued behind the waiting
-   * tasks.
+   * Runs a task at once if the turn has time left and no other task is waiting. Otherwise the task is queued behind the
+   * waiting tasks.
    */
   run(task: Task): void {
     if (this.#waitingTasks.length === 0 && this.#hasTime()) task();
@@ -65,7 +66,8 @@ export class FairSocket extends Duplex {
   readonly #socket: Socket;
   readonly #scheduler: TurnScheduler;
   /**
-   * Deferred work on input that the protocol has already received. The protocol gets no further input until this work is done.
+   * Deferred work on input that the protocol has already received. The protocol gets no further input until this work
+   * is done.
    */
   readonly #tasks: Deque<Task> = new Deque(Infinity);
   /** The unprocessed rest of the last read. The socket is paused until this buffer is empty. */
@@ -114,9 +116,9 @@ export class FairSocket extends Duplex {
   }
 
   /**
-   * Returns the time for read deadlines: the server's time `nowMs`, minus all the time for which the input was blocked or waited
-   * for the scheduler. A client therefore does not time out because the server is busy. Call this method whenever `nowMs` has
-   * advanced.
+   * Returns the time for read deadlines: the server's time `nowMs`, minus all the time for which the input was blocked
+   * or waited for the scheduler. A client therefore does not time out because the server is busy. Call this method
+   * whenever `nowMs` has advanced.
    */
   getDeadlineClockMs(nowMs: number): number {
     if (this.#isScheduled || this.isBlocked) this.#waitedMs += nowMs - (this.#clockReadAtMs ?? nowMs);
@@ -125,8 +127,8 @@ export class FairSocket extends Duplex {
   }
 
   /**
-   * Stops or resumes the delivery of input. This is independent of `pause` and `resume`, which the HTTP parser of Node.js calls
-   * itself. Input resumes once every `holder` has let go.
+   * Stops or resumes the delivery of input. This is independent of `pause` and `resume`, which the HTTP parser of
+   * Node.js calls itself. Input resumes once every `holder` has let go.
    */
   setInputHeld(isHeld: boolean, holder: object = this): void {
     if (isHeld) this.#inputHolders.add(holder);
@@ -134,7 +136,9 @@ export class FairSocket extends Duplex {
     this.#schedule();
   }
 
-  /** Runs expensive work when the scheduler next serves this connection. The work is dropped if the connection closes. */
+  /**
+   * Runs expensive work when the scheduler next serves this connection. The work is dropped if the connection closes.
+   */
   scheduleTask(task: Task): void {
     this.#tasks.push(task);
     this.#schedule();

@@ -1,6 +1,6 @@
 /**
- * A client's watch, in any protocol. The protocol receives only changes for which there is memory. Other changes are dropped, and
- * read from the node again later, so a slow client costs only a position in the history.
+ * A client's watch, in any protocol. The protocol receives only changes for which there is memory. Other changes are
+ * dropped, and read from the node again later, so a slow client costs only a position in the history.
  */
 import type { Change, Changes, HistoryPosition } from '../kv/operation.ts';
 import {
@@ -109,7 +109,8 @@ export class WatchCursor implements Watch {
     const heapBytes = Math.min(bytes + changes.length * KEY_VALUE_HEAP_BYTES, REVISION_BYTES_MAX);
     if (bytes > 0 && !this.#admission.admit(heapBytes, this.#part)) return this.#wait(heapBytes);
     this.#stopWaiting();
-    // Only one revision is collected at a time. The whole revisions before it go first, and its beginning is read again.
+    // Only one revision is collected at a time. The whole revisions before it go first, and its beginning is read
+    // again.
     this.#position = { after, skip: isCut ? 0 : skip };
     this.#undeliveredFrom = isCut ? this.#position : undefined;
     const delivered = isCut ? changes.filter(({ modRevision }) => modRevision <= after) : changes;

@@ -12,8 +12,9 @@
  *               FNV-1a checksum of the preceding fields u64
  * ```
  *
- * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through all key-values
- * twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in memory.
+ * The meta pages, 0 and 1, point to the root, whose page number is known only at the end. So the writer goes through
+ * all key-values twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in
+ * memory.
  */
 import { assert, at } from '../lib/assert.ts';
 import { fnv64 } from '../lib/fnv64.ts';
@@ -44,8 +45,8 @@ export interface BoltKeyValue {
 export interface BoltBucket {
   readonly name: string;
   /**
-   * Returns the key-values in key order. It is called twice, and must return the same key-values both times. The bytes of a
-   * key-value must not change while later ones are read.
+   * Returns the key-values in key order. It is called twice, and must return the same key-values both times. The bytes
+   * of a key-value must not change while later ones are read.
    */
   readonly keyValues: () => Iterable<BoltKeyValue | undefined>;
 }
@@ -57,7 +58,10 @@ export interface BoltPart {
   readonly remainingBytes: number;
 }
 
-/** Generates a bbolt file in short steps. A step yields undefined if no part is ready yet. The buckets must be sorted by name. */
+/**
+ * Generates a bbolt file in short steps. A step yields undefined if no part is ready yet. The buckets must be sorted by
+ * name.
+ */
 export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
   const pageCounter = new PageWriter();
   const root = yield* writeBuckets(pageCounter, buckets);
@@ -113,8 +117,8 @@ class TreeBuilder {
 
   add(keyValue: BoltKeyValue): void {
     const bytes = measureKeyValue(keyValue, this.#contentKind);
-    // bbolt cannot delete from a branch page with a single child. The last child of a full branch page therefore moves to the
-    // next page, so that the next page starts with two children.
+    // bbolt cannot delete from a branch page with a single child. The last child of a full branch page therefore moves
+    // to the next page, so that the next page starts with two children.
     const carriedCount = this.#contentKind === 'branch' ? 1 : 0;
     if (this.#pageBytes + bytes > PAGE_BYTES && this.#keyValues.length > 2 * carriedCount) this.#endPage(carriedCount);
     this.#keyValues.push(keyValue);
@@ -149,7 +153,9 @@ class TreeBuilder {
   }
 }
 
-/** Returns the size of a key-value in a page. In a branch page the value is a page number, which is part of the element. */
+/**
+ * Returns the size of a key-value in a page. In a branch page the value is a page number, which is part of the element.
+ */
 function measureKeyValue({ key, value }: BoltKeyValue, contentKind: PageContentKind): number {
   return ELEMENT_BYTES + key.length + (contentKind === 'branch' ? 0 : value.length);
 }
@@ -196,8 +202,8 @@ class PageWriter {
   }
 
   /**
-   * Returns the pages added since the last call, once they fill a part or the file is complete. The bytes are valid until the
-   * next call of {@link add}.
+   * Returns the pages added since the last call, once they fill a part or the file is complete. The bytes are valid
+   * until the next call of {@link add}.
    */
   takePart(): BoltPart | undefined {
     const remainingPages = (this.#layout?.pageCount ?? 0) - this.nextPageNumber;

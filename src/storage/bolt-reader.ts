@@ -1,6 +1,6 @@
 /**
- * Reads bbolt files (bolt-file.ts describes the format) from untrusted sources: any page size is accepted, and a file may be
- * damaged.
+ * Reads bbolt files (bolt-file.ts describes the format) from untrusted sources: any page size is accepted, and a file
+ * may be damaged.
  */
 import { equalBytes, readUint64, encodeUtf8, createView } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
@@ -52,8 +52,8 @@ export class BoltReader {
   readonly #path: string;
   readonly #meta: Meta;
   /**
-   * The number of pages that a tree traversal may still read. Each page has one parent, so a traversal that reads more pages than
-   * the file has must be in a cycle.
+   * The number of pages that a tree traversal may still read. Each page has one parent, so a traversal that reads more
+   * pages than the file has must be in a cycle.
    */
   #pagesLeft = 0;
 

@@ -3,9 +3,9 @@ import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 
 /**
- * Drives a generator that writes a checkpoint. The checkpoint is durable when the generator finishes. A generator that fails or
- * is aborted must remove its own files. The constructor runs the first step, which captures the engine's current state and opens
- * the files.
+ * Drives a generator that writes a checkpoint. The checkpoint is durable when the generator finishes. A generator that
+ * fails or is aborted must remove its own files. The constructor runs the first step, which captures the engine's
+ * current state and opens the files.
  */
 export class StepwiseCheckpointWriter implements CheckpointWriter {
   writtenBytes: number = 0;

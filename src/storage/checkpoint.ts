@@ -1,10 +1,11 @@
 /**
- * The interface of checkpoint stores. A checkpoint is the durable state of the state machine at one position of the log. It is
- * what Raft calls a snapshot, and the two words mean the same here. It consists of the key versions in the storage engine, and of
- * text lines that hold everything else (sessions, leases, counters). The log before a checkpoint can be compacted, and the
- * checkpoint can be sent to other replicas.
+ * The interface of checkpoint stores. A checkpoint is the durable state of the state machine at one position of the
+ * log. It is what Raft calls a snapshot, and the two words mean the same here. It consists of the key versions in the
+ * storage engine, and of text lines that hold everything else (sessions, leases, counters). The log before a checkpoint
+ * can be compacted, and the checkpoint can be sent to other replicas.
  *
- * `memory-store.ts` writes checkpoints to human-readable files. `lsm/lsm-store.ts` stores them as the tables of an LSM tree.
+ * `memory-store.ts` writes checkpoints to human-readable files. `lsm/lsm-store.ts` stores them as the tables of an LSM
+ * tree.
  */
 import { formatHex32 } from '../lib/bytes.ts';
 import type { SnapshotFields, VerifyResult } from './snapshot-file.ts';
@@ -12,7 +13,10 @@ import type { VersionEngine } from './version-engine.ts';
 
 /** The parts of a checkpoint other than the key versions, which are stored in the engine. */
 export interface Checkpoint {
-  /** The log position, the members, and any other fields given to {@link CheckpointStore.beginCheckpoint}. Readers must validate them. */
+  /**
+   * The log position, the members, and any other fields given to {@link CheckpointStore.beginCheckpoint}. Readers must
+   * validate them.
+   */
   readonly meta: SnapshotFields;
   /** The serialized state of the state machine, as lines of text. */
   readonly state: readonly string[];
@@ -28,9 +32,9 @@ export interface CheckpointWriter {
    */
   advance(): boolean;
   /**
-   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. Under back-pressure, `VersionEngine.put` may
-   * already have finished the checkpoint (see `VersionEngine.pressurePercent`). In that case the call does nothing, and the
-   * finished checkpoint remains the store's newest one.
+   * Aborts the write, and leaves the previous checkpoint and the engine unchanged. Under back-pressure,
+   * `VersionEngine.put` may already have finished the checkpoint (see `VersionEngine.pressurePercent`). In that case
+   * the call does nothing, and the finished checkpoint remains the store's newest one.
    */
   abort(): void;
 }
@@ -77,8 +81,8 @@ export interface IncomingCheckpoint {
   /**
    * Verifies the next portion of the bytes on disk. All parts must have been received.
    *
-   * @throws CorruptionError if a key version cannot be parsed although the checksum is correct. Repeating the transfer would not
-   * help then.
+   * @throws CorruptionError if a key version cannot be parsed although the checksum is correct. Repeating the transfer
+   *   would not help then.
    */
   verify(): VerifyResult;
   /** `meta` and `state` are available only after verification has succeeded. */
@@ -92,42 +96,53 @@ export interface IncomingCheckpoint {
 
 export interface CheckpointStore {
   /**
-   * The storage engine. It is the same object until the store is closed. Right after the store is opened, the engine holds
-   * exactly the versions of {@link newestCheckpoint}.
+   * The storage engine. It is the same object until the store is closed. Right after the store is opened, the engine
+   * holds exactly the versions of {@link newestCheckpoint}.
    */
   readonly engine: VersionEngine;
   /** The newest durable checkpoint, or undefined if there is none. */
   readonly newestCheckpoint: Checkpoint | undefined;
   /** The size of the files of the newest checkpoint. */
   readonly fileBytes: number;
-  /** Whether opening the store dropped bytes that failed their checksum. Those bytes may have recorded a newer checkpoint. */
+  /**
+   * Whether opening the store dropped bytes that failed their checksum. Those bytes may have recorded a newer
+   * checkpoint.
+   */
   readonly mayHaveLostNewerCheckpoint?: boolean;
-  /** Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine. */
+  /**
+   * Whether the engine holds so much in memory that a checkpoint is due. It is always false for the in-memory engine.
+   */
   readonly isCheckpointDue: boolean;
   /**
-   * Begins a checkpoint of the current state. Later calls of {@link VersionEngine.put} and {@link VersionEngine.compact} do not
-   * affect it. Only one checkpoint may be written at a time. It replaces the newest checkpoint, whose index must not be higher.
+   * Begins a checkpoint of the current state. Later calls of {@link VersionEngine.put} and
+   * {@link VersionEngine.compact} do not affect it. Only one checkpoint may be written at a time. It replaces the
+   * newest checkpoint, whose index must not be higher.
    *
    * @param state the serialized state of the state machine, as lines without line breaks
    */
   beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter;
-  /** Opens the newest checkpoint, which must exist, for sending. Its bytes stay available until the source is closed. */
+  /**
+   * Opens the newest checkpoint, which must exist, for sending. Its bytes stay available until the source is closed.
+   */
   openSource(): SnapshotSource;
-  /** Begins to receive a checkpoint from a peer, or resumes an earlier attempt. Other incoming checkpoints are deleted. */
+  /**
+   * Begins to receive a checkpoint from a peer, or resumes an earlier attempt. Other incoming checkpoints are deleted.
+   */
   receive(identity: SnapshotIdentity): IncomingCheckpoint;
   /**
-   * Installs a checkpoint that was received and verified. Afterwards the engine holds exactly the versions of that checkpoint,
-   * and its compacted revision is 0. The checkpoint's index must be higher than that of the newest checkpoint, and no checkpoint
-   * write may be in progress. The installation is durable on return; a crash before that leaves the older checkpoint.
+   * Installs a checkpoint that was received and verified. Afterwards the engine holds exactly the versions of that
+   * checkpoint, and its compacted revision is 0. The checkpoint's index must be higher than that of the newest
+   * checkpoint, and no checkpoint write may be in progress. The installation is durable on return; a crash before that
+   * leaves the older checkpoint.
    *
-   * Throws IncompleteFileChangeError if the node must be restarted, and StorageError for other failures. If the cause is resource
-   * exhaustion, the call may be retried with the same checkpoint. Until the call succeeds, the store may only be used for reads
-   * and {@link receive}.
+   * Throws IncompleteFileChangeError if the node must be restarted, and StorageError for other failures. If the cause
+   * is resource exhaustion, the call may be retried with the same checkpoint. Until the call succeeds, the store may
+   * only be used for reads and {@link receive}.
    */
   install(incoming: IncomingCheckpoint): Checkpoint;
   /**
-   * Removes files left over from before the last restart. Call it only after checking that there is no gap between the newest
-   * checkpoint and the log. If there is a gap, those files may be all that remains of a later checkpoint.
+   * Removes files left over from before the last restart. Call it only after checking that there is no gap between the
+   * newest checkpoint and the log. If there is a gap, those files may be all that remains of a later checkpoint.
    */
   removeOrphans(): void;
   close(): void;
@@ -139,8 +154,8 @@ export function formatIncomingPrefix({ index, term, totalBytes, crc32 }: Snapsho
 }
 
 /**
- * Returns the bytes of a part that have not been received yet. The result is empty if the part would leave a gap, or extends past
- * the end of the checkpoint.
+ * Returns the bytes of a part that have not been received yet. The result is empty if the part would leave a gap, or
+ * extends past the end of the checkpoint.
  */
 export function sliceNewBytes(
   { receivedBytes, identity }: Pick<IncomingCheckpoint, 'receivedBytes' | 'identity'>,

@@ -1,6 +1,6 @@
 /**
- * Reads and atomically writes small JSON files that are protected by a checksum. Such a file has one line. Its last field, called
- * the trailer, is the CRC-32 of all bytes before that field:
+ * Reads and atomically writes small JSON files that are protected by a checksum. Such a file has one line. Its last
+ * field, called the trailer, is the CRC-32 of all bytes before that field:
  *
  * `{"format":7,…,"crc32":"1a2b3c4d"}`
  */

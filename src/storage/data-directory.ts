@@ -22,7 +22,10 @@ export interface NodeIdentity {
   /** The name of the cluster. It is undefined if no name was given when the directory was created. */
   readonly cluster?: string | undefined;
   readonly nodeId: number;
-  /** A random id of the directory. A node that restarts with an empty directory has lost its votes and log, and gets a new id. */
+  /**
+   * A random id of the directory. A node that restarts with an empty directory has lost its votes and log, and gets a
+   * new id.
+   */
   readonly dataDirectoryId: string;
   readonly engine: EngineKind;
 }
@@ -52,17 +55,17 @@ const IDENTITY_VALIDATOR = expectFields({
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
 /**
- * A new directory may already contain these names. An interrupted creation leaves the temporary identity file behind, and mkfs
- * creates `lost+found`.
+ * A new directory may already contain these names. An interrupted creation leaves the temporary identity file behind,
+ * and mkfs creates `lost+found`.
  */
 const IGNORED_NAMES: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
 
 /**
- * Creates or opens a data directory. On return the directory is durable, with its identity and subdirectories. An existing
- * `node.json` is never overwritten.
+ * Creates or opens a data directory. On return the directory is durable, with its identity and subdirectories. An
+ * existing `node.json` is never overwritten.
  *
- * @throws StorageError if the directory belongs to another node or cluster, has another format, or has other files but no
- * `node.json`
+ * @throws StorageError if the directory belongs to another node or cluster, has another format, or has other files but
+ *   no `node.json`
  * @throws CorruptionError if `node.json` is damaged
  */
 export function openDataDirectory(options: DataDirectoryOptions): NodeIdentity {
@@ -74,14 +77,15 @@ export function openDataDirectory(options: DataDirectoryOptions): NodeIdentity {
   const identity = storedIdentity ?? createIdentity(options);
   fs.makeDirectory(`${path}/${WAL_NAME}`);
   fs.makeDirectory(`${path}/${SNAPSHOTS_NAME}`);
-  // The sync is always needed, because an earlier start may have crashed after creating the subdirectories and before syncing.
+  // The sync is always needed, because an earlier start may have crashed after creating the subdirectories and before
+  // syncing.
   fs.syncDirectory(path);
   return identity;
 }
 
 /**
- * Reads the identity of the directory at `path`, or returns undefined if it has no `node.json`. Takes no lock and changes
- * nothing.
+ * Reads the identity of the directory at `path`, or returns undefined if it has no `node.json`. Takes no lock and
+ * changes nothing.
  *
  * Throws `CorruptionError` if the file is damaged, and {@link StorageError} if it has another format.
  */
@@ -128,8 +132,8 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   if (names.includes(IDENTITY_NAME)) return;
   const foreignName = names.find((name) => !isIgnoredInNewDirectory(name));
   if (foreignName === undefined) return;
-  // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have passed
-  // that parent by mistake.
+  // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have
+  // passed that parent by mistake.
   const nodeDirectory = names.toSorted().find((name) => /^node-\d+$/.test(name));
   if (nodeDirectory !== undefined) {
     throw new StorageError(
@@ -142,8 +146,8 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
 }
 
 /**
- * Makes all parent directories of `path` durable, since an earlier start may have created them and crashed before syncing them.
- * `node.json` is written after this sync, so later starts that find that file can skip the sync.
+ * Makes all parent directories of `path` durable, since an earlier start may have created them and crashed before
+ * syncing them. `node.json` is written after this sync, so later starts that find that file can skip the sync.
  */
 function syncAncestors(fs: FileSystem, path: string): void {
   for (

@@ -41,8 +41,8 @@ export function readTextFile(fs: FileSystem, path: string): string {
 const SYNC_INTERVAL_BYTES = 1024 * 1024;
 
 /**
- * Creates or replaces `directory/name` atomically, so that a crash leaves the old file or the complete new one. The file is
- * durable on return.
+ * Creates or replaces `directory/name` atomically, so that a crash leaves the old file or the complete new one. The
+ * file is durable on return.
  */
 export function replaceFile(fs: FileSystem, directory: string, name: string, chunks: Iterable<Uint8Array>): void {
   runToEnd(replaceInSteps(fs, directory, name, chunks));
@@ -104,9 +104,9 @@ export function removeQuietly(fs: FileSystem, path: string): void {
 }
 
 /**
- * Syncs a directory, and makes sure that callers do not retry a failed sync. Callers retry if the cause of an error is resource
- * exhaustion, so the error is rethrown without its cause. Only a lack of file descriptors keeps its cause, because the sync has
- * not begun in that case.
+ * Syncs a directory, and makes sure that callers do not retry a failed sync. Callers retry if the cause of an error is
+ * resource exhaustion, so the error is rethrown without its cause. Only a lack of file descriptors keeps its cause,
+ * because the sync has not begun in that case.
  */
 export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {
   try {
@@ -118,8 +118,8 @@ export function syncDirectoryOrFail(fs: FileSystem, directory: string): void {
 }
 
 /**
- * Wraps a file system so that `intercept` runs in place of every sync, of a file or a directory. It receives the real sync, and
- * the path of the file, which is undefined for a directory.
+ * Wraps a file system so that `intercept` runs in place of every sync, of a file or a directory. It receives the real
+ * sync, and the path of the file, which is undefined for a directory.
  */
 export function interceptSyncs(fs: FileSystem, intercept: (sync: () => void, filePath?: string) => void): FileSystem {
   return {
@@ -167,7 +167,9 @@ export function describeNewerFormat(foundFormat: number, supportedFormat: number
   return `it has format ${foundFormat}, but this program supports only formats up to ${supportedFormat}; upgrade oxide-kv`;
 }
 
-/** An older or newer build wrote the data directory. This is not damage, so nothing in it may be repaired or discarded. */
+/**
+ * An older or newer build wrote the data directory. This is not damage, so nothing in it may be repaired or discarded.
+ */
 export class OtherFormatError extends StorageError {
   constructor(path: string, foundFormat: number, supportedFormat: number) {
     const reason =

@@ -1,7 +1,7 @@
 /**
- * The synchronous file system interface, and its implementation with `node:fs`. A node's thread blocks during a sync. Meanwhile
- * its inbox fills, and the node then writes the whole batch with one sync (group commit). Fault injection and the simulated disk
- * implement the same interface. No other storage module imports `node:fs`.
+ * The synchronous file system interface, and its implementation with `node:fs`. A node's thread blocks during a sync.
+ * Meanwhile its inbox fills, and the node then writes the whole batch with one sync (group commit). Fault injection and
+ * the simulated disk implement the same interface. No other storage module imports `node:fs`.
  */
 import {
   closeSync,
@@ -39,7 +39,10 @@ export interface File {
   read(offset: number, length: number, buffer?: Uint8Array): Uint8Array;
   size(): number;
   truncate(size: number): void;
-  /** Makes data and size durable (fdatasync). The file must be open for writing. After a failure its contents are unknown. */
+  /**
+   * Makes data and size durable (fdatasync). The file must be open for writing. After a failure its contents are
+   * unknown.
+   */
   sync(): void;
   close(): void;
 }
@@ -47,8 +50,8 @@ export interface File {
 /** The file system operations that the storage code needs. Callers join paths with `/`. */
 export interface FileSystem {
   /**
-   * Opens a file without following symbolic links. With `create`, the file must not exist yet and gets the permissions 0600. With
-   * the other modes, it must exist.
+   * Opens a file without following symbolic links. With `create`, the file must not exist yet and gets the
+   * permissions 0600. With the other modes, it must exist.
    */
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File;
   exists(path: string): boolean;
@@ -59,9 +62,9 @@ export interface FileSystem {
   rename(from: string, to: string): void;
   remove(path: string): void;
   /**
-   * Makes creations, renames and removals in this directory durable. Does nothing on file systems that cannot sync directories,
-   * such as many network drives and shared folders. If it fails because no file descriptor is free, the sync has not begun, and
-   * may be retried.
+   * Makes creations, renames and removals in this directory durable. Does nothing on file systems that cannot sync
+   * directories, such as many network drives and shared folders. If it fails because no file descriptor is free, the
+   * sync has not begun, and may be retried.
    */
   syncDirectory(path: string): void;
   /** Returns the free space for this directory, as the file system reports it. A quota may allow less. */
@@ -69,8 +72,8 @@ export interface FileSystem {
 }
 
 /*
- * O_NOFOLLOW rejects a symbolic link in place of a data file, which could make the node write anywhere. O_NONBLOCK keeps the open
- * of a named pipe from hanging, and has no effect on a regular file. Windows has neither flag.
+ * O_NOFOLLOW rejects a symbolic link in place of a data file, which could make the node write anywhere. O_NONBLOCK
+ * keeps the open of a named pipe from hanging, and has no effect on a regular file. Windows has neither flag.
  */
 const SAFE_OPEN_FLAGS = (constants.O_NOFOLLOW ?? 0) | (constants.O_NONBLOCK ?? 0);
 const OPEN_FLAGS = {
@@ -131,8 +134,8 @@ export class NodeFileSystem implements FileSystem {
 }
 
 /**
- * Makes the names in a directory durable. Returns false if the file system cannot sync directories, in which case a power cut may
- * lose new names.
+ * Makes the names in a directory durable. Returns false if the file system cannot sync directories, in which case a
+ * power cut may lose new names.
  */
 export function syncDirectory(path: string): boolean {
   return wrapErrors('sync directory', path, () => {
@@ -158,11 +161,15 @@ export function renamePath(from: string, to: string): void {
 
 /** Removes a file, or a directory with its contents. The path need not exist. */
 export function removePath(path: string): void {
-  // A running thread may create a file while its directory is being removed, and Windows lists a removed file until it is closed.
+  // A running thread may create a file while its directory is being removed, and Windows lists a removed file until it
+  // is closed.
   retryWhileHeld(() => rmSync(path, { recursive: true, force: true }), 'ENOTEMPTY');
 }
 
-/** Removes temporary data if possible. It never throws, because a failed clean-up must not hide a result or prevent an exit. */
+/**
+ * Removes temporary data if possible. It never throws, because a failed clean-up must not hide a result or prevent an
+ * exit.
+ */
 export function discardPath(path: string): void {
   try {
     removePath(path);
@@ -176,8 +183,9 @@ export function removeEmptyDirectory(path: string): void {
 }
 
 /**
- * Repeats a call for a bounded time while Windows refuses it because of a held file, or while it fails with `transientCode`. The
- * thread blocks meanwhile. A refused open, rename or removal has changed nothing. A failed sync has, and must never be repeated.
+ * Repeats a call for a bounded time while Windows refuses it because of a held file, or while it fails with
+ * `transientCode`. The thread blocks meanwhile. A refused open, rename or removal has changed nothing. A failed sync
+ * has, and must never be repeated.
  */
 export function retryWhileHeld<T>(call: () => T, transientCode?: string): T {
   for (let waitedMs = 0, delayMs = 1; ; waitedMs += delayMs, delayMs++) {
@@ -260,7 +268,8 @@ function wrapErrors<T>(action: string, path: string, call: () => T): T {
   try {
     return call();
   } catch (error) {
-    // Node.js appends the call and the path ("ENOENT: no such file or directory, open '…'"), which our message already has.
+    // Node.js appends the call and the path ("ENOENT: no such file or directory, open '…'"), which our message already
+    // has.
     const reason = getErrorMessage(error).replace(/^(E[A-Z0-9]+: [^,]+),.*$/s, '$1');
     throw new StorageError(`Cannot ${action} "${path}": ${reason}`, { cause: error });
   }
@@ -277,7 +286,9 @@ function retryOnInterrupt<T>(call: () => T): T {
   }
 }
 
-/** Avoids mkdir's `recursive` option, which never returns on a file system that always reports ENOENT, such as /proc. */
+/**
+ * Avoids mkdir's `recursive` option, which never returns on a file system that always reports ENOENT, such as /proc.
+ */
 function makeDirectoryWithParents(path: string): void {
   if (existsSync(path)) {
     // If the path is not a directory, `mkdirSync` is called only so that it throws EEXIST.

@@ -1,11 +1,14 @@
 /**
- * Lists all versions of a store in revision order, for backups. Engines keep versions in key order, so the versions are sorted
- * first, in short steps.
+ * Lists all versions of a store in revision order, for backups. Engines keep versions in key order, so the versions are
+ * sorted first, in short steps.
  */
 import { sortInSteps } from '../lib/sort-in-steps.ts';
 import { type History, type Version, isTombstone, compareRevisions } from './version-engine.ts';
 
-/** Selects the versions that a compaction to `compactedRevision` keeps. The input must be in the order of `compareVersions`. */
+/**
+ * Selects the versions that a compaction to `compactedRevision` keeps. The input must be in the order of
+ * `compareVersions`.
+ */
 export class CompactionFilter {
   /** The number of keys seen so far whose newest version is not a tombstone. */
   keyCount = 0;
@@ -33,7 +36,9 @@ export class CompactionFilter {
   }
 }
 
-/** Builds the history of an engine that holds all versions in memory. `batches` is the result of `MemoryEngine.freeze`. */
+/**
+ * Builds the history of an engine that holds all versions in memory. `batches` is the result of `MemoryEngine.freeze`.
+ */
 export function* buildHistoryInMemory(
   batches: Iterable<readonly Version[]>,
   compactedRevision: number,

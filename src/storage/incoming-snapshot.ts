@@ -1,8 +1,9 @@
 /**
- * A snapshot that is being received from a peer. Each part is written to disk at once. The transfer protocol is in `node/`.
+ * A snapshot that is being received from a peer. Each part is written to disk at once. The transfer protocol is in
+ * `node/`.
  *
- * The file name identifies the contents, so that the transfer can continue after a restart of either side, and with another
- * sender of the same bytes:
+ * The file name identifies the contents, so that the transfer can continue after a restart of either side, and with
+ * another sender of the same bytes:
  *
  * ```text
  * snapshots/incoming-<index>-<term>-<bytes>-<crc32 of all bytes>.part
@@ -18,8 +19,8 @@ import type { Version } from './version-engine.ts';
 import { readVersions } from './version-lines.ts';
 
 /**
- * The maximum number of bytes that are written between two syncs. After a power cut, only this many bytes at the end of the file
- * may be missing or torn.
+ * The maximum number of bytes that are written between two syncs. After a power cut, only this many bytes at the end of
+ * the file may be missing or torn.
  */
 export const UNSYNCED_BYTES_MAX: number = 8 * 1024 * 1024;
 
@@ -54,8 +55,8 @@ export class IncomingSnapshot implements IncomingCheckpoint {
   #isReleased = false;
 
   /**
-   * Resumes an earlier transfer if its file is in the directory, and otherwise begins a new one. Only one object may use a file
-   * at a time.
+   * Resumes an earlier transfer if its file is in the directory, and otherwise begins a new one. Only one object may
+   * use a file at a time.
    */
   constructor(fs: FileSystem, directory: string, identity: SnapshotIdentity) {
     this.#fs = fs;
@@ -96,7 +97,10 @@ export class IncomingSnapshot implements IncomingCheckpoint {
     };
   }
 
-  /** Parses the next versions, so that an invalid version is found before this snapshot replaces the node's current state. */
+  /**
+   * Parses the next versions, so that an invalid version is found before this snapshot replaces the node's current
+   * state.
+   */
   #verifyVersions(file: SnapshotFile): VerifyResult {
     this.#versions ??= readVersions(file.lines(), file.stateLineCount, this.state);
     for (let bytes = 0; bytes < VERSION_BYTES_PER_STEP;) {

@@ -1,6 +1,6 @@
 /**
- * An iterator that calls `onEnd` exactly once, when it is exhausted, throws, or is ended with `return()`. Unlike the `finally`
- * block of a generator, `onEnd` also runs if `return()` is called before the first `next()`.
+ * An iterator that calls `onEnd` exactly once, when it is exhausted, throws, or is ended with `return()`. Unlike the
+ * `finally` block of a generator, `onEnd` also runs if `return()` is called before the first `next()`.
  */
 export class IteratorWithCleanup<T> implements IterableIterator<T> {
   readonly #items: Iterator<T>;

@@ -1,7 +1,7 @@
 /**
- * Stores checkpoints of the in-memory engine as human-readable files (snapshot-file.ts, version-lines.ts). Each file contains the
- * whole state, and is written incrementally from a frozen view of the engine. Opening the store loads the newest file into
- * memory.
+ * Stores checkpoints of the in-memory engine as human-readable files (snapshot-file.ts, version-lines.ts). Each file
+ * contains the whole state, and is written incrementally from a frozen view of the engine. Opening the store loads the
+ * newest file into memory.
  */
 import { assert } from '../lib/assert.ts';
 import { IncompleteFileChangeError, StorageError } from '../lib/errors.ts';
@@ -95,7 +95,10 @@ export class MemoryStore implements CheckpointStore {
     return this.newestCheckpoint;
   }
 
-  /** There is nothing to do. Opening the store removes unfinished files, and completing a snapshot removes the older ones. */
+  /**
+   * There is nothing to do. Opening the store removes unfinished files, and completing a snapshot removes the older
+   * ones.
+   */
   removeOrphans(): void {}
 
   close(): void {

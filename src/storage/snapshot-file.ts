@@ -1,6 +1,6 @@
 /**
- * The format of snapshot files. A file is verified and read in slices, so that a large file does not block the node. snapshot-store.ts
- * manages the files.
+ * The format of snapshot files. A file is verified and read in slices, so that a large file does not block the node.
+ * snapshot-store.ts manages the files.
  *
  * ```text
  * {"format":5,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
@@ -8,8 +8,8 @@
  * {"end":true,"lines":56,"crc32":"0123abcd"}             the end line: the number of lines between it and the header, and the CRC-32 of all earlier bytes
  * ```
  *
- * Readers preserve unknown header fields. Later formats keep the structure of the first and the last line, so that an older version
- * of this program can report why it cannot read them.
+ * Readers preserve unknown header fields. Later formats keep the structure of the first and the last line, so that an
+ * older version of this program can report why it cannot read them.
  */
 import { describeNewerFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
@@ -27,7 +27,10 @@ interface SnapshotMeta {
   readonly term: number;
 }
 
-/** The header without `format` and `stateLines`. It has the log position and any other JSON values that the writer added. */
+/**
+ * The header without `format` and `stateLines`. It has the log position and any other JSON values that the writer
+ * added.
+ */
 export type SnapshotFields = SnapshotMeta & Readonly<Record<string, unknown>>;
 
 export const SNAPSHOT_FORMAT = 5;
@@ -90,8 +93,8 @@ export function* encodeSnapshot(
 }
 
 /**
- * An open snapshot file. It may be used once {@link verify} returns `valid`. Every later read is compared with the checksums from
- * the verification, so it never returns bytes that changed on disk afterwards.
+ * An open snapshot file. It may be used once {@link verify} returns `valid`. Every later read is compared with the
+ * checksums from the verification, so it never returns bytes that changed on disk afterwards.
  */
 export class SnapshotFile {
   readonly totalBytes: number;
@@ -105,8 +108,8 @@ export class SnapshotFile {
   #bodyChecksum = 0;
   #lineCount = 0;
   /**
-   * Whether the checksum and the line count in the end line are correct. If they are, any problem found later was not caused by
-   * the disk.
+   * Whether the checksum and the line count in the end line are correct. If they are, any problem found later was not
+   * caused by the disk.
    */
   #isIntact = false;
   #header: Record<string, unknown> | undefined;
@@ -136,7 +139,8 @@ export class SnapshotFile {
    * Works like {@link verify}, but throws if the file is invalid.
    *
    * @returns whether the file is verified completely
-   * @throws SnapshotDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a newer format
+   * @throws SnapshotDamageError if it is damaged, CorruptionError if its header is invalid, StorageError if it has a
+   *   newer format
    */
   verifyNext(): boolean {
     const result = this.verify();
@@ -255,7 +259,10 @@ export class SnapshotFile {
     return fields === undefined || fields['end'] !== true ? undefined : { start: tailStart + start, fields };
   }
 
-  /** Validates the header and the end line. The checksum comes first, because the fields of a damaged file cannot be trusted. */
+  /**
+   * Validates the header and the end line. The checksum comes first, because the fields of a damaged file cannot be
+   * trusted.
+   */
   #validate(endLine: EndLine): VerifyResult {
     const checksum = formatHex32(this.#bodyChecksum);
     if (endLine.fields['crc32'] !== checksum) {

@@ -5,8 +5,9 @@
  * snapshots/snapshot-00000000000000001234.jsonl
  * ```
  *
- * A file gets this name only when it is complete and durable. A damaged newest snapshot is an error. An older snapshot cannot
- * be used instead, because the log entries after the older snapshot may have been compacted. Incoming snapshots have other names (incoming-snapshot.ts).
+ * A file gets this name only when it is complete and durable. A damaged newest snapshot is an error. An older snapshot
+ * cannot be used instead, because the log entries after the older snapshot may have been compacted. Incoming snapshots
+ * have other names (incoming-snapshot.ts).
  */
 import { assert } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
@@ -49,8 +50,9 @@ export class SnapshotStore {
   }
 
   /**
-   * Writes a snapshot in steps for {@link StepwiseCheckpointWriter}, and then removes the previous snapshot. Only one snapshot may be written at a
-   * time. After a failure the previous snapshot is unchanged. Returns the size of the file.
+   * Writes a snapshot in steps for {@link StepwiseCheckpointWriter}, and then removes the previous snapshot. Only one
+   * snapshot may be written at a time. After a failure the previous snapshot is unchanged. Returns the size of the
+   * file.
    *
    * @param state the serialized state machine, as lines of well-formed text without line breaks
    * @param versions the encoded key-value versions, in batches of lines; each step writes one batch
@@ -71,7 +73,10 @@ export class SnapshotStore {
     return bytes;
   }
 
-  /** Opens a snapshot file without verifying it, or returns undefined if it does not exist. The caller must close the file. */
+  /**
+   * Opens a snapshot file without verifying it, or returns undefined if it does not exist. The caller must close the
+   * file.
+   */
   open(index: number): SnapshotFile | undefined {
     const path = `${this.#directory}/${formatSnapshotName(index)}`;
     if (!this.#fs.exists(path)) return undefined;
@@ -87,15 +92,17 @@ export class SnapshotStore {
     }
   }
 
-  /** Begins to receive a snapshot from a peer, or continues an earlier attempt. Other incoming snapshots are deleted. */
+  /**
+   * Begins to receive a snapshot from a peer, or continues an earlier attempt. Other incoming snapshots are deleted.
+   */
   receive(identity: SnapshotIdentity): IncomingSnapshot {
     this.#removeIncoming((_index, name) => name !== formatIncomingName(identity));
     return new IncomingSnapshot(this.#fs, this.#directory, identity);
   }
 
   /**
-   * Installs a snapshot that was received and verified. It is durable on return, and a failure leaves the older snapshots
-   * unchanged. The call may be retried after resource exhaustion.
+   * Installs a snapshot that was received and verified. It is durable on return, and a failure leaves the older
+   * snapshots unchanged. The call may be retried after resource exhaustion.
    *
    * @returns the verified file, which the caller reads and closes
    */

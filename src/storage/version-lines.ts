@@ -7,8 +7,8 @@
  * {"key":"size","deleted":true,"revision":7,"subRevision":0}
  * ```
  *
- * Keys and values that are not readable text are written as {"base64":"…"}; a lease id is text, because JSON numbers are exact only up
- * to 2^53. Each version has exactly one valid encoding.
+ * Keys and values that are not readable text are written as {"base64":"…"}; a lease id is text, because JSON numbers
+ * are exact only up to 2^53. Each version has exactly one valid encoding.
  */
 import { detachString } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
@@ -16,7 +16,10 @@ import { decodeJsonBytes, encodeJsonBytes, PLAIN_TEXT_PATTERN, measureExcessByte
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
-/** Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all of them. */
+/**
+ * Matches the lines that {@link formatVersion} writes for versions with plain text and no lease, which are nearly all
+ * of them.
+ */
 const PLAIN_LINE_PATTERN =
   /^\{"key":"([ !#-[\]-~]*)","value":"([ !#-[\]-~]*)","revision":([1-9]\d{0,14}),"subRevision":(0|[1-9]\d{0,14}),"createRevision":([1-9]\d{0,14}),"version":([1-9]\d{0,14})\}$/;
 
@@ -40,7 +43,8 @@ export function formatVersion({ key, value, revision, subRevision, createRevisio
 }
 
 /**
- * Reads the lines of a checkpoint. It pushes the first `stateLineCount` lines to `state`, and yields the rest as versions.
+ * Reads the lines of a checkpoint. It pushes the first `stateLineCount` lines to `state`, and yields the rest as
+ * versions.
  *
  * @throws CorruptionError if a line is invalid or out of order
  */
@@ -79,7 +83,9 @@ export function parseVersion(line: string, lineNumber: number): Version {
   return parsed;
 }
 
-/** Parses a line if it matches `PLAIN_LINE_PATTERN`. This avoids `JSON.parse`, the largest cost of loading a snapshot. */
+/**
+ * Parses a line if it matches `PLAIN_LINE_PATTERN`. This avoids `JSON.parse`, the largest cost of loading a snapshot.
+ */
 function parsePlainLine(line: string): Version | undefined {
   const match = PLAIN_LINE_PATTERN.exec(line);
   if (match === null) return undefined;

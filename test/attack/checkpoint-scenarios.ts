@@ -1,6 +1,6 @@
 /**
- * Scenarios for both checkpoint stores (memory and LSM tree). After a restart, the newest checkpoint and all MVCC versions are
- * compared with what was written.
+ * Scenarios for both checkpoint stores (memory and LSM tree). After a restart, the newest checkpoint and all MVCC
+ * versions are compared with what was written.
  */
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { IncompleteFileChangeError, StorageError } from '../../src/lib/errors.ts';
@@ -102,7 +102,8 @@ function runUntilDone(isDone: () => boolean): void {
 }
 
 /**
- * Writes a checkpoint. As on a real node, a failed attempt is retried with whatever the engine holds at the time of the retry.
+ * Writes a checkpoint. As on a real node, a failed attempt is retried with whatever the engine holds at the time of the
+ * retry.
  */
 function saveCheckpoint(store: CheckpointStore, oracle: Oracle, checkpoint: Checkpoint): void {
   oracle.addCandidate(formatContents(store, checkpoint));
@@ -197,7 +198,8 @@ function install(
 }
 
 /**
- * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, `checkReads()` runs before the store is closed.
+ * Opens a store, runs the scenario's steps on it, and closes it. If a step fails, `checkReads()` runs before the store
+ * is closed.
  */
 function runWithStore(kind: StoreKind, fs: FileSystem, runSteps: (store: CheckpointStore) => void): void {
   const store = kind.open(fs);
@@ -212,7 +214,10 @@ function runWithStore(kind: StoreKind, fs: FileSystem, runSteps: (store: Checkpo
   }
 }
 
-/** After a disk error, reading the store's contents and its checkpoint stream must either succeed or throw a StorageError. */
+/**
+ * After a disk error, reading the store's contents and its checkpoint stream must either succeed or throw a
+ * StorageError.
+ */
 function checkReads(store: CheckpointStore): void {
   try {
     formatContents(store);
@@ -258,8 +263,8 @@ function createScenario(
 }
 
 /**
- * Writes a batch of versions and saves a checkpoint, `count` times. If `shouldCompact` is set, the MVCC history is compacted
- * before the last batch.
+ * Writes a batch of versions and saves a checkpoint, `count` times. If `shouldCompact` is set, the MVCC history is
+ * compacted before the last batch.
  */
 function writeAndCheckpoint(store: CheckpointStore, oracle: Oracle, count: number, shouldCompact = false): void {
   for (let batch = 1; batch <= count; batch++) {

@@ -1,7 +1,7 @@
 /**
- * Tests power cuts. A scenario runs once on a disk that records every effect (each write, sync, rename and so on). The storage is
- * then restarted from every disk image that a power cut could have left. In a nested attack, such a restart is itself interrupted
- * by a power cut.
+ * Tests power cuts. A scenario runs once on a disk that records every effect (each write, sync, rename and so on). The
+ * storage is then restarted from every disk image that a power cut could have left. In a nested attack, such a restart
+ * is itself interrupted by a power cut.
  */
 import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -18,15 +18,15 @@ export interface CrashLimits {
   /** The approximate maximum number of disk images for a whole scenario. */
   readonly imagesMax: number;
   /**
-   * Nested attacks are slow, so only some restarts get one: the 16th, and then each restart whose number is this factor times
-   * that of the previous one.
+   * Nested attacks are slow, so only some restarts get one: the 16th, and then each restart whose number is this factor
+   * times that of the previous one.
    */
   readonly nestedAttackSpacingFactor: number;
   /** Replaces `imagesPerEffect` during a nested attack. */
   readonly nestedImagesPerEffect: number;
   /**
-   * Whether to ignore all syncs of the scenario. The attack must then find violations, which proves that it can detect missing
-   * syncs.
+   * Whether to ignore all syncs of the scenario. The attack must then find violations, which proves that it can detect
+   * missing syncs.
    */
   readonly shouldIgnoreSyncs?: boolean;
 }
@@ -151,7 +151,10 @@ class CrashAttack {
     this.#isNested = false;
   }
 
-  /** Cuts the power during a restart. The next restart must find the same contents that the interrupted one would have found. */
+  /**
+   * Cuts the power during a restart. The next restart must find the same contents that the interrupted one would have
+   * found.
+   */
   #attackRestart(image: DiskImage, contents: string): void {
     const recording = new RecordingFileSystem(restoreDisk(image), image.files.keys());
     this.#scenario.recover(recording);
@@ -159,8 +162,8 @@ class CrashAttack {
   }
 
   /**
-   * Runs the scenario again after a power cut, with further power cuts. Data that was lost in the first power cut must not
-   * reappear.
+   * Runs the scenario again after a power cut, with further power cuts. Data that was lost in the first power cut must
+   * not reappear.
    */
   #attackSecondRun(image: DiskImage, contents: string): void {
     const fs = restoreDisk(image);

@@ -1,7 +1,8 @@
 /**
- * Generates the disk images that a power cut can leave. Synced changes survive, and so may any subset of the rest (Pillai et al.,
- * "All File Systems Are Not Created Equal", 2014). A write is kept, lost or torn. A torn write keeps a prefix, or any of its
- * sectors of 512 or 4096 bytes. The file may still have grown to its new size, with zeros in place of the lost bytes.
+ * Generates the disk images that a power cut can leave. Synced changes survive, and so may any subset of the rest
+ * (Pillai et al., "All File Systems Are Not Created Equal", 2014). A write is kept, lost or torn. A torn write keeps a
+ * prefix, or any of its sectors of 512 or 4096 bytes. The file may still have grown to its new size, with zeros in
+ * place of the lost bytes.
  */
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -158,8 +159,8 @@ export function* generateCrashStates(
 }
 
 /**
- * Picks at most `count` items at random. If `count` is above 2, the first two items, which are the extreme cases, are always
- * picked.
+ * Picks at most `count` items at random. If `count` is above 2, the first two items, which are the extreme cases, are
+ * always picked.
  */
 function sample<T>(list: readonly T[], count: number, random: Random): readonly T[] {
   if (list.length <= count) return list;
@@ -176,7 +177,8 @@ function sample<T>(list: readonly T[], count: number, random: Random): readonly 
 }
 
 /**
- * Generates combinations of outcomes for the pending changes. The first combination keeps all changes, and the second loses all.
+ * Generates combinations of outcomes for the pending changes. The first combination keeps all changes, and the second
+ * loses all.
  */
 function generateOutcomes(pending: readonly Change[], random: Random): readonly (readonly Outcome[])[] {
   const count = pending.length;

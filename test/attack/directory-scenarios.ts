@@ -18,7 +18,10 @@ function open(fs: FileSystem, dataDirectoryId = 'set by restart'): NodeIdentity 
   });
 }
 
-/** Checks that the directory has only the expected files. Each may have one temporary file, which the next write replaces. */
+/**
+ * Checks that the directory has only the expected files. Each may have one temporary file, which the next write
+ * replaces.
+ */
 function checkNoLeftoverFiles(fs: FileSystem): void {
   const allowed = /^(node\.json|peers\.json(\.tmp)?|node\.json\.tmp|wal|snapshots)$/;
   const other = fs.list(PATH).find((name) => !allowed.test(name) && name !== LOCK);

@@ -1,6 +1,6 @@
 /**
- * Records each effect that a program has on a disk, such as a write, a sync or a rename. Between the effects it records which
- * contents a restart is allowed to recover.
+ * Records each effect that a program has on a disk, such as a write, a sync or a rename. Between the effects it records
+ * which contents a restart is allowed to recover.
  */
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
@@ -14,7 +14,10 @@ export interface DirectoryEntryChange {
   readonly inode: number | 'directory' | undefined;
 }
 
-/** A change that is not durable until it is synced. The two directory entry changes of a rename are kept or lost together. */
+/**
+ * A change that is not durable until it is synced. The two directory entry changes of a rename are kept or lost
+ * together.
+ */
 export type Change =
   | { readonly kind: 'directoryEntries'; readonly changes: readonly DirectoryEntryChange[] }
   | { readonly kind: 'write'; readonly inode: number; readonly offset: number; readonly bytes: Uint8Array }

@@ -1,7 +1,8 @@
 /**
- * Restarts one follower several times on the same disk. In each run, a resource becomes exhausted at a random file system call,
- * and at another random call the process crashes or the power fails. The test acts as the leader. The votes and entries that the
- * follower has acknowledged must survive each restart, and resource exhaustion must never stop the follower permanently.
+ * Restarts one follower several times on the same disk. In each run, a resource becomes exhausted at a random file
+ * system call, and at another random call the process crashes or the power fails. The test acts as the leader. The
+ * votes and entries that the follower has acknowledged must survive each restart, and resource exhaustion must never
+ * stop the follower permanently.
  */
 import { at } from '../../src/lib/assert.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -15,7 +16,8 @@ import { MEMORY_NODE, LSM_NODE } from './node-scenarios.ts';
 import { Violation } from './oracle.ts';
 
 /**
- * Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync stops a node permanently.
+ * Each error code, with the calls that can fail with it. File syncs are left out, because a failed sync stops a node
+ * permanently.
  */
 const EXHAUSTION_ERRORS: readonly (readonly [Errno, readonly CallKind[]])[] = [
   ['ENOSPC', ['create', 'makeDirectory', 'rename', 'write']],
@@ -32,7 +34,8 @@ const ELECTION_WAIT_MS = 4000;
 const TURNS_MAX = 200;
 
 /**
- * The attack is deterministic for a seed. It throws a Violation if acknowledged state is lost or the node stops making progress.
+ * The attack is deterministic for a seed. It throws a Violation if acknowledged state is lost or the node stops making
+ * progress.
  */
 export function attackByExhaustion(seed: number | string): void {
   const attack = new ExhaustionAttack(new Random(seed));
@@ -156,8 +159,8 @@ class ExhaustionAttack {
   }
 
   /**
-   * Adds `count` entries to the leader's log, and commits either the whole log or all but its last entry. Then it sends the next
-   * entries that the node lacks.
+   * Adds `count` entries to the leader's log, and commits either the whole log or all but its last entry. Then it sends
+   * the next entries that the node lacks.
    */
   #replicate(count: number): void {
     this.#appendToLeaderLog(count);

@@ -1,7 +1,7 @@
 /**
- * Makes the nth file system call fail, for every n and with each kind of disk error. Either only that call fails, or all later
- * calls fail too. The storage may report the error or recover. It must never return wrong data, throw an unexpected error, or
- * lose anything that it has acknowledged. SQLite calls this "anomaly testing".
+ * Makes the nth file system call fail, for every n and with each kind of disk error. Either only that call fails, or
+ * all later calls fail too. The storage may report the error or recover. It must never return wrong data, throw an
+ * unexpected error, or lose anything that it has acknowledged. SQLite calls this "anomaly testing".
  */
 import { type Call, type CrashFileSystem, type Fault, type CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -32,8 +32,8 @@ const FAULT_KINDS: readonly FaultKind[] = [
 ];
 
 /**
- * A step that fails with a disk error is tried up to this many times. A real node also retries some steps, such as writing a
- * checkpoint.
+ * A step that fails with a disk error is tried up to this many times. A real node also retries some steps, such as
+ * writing a checkpoint.
  */
 const TRIES_MAX = 3;
 const VIOLATIONS_MAX = 20;
@@ -122,7 +122,9 @@ class FaultAttack {
     }
   }
 
-  /** Runs the scenario, and returns whether it finished. Rethrows any error that the storage is not allowed to throw. */
+  /**
+   * Runs the scenario, and returns whether it finished. Rethrows any error that the storage is not allowed to throw.
+   */
   #runScenario(fs: CrashFileSystem, oracle: Oracle): boolean {
     try {
       this.#scenario.run(fs, oracle);

@@ -1,7 +1,7 @@
 /**
- * Tests bit rot by flipping each bit of a file in turn, and by truncating the file at every length. Reading the file must then
- * fail with an error, or return what was written. The exception is a log, which may lose its last records if nothing on disk
- * proves that those records were durable.
+ * Tests bit rot by flipping each bit of a file in turn, and by truncating the file at every length. Reading the file
+ * must then fail with an error, or return what was written. The exception is a log, which may lose its last records if
+ * nothing on disk proves that those records were durable.
  */
 import { type DiskImage, restoreDisk } from './images.ts';
 import { isExpectedError, formatError } from './restart.ts';
@@ -16,8 +16,8 @@ export interface FlipTarget {
   /** Opens the storage, and returns all of its contents. */
   readonly recover: (fs: FileSystem) => string;
   /**
-   * Besides the original contents, recovery may return these contents after a bit flip. An example is a log without its last
-   * batch.
+   * Besides the original contents, recovery may return these contents after a bit flip. An example is a log without its
+   * last batch.
    */
   readonly allowedAfterFlip: readonly string[];
   /** Besides the original contents, recovery may return these contents after a truncation. */
@@ -43,8 +43,8 @@ export interface FlipResult {
 const VIOLATIONS_MAX = 20;
 
 /**
- * @param stride 1 tests every bit and every length, and n tests every nth. The stride must be odd, so that it reaches all bit
- * positions of a byte.
+ * @param stride 1 tests every bit and every length, and n tests every nth. The stride must be odd, so that it reaches
+ *   all bit positions of a byte.
  */
 export function attackByFlips(target: FlipTarget, stride: number): FlipResult {
   // Tens of thousands of errors are thrown, and capturing their stack traces would take most of the time.

@@ -1,4 +1,6 @@
-/** Creates the files that {@link attackByFlips} damages: one of each kind that the storage writes, most of about 4 KiB. */
+/**
+ * Creates the files that {@link attackByFlips} damages: one of each kind that the storage writes, most of about 4 KiB.
+ */
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { PeerStore } from '../../src/node/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -117,8 +119,8 @@ function createSnapshotTarget(): FlipTarget {
 function createLsmTarget(name: string, pattern: RegExp, batchCount: number, versionsPerBatch: number): FlipTarget {
   const fs = createDisk();
   const store = openLsmStore(fs);
-  // Nothing records how many edits a manifest had, so a truncated manifest may look like a valid earlier one. The earlier
-  // manifests refer to files that have since been deleted, so only the initial, empty one can be opened.
+  // Nothing records how many edits a manifest had, so a truncated manifest may look like a valid earlier one. The
+  // earlier manifests refer to files that have since been deleted, so only the initial, empty one can be opened.
   const emptyContents = formatContents(store);
   for (let batch = 1; batch <= batchCount; batch++) {
     writeVersionBatch(store.engine, batch, versionsPerBatch);

@@ -1,4 +1,7 @@
-/** Disk images, which hold the paths and bytes of a disk as plain data, and their conversion to and from simulated disks. */
+/**
+ * Disk images, which hold the paths and bytes of a disk as plain data, and their conversion to and from simulated
+ * disks.
+ */
 import { createHash } from 'node:crypto';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 

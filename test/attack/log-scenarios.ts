@@ -1,4 +1,7 @@
-/** Scenarios for the write-ahead log. After each crash and restart, the oracle checks the texts of the recovered records. */
+/**
+ * Scenarios for the write-ahead log. After each crash and restart, the oracle checks the texts of the recovered
+ * records.
+ */
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
@@ -172,7 +175,8 @@ export const LOG_SCENARIOS: readonly Scenario[] = [
     },
   ),
   createScenario(
-    // To "repeat the state" is to write a checkpoint record to the new segment. The name seeds the scenario's random stream.
+    // To "repeat the state" is to write a checkpoint record to the new segment. The name seeds the scenario's random
+    // stream.
     'roll, repeat the state and remove old segments',
     (fs) => writeSegments(fs, 4),
     (log) => {

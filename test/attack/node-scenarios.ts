@@ -1,6 +1,6 @@
 /**
- * Scenarios for a single-node cluster. They test the log, the state machine and the checkpoints together, by comparing the
- * key-values of the node.
+ * Scenarios for a single-node cluster. They test the log, the state machine and the checkpoints together, by comparing
+ * the key-values of the node.
  */
 import { createPut } from '../../src/kv/operation.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
@@ -23,8 +23,8 @@ const TURNS_MAX = 200;
 /** This is longer than any election timeout. */
 const WAIT_MS_MAX = 10_000;
 /**
- * A node with more files than this is leaking them. The limit leaves room for checkpoints and tables, for files whose removal was
- * not yet synced, and for the log segments that restarts create.
+ * A node with more files than this is leaking them. The limit leaves room for checkpoints and tables, for files whose
+ * removal was not yet synced, and for the log segments that restarts create.
  */
 const FILES_MAX = 20;
 
@@ -167,8 +167,8 @@ const INITIAL_KEY_VALUES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Prepares a data directory by writing each initial key `writesPerKey` times. Enough writes make the node write checkpoints. With
- * 0, no node is started, and only the empty subdirectories are created.
+ * Prepares a data directory by writing each initial key `writesPerKey` times. Enough writes make the node write
+ * checkpoints. With 0, no node is started, and only the empty subdirectories are created.
  */
 function prepareDataDirectory(kind: StoreKind, fs: CrashFileSystem, writesPerKey: number): void {
   fs.makeDirectory('data/wal');
@@ -223,8 +223,8 @@ function createScenarios(kind: StoreKind): readonly Scenario[] {
 }
 
 /**
- * Creates a node whose log is one segment of about `bytes` bytes. `contentsHistory` lists the node's key-values at the start and
- * after each write.
+ * Creates a node whose log is one segment of about `bytes` bytes. `contentsHistory` lists the node's key-values at the
+ * start and after each write.
  */
 export function createExampleNode(bytes: number): {
   readonly fs: CrashFileSystem;

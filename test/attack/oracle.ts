@@ -1,6 +1,7 @@
 /**
- * Tracks which contents of the storage a restart may find while a scenario runs. New contents are allowed from just before the
- * call that may write them. Older contents are no longer allowed once the storage has reported that the new ones are durable.
+ * Tracks which contents of the storage a restart may find while a scenario runs. New contents are allowed from just
+ * before the call that may write them. Older contents are no longer allowed once the storage has reported that the new
+ * ones are durable.
  */
 import { StorageError } from '../../src/lib/errors.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -22,7 +23,10 @@ export interface Scenario {
   readonly recover: (fs: FileSystem) => string;
   /** Whether the scenario works only on the disk from `setUp`, and so cannot run again after a power cut. */
   readonly needsInitialDisk?: boolean;
-  /** Whether the scenario runs a whole node. If so, every restart changes files, and a failed start may leave files open. */
+  /**
+   * Whether the scenario runs a whole node. If so, every restart changes files, and a failed start may leave files
+   * open.
+   */
   readonly runsWholeNode?: boolean;
 }
 

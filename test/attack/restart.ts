@@ -1,5 +1,6 @@
 /**
- * Restarts the storage from a disk, and checks that repeated restarts find the same contents, even with power cuts in between.
+ * Restarts the storage from a disk, and checks that repeated restarts find the same contents, even with power cuts in
+ * between.
  */
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -8,7 +9,8 @@ import { hashImage, captureImage } from './images.ts';
 import { type Scenario, Violation } from './oracle.ts';
 
 /**
- * Opening a few small files needs far fewer file system calls than this, so storage that exceeds the limit is in an endless loop.
+ * Opening a few small files needs far fewer file system calls than this, so storage that exceeds the limit is in an
+ * endless loop.
  */
 const CALLS_MAX = 20_000;
 

@@ -20,8 +20,8 @@ export function formatReads(engine: VersionEngine, compactedRevision: number): s
 }
 
 /**
- * Formats the contents of a store whose newest checkpoint is `checkpoint`. The first line of the checkpoint's state holds the
- * compacted revision.
+ * Formats the contents of a store whose newest checkpoint is `checkpoint`. The first line of the checkpoint's state
+ * holds the compacted revision.
  */
 export function formatContents(
   store: CheckpointStore,

@@ -51,7 +51,8 @@ function addEntry(entry: CorpusEntry): void {
 }
 
 /**
- * Finds the first seed that catches a mutant, in the profile that suits the mutant best. Returns undefined if no seed catches it.
+ * Finds the first seed that catches a mutant, in the profile that suits the mutant best. Returns undefined if no seed
+ * catches it.
  */
 function findCatchingSeed(mutantName: string): CorpusEntry | undefined {
   const [profile = 'core'] = chooseProfiles(mutantName);

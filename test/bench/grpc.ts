@@ -1,4 +1,7 @@
-/** A client for etcd's gRPC API on Node.js's own HTTP/2. It returns responses undecoded, so that it takes little CPU time. */
+/**
+ * A client for etcd's gRPC API on Node.js's own HTTP/2. It returns responses undecoded, so that it takes little CPU
+ * time.
+ */
 import { type ClientHttp2Session, type IncomingHttpHeaders, connect } from 'node:http2';
 import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import type { DeepPartial } from '../../src/lib/codec/schema.ts';
@@ -38,7 +41,9 @@ export class Connection {
     return this.#send(request, undefined);
   }
 
-  /** Opens a stream, and cancels it at the first response that `isLast` accepts. Rejects if the stream ends before that. */
+  /**
+   * Opens a stream, and cancels it at the first response that `isLast` accepts. Rejects if the stream ends before that.
+   */
   readUntil(request: GrpcRequest, isLast: (response: Uint8Array) => boolean): Promise<Uint8Array> {
     return this.#send(request, isLast);
   }

@@ -1,6 +1,6 @@
 /**
- * `npm run tool -- lab` measures whether the lab finds every known bug, how long it takes to find each, and whether it wrongly
- * rejects a correct solution.
+ * `npm run tool -- lab` measures whether the lab finds every known bug, how long it takes to find each, and whether it
+ * wrongly rejects a correct solution.
  */
 import { parseArgs } from 'node:util';
 import type { LabResult } from '../../src/demo/lab/protocol.ts';
@@ -41,7 +41,10 @@ const MEDIAN_PASS_CPU_MAX_MS = 10_000;
 /** A false alarm is rarer than a miss, so a correct shape is checked with this many times as many seeds as a bug. */
 const SHAPE_SEEDS_FACTOR = 4;
 
-/** Random faults in real time rarely produce two candidates at once, so the first of these nodes has nearly equal timeouts. */
+/**
+ * Random faults in real time rarely produce two candidates at once, so the first of these nodes has nearly equal
+ * timeouts.
+ */
 const LIVE_BUGS: readonly Fixture[] = [
   {
     name: 'votes twice',
@@ -123,8 +126,8 @@ async function measureMutants(): Promise<void> {
   for (const mutant of createMutants().filter(isChosen)) {
     const result = await checkFixture(mutant, 1);
     const verdict = SURVIVORS.find(({ mutants }) => mutants.includes(mutant.name))?.verdict;
-    // A mutant listed in `SURVIVORS` is a correct solution. If such a mutant fails, either the lab has raised a false alarm or
-    // the mutant should not be on that list.
+    // A mutant listed in `SURVIVORS` is a correct solution. If such a mutant fails, either the lab has raised a false
+    // alarm or the mutant should not be on that list.
     const isAsExpected = (result.outcome.kind === 'passed') === (verdict !== undefined);
     printRow(isAsExpected, mutant.name, summarizeResult(result), verdict ?? 'must fail');
   }
@@ -165,7 +168,9 @@ async function measureLive(): Promise<void> {
   }
 }
 
-/** The dashboard writes two commands per second, and a usual leader sends 20 heartbeats. One node restarts each minute. */
+/**
+ * The dashboard writes two commands per second, and a usual leader sends 20 heartbeats. One node restarts each minute.
+ */
 async function measureHour(): Promise<void> {
   const fixture: Fixture = { name: 'reference', edits: [["'heartbeat', 50", "'heartbeat', 2"]] };
   await withCluster(fixture, async (cluster) => {

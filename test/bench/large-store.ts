@@ -95,7 +95,9 @@ export async function measureWarmPage(cluster: StoreCluster, keys: number): Prom
   return measureMedianMs(connection, createRange({ limit: PAGE_KEYS }));
 }
 
-/** Spreads `writes` writes over a few keys of an empty store, and returns the median milliseconds for a list of them. */
+/**
+ * Spreads `writes` writes over a few keys of an empty store, and returns the median milliseconds for a list of them.
+ */
 export async function measureBusyList(cluster: StoreCluster, writes: number): Promise<number> {
   const connection = cluster.connect(await cluster.findLeader());
   for (let writesLeft = writes; writesLeft > 0; writesLeft -= BUSY_KEYS) {
@@ -123,7 +125,10 @@ async function measureMedianMs(connection: Connection, request: GrpcRequest): Pr
   return computePercentiles(micros).p50 / 1000;
 }
 
-/** Lists all keys in pages at one revision, as Kubernetes does, while another client adds keys. Returns the leader's CPU time. */
+/**
+ * Lists all keys in pages at one revision, as Kubernetes does, while another client adds keys. Returns the leader's CPU
+ * time.
+ */
 export async function measureListCpuMs(cluster: StoreCluster, keys: number): Promise<number> {
   const leader = await cluster.findLeader();
   const [reader, writer] = [cluster.connect(leader), cluster.connect(leader)];
@@ -143,11 +148,12 @@ export async function measureListCpuMs(cluster: StoreCluster, keys: number): Pro
 }
 
 /**
- * Asks the leader for its status again and again while `work` runs. Returns the longest wait for a response, in CPU time, which
- * a busy machine changes less than it changes real time. The resolution is 10 ms.
+ * Asks the leader for its status again and again while `work` runs. Returns the longest wait for a response, in CPU
+ * time, which a busy machine changes less than it changes real time. The resolution is 10 ms.
  *
- * The first figure is for the thread that runs the node, and includes its share of garbage collections. The second is for the
- * whole process. It adds V8's helper threads, which mark the whole heap for a major collection while the node keeps running.
+ * The first figure is for the thread that runs the node, and includes its share of garbage collections. The second is
+ * for the whole process. It adds V8's helper threads, which mark the whole heap for a major collection while the node
+ * keeps running.
  */
 export async function measureSilenceCpuMs(
   cluster: StoreCluster,
@@ -209,7 +215,10 @@ export async function resumeWatches(connection: Connection): Promise<void> {
   await waitForEvents(2);
 }
 
-/** Writes some of the keys again, and returns the milliseconds until a watch of all keys that has missed this has caught up. */
+/**
+ * Writes some of the keys again, and returns the milliseconds until a watch of all keys that has missed this has caught
+ * up.
+ */
 export async function measureResumedWatch(cluster: StoreCluster, missedKeys: number): Promise<number> {
   const connection = cluster.connect(await cluster.findLeader());
   const create_request = { ...ALL_KEYS, start_revision: (await put(connection, formatKey(0))) + 1 };

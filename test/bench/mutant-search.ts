@@ -1,7 +1,7 @@
 /**
- * Checks that the simulator catches each mutant. A mutant is a deliberate bug in the Raft core or in the node code around it
- * (src/node/safety-hooks.ts). Simulations run with one seed after another until a check fails. If the simulator missed a mutant,
- * a simulation that passes would prove nothing.
+ * Checks that the simulator catches each mutant. A mutant is a deliberate bug in the Raft core or in the node code
+ * around it (src/node/safety-hooks.ts). Simulations run with one seed after another until a check fails. If the
+ * simulator missed a mutant, a simulation that passes would prove nothing.
  */
 import { cpus } from 'node:os';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
@@ -19,7 +19,9 @@ export interface CaughtMutant {
   readonly script: readonly string[];
 }
 
-/** The default profiles take long to catch these mutants. The listed profiles generate the necessary faults more often. */
+/**
+ * The default profiles take long to catch these mutants. The listed profiles generate the necessary faults more often.
+ */
 const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map([
   ['snapshot-without-sessions', ['full']],
   ['accepts-a-wiped-member', ['full', 'disk']],
@@ -34,8 +36,8 @@ const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map(
   ['directory-without-sync', ['log']],
 ]);
 /**
- * The default profiles. A mutant of the Raft core is usually caught by `core`, but some need the other profiles. A mutant of the
- * node code needs a profile that simulates whole nodes.
+ * The default profiles. A mutant of the Raft core is usually caught by `core`, but some need the other profiles. A
+ * mutant of the node code needs a profile that simulates whole nodes.
  */
 const RAFT_MUTANT_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
 const NODE_MUTANT_PROFILES: readonly ProfileName[] = ['disk', 'full'];
@@ -48,7 +50,10 @@ export function chooseProfiles(name: string): readonly ProfileName[] {
   return PROFILES_BY_MUTANT.get(name) ?? (isNodeMutant ? NODE_MUTANT_PROFILES : RAFT_MUTANT_PROFILES);
 }
 
-/** Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant survives. */
+/**
+ * Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant
+ * survives.
+ */
 export function searchMutant(name: string, budgetSeconds: number): CaughtMutant | undefined {
   let seedCount = 0;
   const start = process.cpuUsage();

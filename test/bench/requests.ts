@@ -1,4 +1,7 @@
-/** Measures small requests to an almost empty store. h2load sends them, because a client in JavaScript would need a whole core. */
+/**
+ * Measures small requests to an almost empty store. h2load sends them, because a client in JavaScript would need a
+ * whole core.
+ */
 import { execFile } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -48,7 +51,9 @@ export async function put(connection: Connection, key: string): Promise<number> 
   return PutResponse.decode(await connection.call(createPut(key))).header?.revision ?? 0;
 }
 
-/** Keeps `inFlight` requests pending on one connection to the leader. Rejects if the store did not do what it was asked. */
+/**
+ * Keeps `inFlight` requests pending on one connection to the leader. Rejects if the store did not do what it was asked.
+ */
 export async function measureLoad(
   cluster: StoreCluster,
   load: Load,
@@ -91,7 +96,10 @@ export async function measureLoad(
   };
 }
 
-/** Kills the leader, and returns the milliseconds until another node has acknowledged a put. Then it restarts the old leader. */
+/**
+ * Kills the leader, and returns the milliseconds until another node has acknowledged a put. Then it restarts the old
+ * leader.
+ */
 export async function measureFailover(cluster: StoreCluster): Promise<number> {
   const leader = await cluster.findLeader();
   const startMs = performance.now();
@@ -104,7 +112,10 @@ export async function measureFailover(cluster: StoreCluster): Promise<number> {
   }
 }
 
-/** Freezes the leader, and returns the milliseconds until another node has acknowledged a put. Then it thaws the old leader. */
+/**
+ * Freezes the leader, and returns the milliseconds until another node has acknowledged a put. Then it thaws the old
+ * leader.
+ */
 export async function measureFrozenFailover(cluster: StoreCluster): Promise<number> {
   const leader = await cluster.findLeader();
   const startMs = performance.now();

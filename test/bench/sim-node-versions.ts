@@ -1,7 +1,7 @@
 /**
- * `npm run tool -- sim-node-versions [version…]` runs 500 seeds twice on the current Node.js and on other versions (24 by default), and
- * compares the hashes of all events. The hashes must be equal, because a seed can only be replayed if its run does not depend on
- * the runtime.
+ * `npm run tool -- sim-node-versions [version…]` runs 500 seeds twice on the current Node.js and on other versions (24
+ * by default), and compares the hashes of all events. The hashes must be equal, because a seed can only be replayed if
+ * its run does not depend on the runtime.
  */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';

@@ -28,7 +28,8 @@ export function findExecutable(checkout: string): string {
 }
 
 function parseCpuMs(stat: string): number {
-  // The command name is in parentheses and may contain spaces. The 12th and 13th fields after it are `utime` and `stime`.
+  // The command name is in parentheses and may contain spaces. The 12th and 13th fields after it are `utime` and
+  // `stime`.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11]) + Number(fields[12])) * MS_PER_TICK;
 }
@@ -83,8 +84,8 @@ export class StoreCluster {
   }
 
   /**
-   * Repeats a request until a node answers it. An attempt does not wait for earlier ones, because a store may keep a request
-   * that it cannot serve for seconds. The pauses grow, and delay the result by at most 10 ms or 3 %.
+   * Repeats a request until a node answers it. An attempt does not wait for earlier ones, because a store may keep a
+   * request that it cannot serve for seconds. The pauses grow, and delay the result by at most 10 ms or 3 %.
    */
   async waitUntilServed(id: number, request: GrpcRequest = ANY_READ): Promise<void> {
     const connection = this.connect(id);

@@ -1,5 +1,6 @@
 /**
- * Tests the output and exit code of `oxide-kv check` for linearizable, non-linearizable, hard-to-decide and malformed histories.
+ * Tests the output and exit code of `oxide-kv check` for linearizable, non-linearizable, hard-to-decide and malformed
+ * histories.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,8 +37,8 @@ const STALE_READ_HISTORY = parseHistoryScript(
 );
 
 /**
- * This history is slow to check. It has many concurrent compare-and-swap operations with repeated values, and a wrong read at the
- * end.
+ * This history is slow to check. It has many concurrent compare-and-swap operations with repeated values, and a wrong
+ * read at the end.
  */
 const HARD_HISTORY = parseHistoryScript(
   [

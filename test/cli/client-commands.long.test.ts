@@ -1,4 +1,7 @@
-/** Tests the output and exit codes of the client commands, against a real server that is backed by a fake in-memory store. */
+/**
+ * Tests the output and exit codes of the client commands, against a real server that is backed by a fake in-memory
+ * store.
+ */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';

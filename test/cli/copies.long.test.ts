@@ -1,7 +1,7 @@
 /**
- * Tests copied data directories with real processes. First, a second process starts on a copy while the original node is still
- * running. Then the node is restored from the outdated copy twice. The second time, its peers have seen it restart since the copy
- * was made, so they reject it.
+ * Tests copied data directories with real processes. First, a second process starts on a copy while the original node
+ * is still running. Then the node is restored from the outdated copy twice. The second time, its peers have seen it
+ * restart since the copy was made, so they reject it.
  */
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -71,8 +71,8 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   await writeKeys('c');
   await duplicateNode.stop('SIGKILL');
 
-  // Make n3 the leader and write more keys. When n2 restarts from the outdated copy, n3 knows that n2 had acknowledged entries
-  // that the copy lacks.
+  // Make n3 the leader and write more keys. When n2 restarts from the outdated copy, n3 knows that n2 had acknowledged
+  // entries that the copy lacks.
   expect(await runCli(['transfer', '3', '-e', endpoints.join()])).toMatchObject({ exitStatus: 0 });
   await writeKeys('c');
   await second.stop('SIGKILL');
@@ -82,7 +82,8 @@ test('the cluster rejects a duplicate node, either repairs or rejects a node wit
   await nodeWithLostEntries.waitForOutput(/may vote again: the lost entries are restored/);
   await nodeWithLostEntries.stop('SIGTERM');
 
-  // Restart n2 normally. Its peers record this restart, so from now on they recognize the copy as outdated and reject it.
+  // Restart n2 normally. Its peers record this restart, so from now on they recognize the copy as outdated and reject
+  // it.
   const restartedNode = startNode(basePort, 2);
   await restartedNode.waitForOutput(/starts with term/);
   await writeKeys('d');

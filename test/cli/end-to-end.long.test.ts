@@ -231,7 +231,8 @@ test('node: three processes form a cluster, and two of them continue without the
     );
   const nodes = [start(0, '--events'), start(1), start(2)];
   try {
-    // The first node may win the election, lose it, or only vote in it. In each case it logs an event with a term above 0.
+    // The first node may win the election, lose it, or only vote in it. In each case it logs an event with a term
+    // above 0.
     await nodes[0]?.waitForOutput(/^\{"event":"cluster",.*"level":1,.*"text":"[^"]*term [1-9]/m);
     await until('events are on standard error', () => /term [1-9]/.test(nodes[1]?.err ?? ''));
     for (const [i, node] of nodes.entries()) {

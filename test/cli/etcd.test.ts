@@ -1,5 +1,6 @@
 /**
- * Tests `oxide-etcd` in this process. It must accept etcd's flags, as the test suites of other projects use them to start etcd.
+ * Tests `oxide-etcd` in this process. It must accept etcd's flags, as the test suites of other projects use them to
+ * start etcd.
  */
 import { once } from 'node:events';
 import { existsSync, linkSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';

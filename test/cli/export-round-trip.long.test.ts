@@ -1,4 +1,7 @@
-/** Tests that `oxide-kv export` and `import` round-trip a consistent copy of all keys, and that invalid lines are reported. */
+/**
+ * Tests that `oxide-kv export` and `import` round-trip a consistent copy of all keys, and that invalid lines are
+ * reported.
+ */
 import {
   chmodSync,
   existsSync,

@@ -64,8 +64,8 @@ export interface CommandResult {
 }
 
 /**
- * Runs one command line to completion in this process. A child process takes ten times as long, so use `processes.ts` only for
- * tests that need a real process.
+ * Runs one command line to completion in this process. A child process takes ten times as long, so use `processes.ts`
+ * only for tests that need a real process.
  */
 export async function runInProcess(argv: readonly string[], options: FakeContextOptions = {}): Promise<CommandResult> {
   const context = createFakeContext(options);

@@ -11,7 +11,9 @@ import { probeMount, requireKernel } from '../support/requirements.ts';
 import { CliProcess } from './processes.ts';
 
 const TTL_MS = 6000;
-/** A renewal must finish within a quarter of this. Beside the other long tests, a node may get only a tenth of a core. */
+/**
+ * A renewal must finish within a quarter of this. Beside the other long tests, a node may get only a tenth of a core.
+ */
 const LOCK_TTL_MS = 24_000;
 const WAIT = { timeout: 30_000, interval: 100 };
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
@@ -114,7 +116,10 @@ async function expectRenewals(): Promise<void> {
   await leaseTimeout;
 }
 
-/** Runs `work` while one client holds a lock, one renews a lease, and one watches both. Checks that none of them was disturbed. */
+/**
+ * Runs `work` while one client holds a lock, one renews a lease, and one watches both. Checks that none of them was
+ * disturbed.
+ */
 async function runUnderClients(work: () => Promise<void>): Promise<void> {
   const client = await connect([0, 1, 2].map((i) => `127.0.0.1:${port + i}`));
   onTestFinished(() => client.close());

@@ -152,7 +152,8 @@ describe('oxide-kv inspect', () => {
 });
 
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
-  // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot apply.
+  // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot
+  // apply.
   const path = join(copyFixture('format-7-lsm'), 'node-1');
   expect(await inspect([path, '--keys', 'log/c'])).toEqual({
     code: 0,

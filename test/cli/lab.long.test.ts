@@ -1,4 +1,7 @@
-/** Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is saved. */
+/**
+ * Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is
+ * saved.
+ */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -11,7 +14,8 @@ import { readSource } from '../demo/lab/fixtures.ts';
 import { type FakeContext, createFakeContext, runInProcess } from './fake-context.ts';
 
 /**
- * Returns the path of a student's `raft.ts` in a folder that exists until the test ends. Writes the file if `source` is given.
+ * Returns the path of a student's `raft.ts` in a folder that exists until the test ends. Writes the file if `source` is
+ * given.
  */
 function createStudentFile(source?: string): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-lab-'));

@@ -1,6 +1,6 @@
 /**
- * Tests the output and exit codes of `oxide-kv lesson`, which plays and validates a level (an exercise defined in a text file).
- * The validation itself is tested in test/demo/lessons.
+ * Tests the output and exit codes of `oxide-kv lesson`, which plays and validates a level (an exercise defined in a
+ * text file). The validation itself is tested in test/demo/lessons.
  */
 import { expect, test } from 'vitest';
 import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';

@@ -1,4 +1,7 @@
-/** Tests file systems that support neither fsync on directories nor Unix sockets, such as network drives and shared folders. */
+/**
+ * Tests file systems that support neither fsync on directories nor Unix sockets, such as network drives and shared
+ * folders.
+ */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,7 @@
-/** Tests that output is safe for a terminal and stops quietly on a broken pipe. Also tests the suggestions for mistyped words. */
+/**
+ * Tests that output is safe for a terminal and stops quietly on a broken pipe. Also tests the suggestions for mistyped
+ * words.
+ */
 import { closeSync, openSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';

@@ -1,4 +1,7 @@
-/** Tests real processes in rare situations, such as changed addresses, lost terminals, failed disks and a repeated Ctrl-C. */
+/**
+ * Tests real processes in rare situations, such as changed addresses, lost terminals, failed disks and a repeated
+ * Ctrl-C.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
@@ -37,7 +40,8 @@ test.each(['node', 'serve'])('%s exits with an error when its disk has failed pe
 
 test('a server stops when the npx process that started it is killed', async () => {
   const argv = [process.execPath, BIN, 'serve', '--json', '--client-port', '0', '--data', join(directory, 'npx')];
-  // The trailing `exit` keeps the shell alive as the server's parent. Without it, the shell would replace itself with the server.
+  // The trailing `exit` keeps the shell alive as the server's parent. Without it, the shell would replace itself with
+  // the server.
   const npx = spawn('sh', ['-c', '"$@"; exit', 'sh', ...argv], {
     env: { ...process.env, npm_command: 'exec' },
   });
@@ -117,7 +121,8 @@ test('node: a fourth node joins given only the cluster name and one peer address
     await fourth.waitForOutput(/ n4 runs Oxide-KV \d+\.\d+\.\d+\n/);
     expect(await runInProcess(['member', 'add', '4', getPeerAddress(4)], { env })).toMatchObject({ code: 0 });
     await fourth.waitForOutput(/is committed: the members are n1 n2 n3 n4\n/);
-    // Stop n1, whose address is the only one that the new node was given. The new node finds the other addresses in the log.
+    // Stop n1, whose address is the only one that the new node was given. The new node finds the other addresses in the
+    // log.
     expect((await nodes.get(1)?.stop('SIGTERM'))?.exitStatus).toBe(0);
     // A newly elected leader rejects the removal until it has heard from the remaining members.
     await until(

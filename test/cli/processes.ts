@@ -110,7 +110,10 @@ export class CliProcess {
     }
   }
 
-  /** Sends `signal` and waits for the process to exit. Also sends SIGCONT, so that a suspended process handles the signal. */
+  /**
+   * Sends `signal` and waits for the process to exit. Also sends SIGCONT, so that a suspended process handles the
+   * signal.
+   */
   async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<ProcessResult> {
     this.#isExitUnexpected = false;
     this.child.kill(signal);

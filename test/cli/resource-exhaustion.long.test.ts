@@ -1,4 +1,6 @@
-/** Tests real processes under resource exhaustion, with a full disk or with all file descriptors taken by connections. */
+/**
+ * Tests real processes under resource exhaustion, with a full disk or with all file descriptors taken by connections.
+ */
 import { execFileSync } from 'node:child_process';
 import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { type Socket, connect } from 'node:net';
@@ -54,7 +56,9 @@ class JsonLinesClient {
   }
 }
 
-/** Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout. */
+/**
+ * Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout.
+ */
 async function writeWithRetry(client: JsonLinesClient, key: string): Promise<string> {
   const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
   for (;;) {

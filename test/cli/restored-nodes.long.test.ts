@@ -1,4 +1,7 @@
-/** Starts the nodes of a restored cluster as separate processes. Their log has no addresses, unlike that of any other such cluster. */
+/**
+ * Starts the nodes of a restored cluster as separate processes. Their log has no addresses, unlike that of any other
+ * such cluster.
+ */
 import { expect, onTestFinished, test } from 'vitest';
 import { copyFixture } from '../fixtures/copy.ts';
 import { findFreePorts } from '../support/ports.ts';

@@ -14,7 +14,9 @@ import { runInProcess } from './fake-context.ts';
 let directory = '';
 const resolvePath = (name: string): string => join(directory, name);
 
-/** Returns the peer listen address, the advertised client address and the client listen address of a node with a secret. */
+/**
+ * Returns the peer listen address, the advertised client address and the client listen address of a node with a secret.
+ */
 function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
   const options = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]));
   return [options.listen, options.clientAddr, options.clientListen];

@@ -13,7 +13,10 @@ export async function waitForReadyLine(server: CliProcess): Promise<ReadyEvent> 
   return JSON.parse(match[1] ?? '');
 }
 
-/** Starts `oxide-kv serve` with three nodes. Returns its first client port, and the environment that points commands to it. */
+/**
+ * Starts `oxide-kv serve` with three nodes. Returns its first client port, and the environment that points commands to
+ * it.
+ */
 export async function startServe(
   dataDir: string,
 ): Promise<{ readonly server: CliProcess; readonly port: number; readonly env: Record<string, string> }> {

@@ -1,5 +1,6 @@
 /**
- * Tests commands on a sharded store, in which each cluster is one shard and `+` separates the endpoints of the clusters.
+ * Tests commands on a sharded store, in which each cluster is one shard and `+` separates the endpoints of the
+ * clusters.
  */
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

@@ -47,8 +47,8 @@ describe('commands on two clusters', () => {
       err: '',
     });
     expect((await runCommand(['scan', '--keys-only'])).out).toBe(`extra\n${KEYS.join('\n')}\n`);
-    // When the target is a single cluster, the import also restores the key that records the outcome of transaction t1. The
-    // transaction therefore cannot run a second time there.
+    // When the target is a single cluster, the import also restores the key that records the outcome of transaction t1.
+    // The transaction therefore cannot run a second time there.
     expect((await runCommand(['import', file, '--json'], c)).out).toBe(
       `{"ok":true,"lines":${Number(deleted) + 2},"keys":${Number(deleted) + 1},"skipped":1,"set":${Number(deleted) + 1}}\n`,
     );

@@ -1,4 +1,6 @@
-/** Tests the `sim` command on real worker threads. The threads load compiled code, so the project must be built first. */
+/**
+ * Tests the `sim` command on real worker threads. The threads load compiled code, so the project must be built first.
+ */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

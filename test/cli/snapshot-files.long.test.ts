@@ -1,4 +1,7 @@
-/** Tests `oxide-kv snapshot save` and `restore` with an interrupted save, repeated restores, a sharded store and the LSM engine. */
+/**
+ * Tests `oxide-kv snapshot save` and `restore` with an interrupted save, repeated restores, a sharded store and the LSM
+ * engine.
+ */
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

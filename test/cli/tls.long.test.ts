@@ -71,8 +71,8 @@ test('commands take the certificates from the environment or as options', async 
 });
 
 /**
- * Runs `get` without a client certificate, and returns its exit code and error message as one string. The tests check the exit
- * code because a TLS failure must not exit with 1, which means that the key was not found.
+ * Runs `get` without a client certificate, and returns its exit code and error message as one string. The tests check
+ * the exit code because a TLS failure must not exit with 1, which means that the key was not found.
  */
 async function runGetWithoutCertificate(...args: readonly string[]): Promise<string> {
   const { exitStatus, err } = await runCli(['get', 'a', '-e', endpoint, ...args]);

@@ -1,4 +1,6 @@
-/** Tests that a client command that has waited for a second prints the reason, and that it prints it to standard error. */
+/**
+ * Tests that a client command that has waited for a second prints the reason, and that it prints it to standard error.
+ */
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../src/cli/main.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
@@ -77,8 +79,8 @@ const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
 
 test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no leader', expectWaitReport);
 
-// This test does not run concurrently with the others, because the command must get a response from the node within its first
-// second.
+// This test does not run concurrently with the others, because the command must get a response from the node within its
+// first second.
 test('status --wait reports after a second that there is no leader', () => expectWaitReport('status', '--wait', '10m'));
 
 test.concurrent('a membership change waits for the one in progress, and reports that it is waiting', () =>

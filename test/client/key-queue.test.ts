@@ -5,7 +5,9 @@ import { FAKE_CLOCK, Outcome, useFakeTimers, advanceTime } from './support.ts';
 
 useFakeTimers();
 
-/** Joins the queue of each key. `hasAcquired()` returns whether all keys are acquired, and `release()` releases them. */
+/**
+ * Joins the queue of each key. `hasAcquired()` returns whether all keys are acquired, and `release()` releases them.
+ */
 function enqueue(
   queues: KeyQueues,
   ...keys: readonly string[]

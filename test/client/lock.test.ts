@@ -45,8 +45,8 @@ class LockClient {
   }
 
   /**
-   * Responds that the last transaction succeeded. If `foundKeyValues` is given, responds instead that the comparison failed, and
-   * that the failure branch read these key-values.
+   * Responds that the last transaction succeeded. If `foundKeyValues` is given, responds instead that the comparison
+   * failed, and that the failure branch read these key-values.
    */
   async respond(revision: number, foundKeyValues?: readonly KeyValue[]): Promise<void> {
     const keyValues = foundKeyValues ?? [];

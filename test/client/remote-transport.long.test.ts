@@ -110,7 +110,10 @@ describe('a client of one cluster', () => {
   });
 });
 
-/** Starts three fake members. The last one leads, and `cutOff` makes the other two hold back all responses but their status. */
+/**
+ * Starts three fake members. The last one leads, and `cutOff` makes the other two hold back all responses but their
+ * status.
+ */
 async function openMembers() {
   const nodes = [createFakeNode('blue'), createFakeNode('blue'), createFakeNode('blue')] as const;
   const endpoints = await Promise.all(nodes.map(async (node) => getServerEndpoint(await openServer(node))));

@@ -35,8 +35,8 @@ test('no write fails or is lost if the leader is killed while 16 clients write t
   const cluster = await startCluster({ clientPorts: true });
   const leader = await cluster.leader();
   const followers = listFollowers(cluster);
-  // The watches may open after the first writes, so they start at a fixed revision. With `after: 0`, a late watch would report
-  // only the newest value of each key.
+  // The watches may open after the first writes, so they start at a fixed revision. With `after: 0`, a late watch would
+  // report only the newest value of each key.
   const startRevision = await cluster.client().set('start', '');
   const watchedChanges = followers.map(({ id }) => {
     const changes: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * Tests the budget that limits how much work one log entry may cause, with the production limits and on real nodes. Every client
- * protocol reports an exceeded budget, and clients split large deletions into batches.
+ * Tests the budget that limits how much work one log entry may cause, with the production limits and on real nodes.
+ * Every client protocol reports an exceeded budget, and clients split large deletions into batches.
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
@@ -13,9 +13,9 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { listFollowers, startCluster, createStoreClient } from './support.ts';
 
 /**
- * Long keys reach the budget's byte limit with far fewer writes than short keys need to reach its count limit. The keys must not
- * be longer than this: V8 hashes strings of more than 16,383 characters by their length alone, which would make every Map of them
- * slow.
+ * Long keys reach the budget's byte limit with far fewer writes than short keys need to reach its count limit. The keys
+ * must not be longer than this: V8 hashes strings of more than 16,383 characters by their length alone, which would
+ * make every Map of them slow.
  */
 const KEY_BYTES = 16_000;
 const KEYS_PER_TXN = 80;

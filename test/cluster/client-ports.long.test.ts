@@ -1,4 +1,7 @@
-/** Tests the client ports of standalone nodes and of a cluster that changes its members, does not forward, or serves probes. */
+/**
+ * Tests the client ports of standalone nodes and of a cluster that changes its members, does not forward, or serves
+ * probes.
+ */
 import { expect, onTestFinished, test, describe, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';

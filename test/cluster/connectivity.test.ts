@@ -8,7 +8,8 @@ function peer(id: number, failureReason = ''): PeerReachability {
 }
 
 /**
- * Feeds the monitor one update per second, starting at 0. Returns the monitor's reports, each prefixed with its time in seconds.
+ * Feeds the monitor one update per second, starting at 0. Returns the monitor's reports, each prefixed with its time in
+ * seconds.
  */
 function collectReports(
   updates: readonly (readonly [peers: readonly PeerReachability[], hasLeader: boolean])[],

@@ -7,8 +7,8 @@ import { Writers, checkLedger } from '../live/writers.ts';
 import { awaitConvergence, sleep } from './support.ts';
 
 /**
- * Crashes one, two or all three nodes at a time, until there have been at least `crashesMin` crashes. Then checks that every node
- * has all acknowledged writes.
+ * Crashes one, two or all three nodes at a time, until there have been at least `crashesMin` crashes. Then checks that
+ * every node has all acknowledged writes.
  */
 export async function crashRepeatedly(cluster: Cluster, crashesMin: number): Promise<void> {
   const random = new Random('crashes');

@@ -1,4 +1,7 @@
-/** Tests crashes of all nodes, with a long downtime, and with retried writes. Repeated crashes are tested in live-runs.long.test.ts. */
+/**
+ * Tests crashes of all nodes, with a long downtime, and with retried writes. Repeated crashes are tested in
+ * live-runs.long.test.ts.
+ */
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
@@ -24,8 +27,8 @@ describe('ClusterNode.crash()', () => {
     for (let i = 0; i < 1000; i += 50) {
       await Promise.all(Array.from({ length: 50 }, (_, k) => client.set(`key/${(i + k) % 100}`, `${i + k}`)));
     }
-    // The leader may have begun sending a snapshot before it noticed the crash. That transfer delays log compaction, so keep
-    // writing until the leader has taken a few more snapshots.
+    // The leader may have begun sending a snapshot before it noticed the crash. That transfer delays log compaction, so
+    // keep writing until the leader has taken a few more snapshots.
     await until('the leader has compacted its log', async () => {
       await Promise.all(Array.from({ length: 50 }, () => client.set('key/0', 'again')));
       return (getStatus(cluster, cluster.view().leader)?.raft.first ?? 0) > 400;

@@ -1,5 +1,6 @@
 /**
- * Tests the data directory lock with real processes, including ones that are killed, become zombies, or run on another machine.
+ * Tests the data directory lock with real processes, including ones that are killed, become zombies, or run on another
+ * machine.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -90,7 +91,8 @@ describe('DirectoryLock.take()', () => {
 
   test('does not assume that a process on another machine is dead, and explains how to remove its lock', async () => {
     const directory = temporaryDirectory();
-    // Simulate the lock file of another machine that shares this disk over the network. Its name contains a different mount id.
+    // Simulate the lock file of another machine that shares this disk over the network. Its name contains a different
+    // mount id.
     const name = 'LOCK.7.0c0ffee0-2s.0a1b2c3d.alpha';
     writeFileSync(`${directory}/${name}`, '');
     expect(await tryLock(directory)).toBe(

@@ -1,6 +1,6 @@
 /**
- * Tests that a cluster records its storage engine, refuses to start with another one, and runs LSM compactions on separate
- * threads.
+ * Tests that a cluster records its storage engine, refuses to start with another one, and runs LSM compactions on
+ * separate threads.
  */
 import { readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';

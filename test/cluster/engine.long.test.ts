@@ -1,4 +1,7 @@
-/** Tests that a data directory records its storage engine, and how the LSM engine handles damaged tables and ended threads. */
+/**
+ * Tests that a data directory records its storage engine, and how the LSM engine handles damaged tables and ended
+ * threads.
+ */
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';

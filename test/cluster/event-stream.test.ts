@@ -32,8 +32,8 @@ describe('EventStream', () => {
     addEvent(stream, 3, 50, 'leads');
     const reporters = [{ eventWatermarkMs: 1000 }, { eventWatermarkMs: Infinity }];
     for (let i = 0; i < 10; i++) stream.checkStalls(reporters);
-    // A long time has passed, but no thread counts as stalled yet. Stalls are measured in calls of `checkStalls()`, because the
-    // checking thread may itself have been blocked.
+    // A long time has passed, but no thread counts as stalled yet. Stalls are measured in calls of `checkStalls()`,
+    // because the checking thread may itself have been blocked.
     stream.emit(reporters, 9000);
     expect(emitted).toEqual([]);
     stream.checkStalls(reporters);

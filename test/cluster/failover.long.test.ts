@@ -1,4 +1,6 @@
-/** Crashes nodes on real threads, and checks that no acknowledged write is lost and that the cluster stays available. */
+/**
+ * Crashes nodes on real threads, and checks that no acknowledged write is lost and that the cluster stays available.
+ */
 import { describe, expect, test } from 'vitest';
 import {
   getStatus,
@@ -49,8 +51,8 @@ describe('ClusterNode.wipe()', () => {
     await client.set('a', '1');
     const [victim] = listFollowers(cluster);
     if (victim === undefined) throw new Error('There is no follower');
-    // The other nodes detect the wipe only if they have connected to the node before. The first write does not guarantee that,
-    // because it needed only a majority.
+    // The other nodes detect the wipe only if they have connected to the node before. The first write does not
+    // guarantee that, because it needed only a majority.
     await awaitConvergence(cluster);
     await victim.wipe();
     expect(victim.state).toBe('crashed');

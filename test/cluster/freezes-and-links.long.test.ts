@@ -88,8 +88,8 @@ describe('Cluster.link()', () => {
     expect(cluster.view().term).toBe(before.term);
   });
 
-  // test/node/node.test.ts shows in virtual time that such a delay causes no election. This test cannot assert that, because a
-  // loaded machine may stall a thread for longer than an election timeout.
+  // test/node/node.test.ts shows in virtual time that such a delay causes no election. This test cannot assert that,
+  // because a loaded machine may stall a thread for longer than an election timeout.
   test('with 20 ms delay on all links, writes continue and take at least one round trip', async () => {
     const cluster = await getCluster();
     const client = cluster.client();

@@ -24,7 +24,10 @@ import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client
 
 const getCluster = sharedCluster();
 
-/** Runs a program that never stops its cluster, whose data is under `directory`. The program ends by running `finalCode`. */
+/**
+ * Runs a program that never stops its cluster, whose data is under `directory`. The program ends by running
+ * `finalCode`.
+ */
 function runWithoutStop(directory: string, finalCode: string): ReturnType<typeof runProgram> {
   const prelude = `
     import { readdirSync } from 'node:fs';

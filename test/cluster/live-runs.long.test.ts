@@ -1,4 +1,6 @@
-/** Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost. */
+/**
+ * Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost.
+ */
 import { describe, expect, test } from 'vitest';
 import { measureFailover } from '../live/failover-run.ts';
 import { measureMemberChanges } from '../live/members-run.ts';

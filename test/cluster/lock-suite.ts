@@ -7,8 +7,8 @@ import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
 
 /**
- * Checks that waiters get a lock in the order in which they arrived, that a cancelled waiter leaves the queue, and that a holder
- * that asks again comes last.
+ * Checks that waiters get a lock in the order in which they arrived, that a cancelled waiter leaves the queue, and that
+ * a holder that asks again comes last.
  *
  * @param clusters one client for each cluster of the store
  */

@@ -97,8 +97,8 @@ describe('Cluster.replaceNode()', () => {
     await cluster.client().set('a', '1');
     const leader = await cluster.leader();
     const wipedNode = cluster.nodes.find((node) => node.id !== leader.id);
-    // The other nodes detect the wipe only if they have connected to the node before. The first write does not guarantee that,
-    // because it needed only a majority.
+    // The other nodes detect the wipe only if they have connected to the node before. The first write does not
+    // guarantee that, because it needed only a majority.
     await awaitConvergence(cluster);
     await wipedNode?.wipe();
     await wipedNode?.restart();

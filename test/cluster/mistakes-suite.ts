@@ -1,4 +1,7 @@
-/** Tests that a client rejects a call that misuses its API, without executing it. The error’s stack trace must include the caller. */
+/**
+ * Tests that a client rejects a call that misuses its API, without executing it. The error’s stack trace must include
+ * the caller.
+ */
 import { describe, expect, test } from 'vitest';
 import type { ClusterClient, Transaction } from '../../src/index.ts';
 

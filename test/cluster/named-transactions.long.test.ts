@@ -1,6 +1,6 @@
 /**
- * Tests the JSON-lines requests `BeginTx`, `DecideTx` and `AbortTx` against a real cluster. They identify a transaction by a
- * `tx_id` that the client chooses.
+ * Tests the JSON-lines requests `BeginTx`, `DecideTx` and `AbortTx` against a real cluster. They identify a transaction
+ * by a `tx_id` that the client chooses.
  */
 import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
@@ -38,8 +38,8 @@ describe('a transaction with a tx_id', () => {
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: '1' });
     expect(await send({ Get: { key: 'b' } })).toEqual({ status: 'not_found' });
     const laterWrite = await send({ Set: { key: 'a', value: 'later' } });
-    // The transaction and the later write take one log entry each. The key that records the transaction's outcome has a lease, so
-    // the leader may also have appended one entry that checkpoints lease time.
+    // The transaction and the later write take one log entry each. The key that records the transaction's outcome has a
+    // lease, so the leader may also have appended one entry that checkpoints lease time.
     expect(Number(laterWrite['index'])).toBeLessThanOrEqual(Number(earlierWrite['index']) + 3);
     expect(await send(beginTx('t1', put('a', '9')))).toEqual(response);
     expect(await send({ Get: { key: 'a' } })).toEqual({ status: 'ok', data: 'later' });

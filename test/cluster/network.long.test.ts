@@ -1,4 +1,6 @@
-/** Tests network faults that must last for a while in a real cluster, for example to show that they cause no election. */
+/**
+ * Tests network faults that must last for a while in a real cluster, for example to show that they cause no election.
+ */
 import { describe, expect, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { Ledger } from '../live/ledger.ts';

@@ -6,8 +6,8 @@ import type { StoreClient } from '../../src/client/store-client.ts';
 import { sharedCluster, createStoreClient } from './support.ts';
 
 /**
- * Shares two clusters among the tests of a file. The returned function empties them, and returns one sharded client for both
- * clusters and a direct client for each.
+ * Shares two clusters among the tests of a file. The returned function empties them, and returns one sharded client for
+ * both clusters and a direct client for each.
  */
 export function shareShards(): () => Promise<{
   readonly store: ClusterClient;

@@ -6,7 +6,8 @@ import { expect, test } from 'vitest';
 import { resolvePackageFile } from '../../src/cluster/package-files.ts';
 
 test('a stack trace from a node’s thread points to the line in the TypeScript source', async () => {
-  // The worker data contains no message ports, so the start fails, and the thread throws at the line that reports the failure.
+  // The worker data contains no message ports, so the start fails, and the thread throws at the line that reports the
+  // failure.
   const thread = new Worker(resolvePackageFile('#workers/node'), {
     workerData: {},
     execArgv: ['--enable-source-maps'],

@@ -1,4 +1,6 @@
-/** Tests that stopping a cluster leaks nothing and settles all pending calls, and that a failed start gives its reason. */
+/**
+ * Tests that stopping a cluster leaks nothing and settles all pending calls, and that a failed start gives its reason.
+ */
 import { existsSync, readdirSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** Tests real threads and processes on slow disks and busy machines, with what the profile `steady` of the simulator cannot show. */
+/**
+ * Tests real threads and processes on slow disks and busy machines, with what the profile `steady` of the simulator
+ * cannot show.
+ */
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
@@ -32,7 +35,10 @@ function createSlowDisk(directory: string): { env: Record<string, string>; setSy
   };
 }
 
-/** Sends a put through etcd's JSON gateway, so that no client hides a failure by retrying. Returns the term, or NaN after an error. */
+/**
+ * Sends a put through etcd's JSON gateway, so that no client hides a failure by retrying. Returns the term, or NaN
+ * after an error.
+ */
 async function put(endpoint: string): Promise<number> {
   const response = await fetch(`http://${endpoint}/v3/kv/put`, { method: 'POST', body: '{"key":"YQ=="}' });
   return Number(/"raft_term":"(\d+)"/.exec(await response.text())?.[1]);
@@ -70,7 +76,9 @@ test('slow syncs, pauses and reset sockets cause no new term, and writes go on',
     'reset sockets during a pause of the leader': (leader) => pause(leader, () => resetLinks(leader)),
   };
 
-  /** Writes at every node during an adversity. Returns the terms in which the puts succeeded, with NaN for a failed put. */
+  /**
+   * Writes at every node during an adversity. Returns the terms in which the puts succeeded, with NaN for a failed put.
+   */
   const writeDuring = async (adversity: (leader: number) => Promise<void>): Promise<Set<number>> => {
     const leader = await vi.waitFor(async () => defined(await nodes.findLeader(), 'a leader'), WAIT);
     const terms = new Set(await putAtAllNodes());
@@ -91,8 +99,8 @@ test('slow syncs, pauses and reset sockets cause no new term, and writes go on',
   onTestFinished(() => void stalls.disable());
   for (const [name, adversity] of Object.entries(adversities)) {
     let terms: Set<number>;
-    // The proxies and the timer that ends a pause run in this process. If it stalls, the adversity was worse than intended, and
-    // a new term proves nothing. Only then is the adversity repeated.
+    // The proxies and the timer that ends a pause run in this process. If it stalls, the adversity was worse than
+    // intended, and a new term proves nothing. Only then is the adversity repeated.
     do {
       stalls.reset();
       terms = await writeDuring(adversity);

@@ -1,6 +1,6 @@
 /**
- * Helpers for the tests of real clusters: starting a cluster that stops when the test ends, waiting for a condition, and sending
- * JSON-lines requests.
+ * Helpers for the tests of real clusters: starting a cluster that stops when the test ends, waiting for a condition,
+ * and sending JSON-lines requests.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -35,8 +35,8 @@ export function createStoreClient(cluster: Cluster): StoreClient {
 }
 
 /**
- * Shares one cluster among the tests of a file, which is much faster than one per test. The returned function resets the cluster,
- * so every test finds all nodes running, connected, converged and empty.
+ * Shares one cluster among the tests of a file, which is much faster than one per test. The returned function resets
+ * the cluster, so every test finds all nodes running, connected, converged and empty.
  */
 export function sharedCluster(options: ClusterOptions = {}): () => Promise<Cluster> {
   let cluster: Cluster | undefined;
@@ -170,8 +170,8 @@ export function getTwoFollowerIds(cluster: Cluster): readonly [number, number] {
 }
 
 /**
- * Starts a cluster in which one follower has the usual election timeout, thanks to its fast clock. The other nodes wait ten
- * times as long, so that a busy machine does not make them elect a new leader.
+ * Starts a cluster in which one follower has the usual election timeout, thanks to its fast clock. The other nodes wait
+ * ten times as long, so that a busy machine does not make them elect a new leader.
  */
 export async function startWithImpatientFollower(): Promise<{ readonly cluster: Cluster; readonly id: number }> {
   const cluster = await startCluster({ electionMs: 2500 });

@@ -1,4 +1,7 @@
-/** Tests link faults, encryption, restarts, snapshots and membership changes on the transports between the threads of a cluster. */
+/**
+ * Tests link faults, encryption, restarts, snapshots and membership changes on the transports between the threads of a
+ * cluster.
+ */
 import { once } from 'node:events';
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import { expect, test, describe, onTestFinished, vi } from 'vitest';

@@ -1,6 +1,6 @@
 /**
- * Injects a disk error or a power cut at every file system call of a checkpoint. Afterwards, either the old or the new checkpoint
- * must be intact.
+ * Injects a disk error or a power cut at every file system call of a checkpoint. Afterwards, either the old or the new
+ * checkpoint must be intact.
  */
 import { describe, expect, test } from 'vitest';
 
@@ -143,8 +143,8 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
           }
           fs.intercept = undefined;
           if (isFatal) {
-            // The installation cannot be retried, because a directory sync has failed or the engine has already switched partly
-            // to the new checkpoint.
+            // The installation cannot be retried, because a directory sync has failed or the engine has already
+            // switched partly to the new checkpoint.
             checkRecovery(fs, { oldContents, hasSucceeded: false, seed: `final/${n}` });
             continue;
           }
@@ -198,8 +198,8 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
   });
 
   /**
-   * Cuts the power, and checks that the store recovers either the old or the new state. If `hasSucceeded` is set, it must be the
-   * new state. Also checks that the recovered state is durable, and that the next checkpoint succeeds.
+   * Cuts the power, and checks that the store recovers either the old or the new state. If `hasSucceeded` is set, it
+   * must be the new state. Also checks that the recovered state is durable, and that the next checkpoint succeeds.
    */
   function checkRecovery(
     fs: CrashFileSystem,
@@ -246,7 +246,8 @@ interface DurableState {
 }
 
 /**
- * Performs random operations on a store: writes, saved and aborted checkpoints, compactions, snapshot transfers and power cuts.
+ * Performs random operations on a store: writes, saved and aborted checkpoints, compactions, snapshot transfers and
+ * power cuts.
  */
 function runRandomScenario(createStore: StoreFactory, name: string): void {
   const random = new Random(name);

@@ -33,8 +33,8 @@ import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
 import { failNthCall } from '../support/disk-faults.ts';
 
 /**
- * A checkpoint stores the serialized state machine as lines of text. These lines could confuse a line-based file format, because
- * they are blank or look like the file's own records.
+ * A checkpoint stores the serialized state machine as lines of text. These lines could confuse a line-based file
+ * format, because they are blank or look like the file's own records.
  */
 const STATE_LINES = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc32":"00000000"}', 'é\u2028', '  '];
 

@@ -5,7 +5,8 @@ import { Random } from '../../src/lib/random.ts';
 import { type EngineFactory, RandomScenario } from '../support/version-model.ts';
 
 /**
- * Declares a test that compares two engines on random sequences of operations. A failure reports the seed that reproduces it.
+ * Declares a test that compares two engines on random sequences of operations. A failure reports the seed that
+ * reproduces it.
  *
  * @param size the number of sequences, and the number of steps in each
  */

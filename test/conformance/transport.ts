@@ -1,6 +1,6 @@
 /**
- * The conformance suite for {@link Transport}. Each implementation's test file runs this suite, and provides two connected nodes
- * with the ids 1 and 2.
+ * The conformance suite for {@link Transport}. Each implementation's test file runs this suite, and provides two
+ * connected nodes with the ids 1 and 2.
  */
 import { createPut } from '../../src/kv/operation.ts';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';

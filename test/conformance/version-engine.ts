@@ -73,7 +73,8 @@ export function describeVersionEngine(
     afterEach(() => subject.close());
 
     /**
-     * Runs a check before and after background work, because it must hold both for versions in memory and for flushed versions.
+     * Runs a check before and after background work, because it must hold both for versions in memory and for flushed
+     * versions.
      */
     const checkBeforeAndAfterFlush = (check: () => void): void => {
       check();

@@ -32,8 +32,8 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     for (let id = 1n; leases.count < LEASES_MAX - 1; id++) leases.grant(id, 10, 1);
     expect(replica.apply(txn(putWithTtl('c'), txn(putWithTtl('d'))), {})).toMatchObject(rejection);
     expect(replica.apply(txn(putWithTtl('a'), putWithTtl('c')), {}).kind).toBe('txn');
-    // A new TTL frees no slot in the table if the key's old lease is shared with another key. This also holds if the same
-    // transaction attaches that other key.
+    // A new TTL frees no slot in the table if the key's old lease is shared with another key. This also holds if the
+    // same transaction attaches that other key.
     expect(replica.apply(putSharingLease('d', 'a'), {}).kind).toBe('put');
     for (const operation of [
       putWithTtl('d'),
@@ -46,7 +46,8 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     expect(replica.apply(txn(putWithTtl('b'), putWithTtl('c'), putSharingLease('e', 'a')), {}).kind).toBe('txn');
     expect(replica.apply({ ...putWithTtl('d'), ignoreValue: true }, {}).kind).toBe('put');
     expect(leases.count).toBe(LEASES_MAX);
-    // An entry without a budget is not limited, so it may overfill the table. Existing keys can still be set again after that.
+    // An entry without a budget is not limited, so it may overfill the table. Existing keys can still be set again
+    // after that.
     expect(replica.apply(putWithTtl('d')).kind).toBe('put');
     expect(replica.apply(putWithTtl('d'), {}).kind).toBe('put');
     expect(leases.count).toBe(LEASES_MAX + 1);

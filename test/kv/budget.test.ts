@@ -18,8 +18,8 @@ import { ENGINES, K_PREFIX, PUT_X, Replica, deleteRange, formatKey, readRange, t
 const PUT_IGNORING_VALUE = { ...createPut('k0000', ''), ignoreValue: true };
 
 /**
- * Operations on a store of ten 5-byte keys with 10-byte values. Each case has a description, an operation, one limit of the
- * budget, and a cost. The cost is the smallest value of that limit at which the operation is accepted.
+ * Operations on a store of ten 5-byte keys with 10-byte values. Each case has a description, an operation, one limit of
+ * the budget, and a cost. The cost is the smallest value of that limit at which the operation is accepted.
  */
 const COSTS: readonly (readonly [string, Operation, keyof Budget, number])[] = [
   ['a deletion', deleteRange(K_PREFIX), 'keysChangedMax', 10],
@@ -80,7 +80,8 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
 
   it('limits the number of different revisions that one transaction reads', () => {
     const replica = new Replica(engine).putKeys(20);
-    // Each revision after the first is charged 1/16 of `keysVisitedMax`, so 16 revisions fit into the budget and 17 do not.
+    // Each revision after the first is charged 1/16 of `keysVisitedMax`, so 16 revisions fit into the budget and 17 do
+    // not.
     const reads = Array.from({ length: 17 }, (_, i) => readRange({ revision: i + 1 }));
     expect(replica.apply(txn(PUT_X, ...reads.slice(1)), {}).kind).toBe('txn');
     expect(replica.apply(txn(PUT_X, ...reads), {})).toMatchObject({ reason: 'tooManyVisits' });
@@ -121,8 +122,8 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
     ]);
     replica.skippedVersionCount = 0;
     expect(replica.apply(txn(...rounds.flat()), {}).kind).toBe('txn');
-    // There are 2,500 versions. The transaction reads three revisions: `pastRevision`, the current one, and the one that it
-    // creates.
+    // There are 2,500 versions. The transaction reads three revisions: `pastRevision`, the current one, and the one
+    // that it creates.
     expect(replica.skippedVersionCount).toBeGreaterThan(1000);
     expect(replica.skippedVersionCount).toBeLessThan(4 * 2500);
   });

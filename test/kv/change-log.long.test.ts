@@ -19,7 +19,9 @@ function apply(machine: StateMachine, operation: Operation): void {
   machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(operation)));
 }
 
-/** Reads all changes after a revision. Returns one list per response, with the revision of each change in that response. */
+/**
+ * Reads all changes after a revision. Returns one list per response, with the revision of each change in that response.
+ */
 function readAllChanges(machine: StateMachine, afterRevision: number): readonly (readonly number[])[] {
   const responses: number[][] = [];
   let skip = 0;
@@ -32,8 +34,8 @@ function readAllChanges(machine: StateMachine, afterRevision: number): readonly 
 }
 
 /**
- * Converts an event of the model to the change that a watch receives. The change includes the previous key-value if that has not
- * been compacted.
+ * Converts an event of the model to the change that a watch receives. The change includes the previous key-value if
+ * that has not been compacted.
  */
 function toChange({ key, revision, keyValue, previous }: ModelEvent, compactedRevision: number): Change {
   const tombstone = {
@@ -64,8 +66,8 @@ describe('ChangeLog', () => {
         model.apply(operation);
         if (random.chance(0.3)) engine.doBackgroundWork();
         if (random.chance(0.05)) watches.push({ range: generateRange(random), after: random.int(0, model.revision) });
-        // Simulate the installation of a snapshot. The engine keeps its versions, but the in-memory queue of recent changes is
-        // cleared.
+        // Simulate the installation of a snapshot. The engine keeps its versions, but the in-memory queue of recent
+        // changes is cleared.
         if (random.chance(0.02)) machine.restore(machine.appliedIndex, machine.formatStateLines());
         for (const watch of watches) {
           if (random.chance(0.8)) continue;

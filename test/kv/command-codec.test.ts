@@ -66,8 +66,8 @@ describe('encodeCommand(), decodeCommand()', () => {
     const session = { id: 0x0102, seq: 3, ackedBelow: 2 };
     const bytes = encodeCommand(createLogCommand(createCas('k\xff', 'a', 'bc'), session));
     expect(Buffer.from(bytes).toString('hex')).toBe(
-      // The fields are: kind and flags, session id, seq, ackedBelow, key length, key, length of the expected value, expected
-      // value, and new value.
+      // The fields are: kind and flags, session id, seq, ackedBelow, key length, key, length of the expected value,
+      // expected value, and new value.
       ['1103', '0201000000000000', '0300000000000000', '0200000000000000', '02000000', '6bff']
         .concat(['01000000', '61', '6263'])
         .join(''),

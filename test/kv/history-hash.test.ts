@@ -1,6 +1,6 @@
 /**
- * Tests that the hash of the key-value history equals etcd's. The expected numbers are what etcd 3.4 computes for the same
- * history.
+ * Tests that the hash of the key-value history equals etcd's. The expected numbers are what etcd 3.4 computes for the
+ * same history.
  */
 import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';

@@ -1,5 +1,5 @@
-// Tests the lease clock, which measures the time to live of leases. The leader writes checkpoints of this clock to the log, so
-// that the next leader can continue from them.
+// Tests the lease clock, which measures the time to live of leases. The leader writes checkpoints of this clock to the
+// log, so that the next leader can continue from them.
 import { describe, expect, it } from 'vitest';
 import { LeaseClock, CHECKPOINT_MS_MAX, CHECKPOINT_MS_MIN, REVOKE_RETRY_MS } from '../../src/kv/lease-clock.ts';
 import { type Lease, LeaseTable } from '../../src/kv/leases.ts';
@@ -31,7 +31,9 @@ class Replica {
   }
 }
 
-/** A model of three replicas that share one log. Entries commit with a random delay, and the leader changes at random. */
+/**
+ * A model of three replicas that share one log. Entries commit with a random delay, and the leader changes at random.
+ */
 class LeaseCluster {
   readonly random: Random;
   readonly log: (LeaseGrant | LeaseKeepAlive | LeaseRevoke | LeaseClockCheckpoint)[] = [];
@@ -43,8 +45,8 @@ class LeaseCluster {
   commitIndex = 0;
   nowMs = 0;
   /**
-   * For each lease, the time until which its owner may rely on holding it. The time is set when the leader applies a grant or a
-   * renewal.
+   * For each lease, the time until which its owner may rely on holding it. The time is set when the leader applies a
+   * grant or a renewal.
    */
   readonly validUntilMs = new Map<bigint, number>();
   revokedCount = 0;
@@ -86,7 +88,8 @@ class LeaseCluster {
           unreachable(operation);
       }
     }
-    // A former leader may apply entries of the next leader, including clock checkpoints, before its lease clock is demoted.
+    // A former leader may apply entries of the next leader, including clock checkpoints, before its lease clock is
+    // demoted.
     if (replica.believesItIsLeader && !isLeader) replica.clock.stepDown();
     replica.believesItIsLeader = isLeader;
     replica.clock.syncToCheckpoint(replica.toLocalMs(this.nowMs));
@@ -186,7 +189,8 @@ describe('LeaseClock', () => {
 
   it('follows a checkpoint of the next leader that was applied before this node was demoted', () => {
     const { table, clock, lease } = createLeaderClock();
-    // The next leader had restarted, so its lease clock continued from the last checkpoint and is behind this node's clock.
+    // The next leader had restarted, so its lease clock continued from the last checkpoint and is behind this node's
+    // clock.
     table.applyCheckpoint(50_000, 2);
     clock.stepDown();
     clock.syncToCheckpoint(200_000);
@@ -200,8 +204,8 @@ describe('LeaseClock', () => {
     expect(clock.nextDueMs(0)).toBe(Infinity);
     table.grant(1n, 10, 1);
     table.grant(2n, 100_000, 2);
-    // A new leader writes checkpoints more often. By this time, the node has been the leader long enough to use the normal
-    // intervals.
+    // A new leader writes checkpoints more often. By this time, the node has been the leader long enough to use the
+    // normal intervals.
     const startMs = 10_000_000;
     expect(clock.nextDueMs(startMs)).toBe(startMs + CHECKPOINT_MS_MIN);
     expect(clock.takeDueCheckpoint(startMs + CHECKPOINT_MS_MIN)).toBe(startMs + CHECKPOINT_MS_MIN);

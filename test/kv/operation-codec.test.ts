@@ -38,7 +38,8 @@ const QUERY_RESULT = createCodec('result of a query', queryResult);
 const PUT = createPut('k', 'v');
 
 /**
- * Returns whether the codec rejects the bytes. If it accepts them, checks that they are the canonical encoding of their value.
+ * Returns whether the codec rejects the bytes. If it accepts them, checks that they are the canonical encoding of their
+ * value.
  */
 function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean {
   let value: T;
@@ -55,8 +56,8 @@ function isRejected<T>({ encode, decode }: Codec<T>, bytes: Uint8Array): boolean
 }
 
 /**
- * Checks that the value survives a round trip. Also checks how the codec decodes damaged bytes: every truncation, flipped bits,
- * and an extra trailing byte.
+ * Checks that the value survives a round trip. Also checks how the codec decodes damaged bytes: every truncation,
+ * flipped bits, and an extra trailing byte.
  */
 function checkCodec<T>(codec: Codec<T>, value: T): void {
   const bytes = codec.encode(value);

@@ -1,6 +1,6 @@
 /**
- * Tests paginated range reads. Together, the pages must contain the whole range at one revision, and each page must end at its
- * size limit.
+ * Tests paginated range reads. Together, the pages must contain the whole range at one revision, and each page must end
+ * at its size limit.
  */
 import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, test } from 'vitest';

@@ -1,4 +1,7 @@
-/** Tests that a read costs what it returns: its work per returned byte at most doubles in a store with eight times the keys. */
+/**
+ * Tests that a read costs what it returns: its work per returned byte at most doubles in a store with eight times the
+ * keys.
+ */
 import { describe, expect, it } from 'vitest';
 import {
   type Change,
@@ -174,7 +177,10 @@ function overwriteOneKey(store: FilledStore): void {
   for (let i = 0; i < store.keyCount / 2; i++) store.write(1);
 }
 
-/** Sorted and filtered reads are left out, because they have to visit their whole range. The cases run in order, on one store. */
+/**
+ * Sorted and filtered reads are left out, because they have to visit their whole range. The cases run in order, on one
+ * store.
+ */
 const CASES: Readonly<Record<string, Case>> = {
   get: query({ kind: 'get', key: FIRST_KEY }),
   'range of one key': query(readRange({ range: ONE_KEY })),

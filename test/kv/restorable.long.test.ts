@@ -1,6 +1,6 @@
 /**
- * Tests that every reachable state of the state machine can be restored from a checkpoint (an on-disk snapshot), even when the
- * state is at its size limits.
+ * Tests that every reachable state of the state machine can be restored from a checkpoint (an on-disk snapshot), even
+ * when the state is at its size limits.
  */
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
@@ -93,7 +93,10 @@ function toJsonValue(value: unknown): unknown {
   return typeof value === 'bigint' ? String(value) : value;
 }
 
-/** Generates an operation with extreme numbers, sizes or nesting depth. The operation may also use the lease of another key. */
+/**
+ * Generates an operation with extreme numbers, sizes or nesting depth. The operation may also use the lease of another
+ * key.
+ */
 function generateExtremeOperation(random: Random, machine: StateMachine): Operation {
   const key = random.pick([...HOSTILE_KEYS, '\xef\xbb\xbfa', '\xff'.repeat(LIMITS.keyBytesMax)]);
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
@@ -174,8 +177,8 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
       });
     }
     for (let i = 0; i < LEASES_MAX / 1000; i++) replica.putMany(`own/${i}`, ONE_DAY_TTL);
-    // Attach new keys to an existing single-key lease, and then put them again with a TTL. Each key gets a new lease, which grows
-    // the table beyond its limit.
+    // Attach new keys to an existing single-key lease, and then put them again with a TTL. Each key gets a new lease,
+    // which grows the table beyond its limit.
     const [sharedLease = 0n] = replica.machine.leases.ids();
     for (let i = 0; i < 3; i++) for (const lease of [sharedLease, ONE_DAY_TTL]) replica.putMany(`more/${i}`, lease);
     expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);

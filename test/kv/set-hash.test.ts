@@ -1,6 +1,6 @@
 /**
- * Tests the order-independent hash that is used to compare the states of replicas. Hashes are stored on disk, so the algorithm
- * must never change.
+ * Tests the order-independent hash that is used to compare the states of replicas. Hashes are stored on disk, so the
+ * algorithm must never change.
  */
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';

@@ -233,7 +233,8 @@ describe('StateMachine', () => {
     recordSize();
     apply(machine, { kind: 'compact', revision: machine.store.revision });
     recordSize();
-    // A version counts as a fixed overhead of 256 bytes, plus its key and value. Only superseded versions count as history.
+    // A version counts as a fixed overhead of 256 bytes, plus its key and value. Only superseded versions count as
+    // history.
     const bytesPerVersion = 256 + 1000;
     expect(sizes).toEqual([
       8 * bytesPerVersion,

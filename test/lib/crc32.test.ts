@@ -82,8 +82,8 @@ describe('crc32Combine', () => {
       expected = crc32(zeros, 0, zeros.length, expected);
       expect(combinedCrc).toBe(expected);
     }
-    // Compute the checksum of 2^36 zeros by repeated doubling. Appending that block twice must give the same checksum as
-    // appending 2^37 zeros at once.
+    // Compute the checksum of 2^36 zeros by repeated doubling. Appending that block twice must give the same checksum
+    // as appending 2^37 zeros at once.
     let zerosCrc = crc32(zeros);
     let zeroCount = zeros.length;
     for (; zeroCount < 2 ** 36; zeroCount *= 2) zerosCrc = crc32Combine(zerosCrc, zerosCrc, zeroCount);

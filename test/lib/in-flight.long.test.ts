@@ -11,8 +11,8 @@ describe('InFlightMap', () => {
     if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
     const inFlight = new InFlightMap<number[]>();
     inFlight.set(0, []);
-    // These collections promote the map to the old generation. A plain Map there would keep many deleted items alive until the
-    // next full collection.
+    // These collections promote the map to the old generation. A plain Map there would keep many deleted items alive
+    // until the next full collection.
     for (let i = 0; i < 3; i++) collectGarbage();
     const bytesBefore = measureOldSpaceBytes();
     for (let i = 1; i < 300_000; i++) {

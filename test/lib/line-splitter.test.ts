@@ -1,4 +1,6 @@
-/** Checks that the lines do not depend on how the stream is chunked, and that at most one unfinished line is buffered. */
+/**
+ * Checks that the lines do not depend on how the stream is chunked, and that at most one unfinished line is buffered.
+ */
 import { describe, expect, test } from 'vitest';
 import { LineSplitter } from '../../src/lib/line-splitter.ts';
 import { Random } from '../../src/lib/random.ts';

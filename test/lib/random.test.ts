@@ -1,8 +1,13 @@
-/** Checks that the generator is xoshiro128** as published, so that a seed printed by one build reproduces in another. */
+/**
+ * Checks that the generator is xoshiro128** as published, so that a seed printed by one build reproduces in another.
+ */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 
-/** The authors' C code, ported to BigInt. It is slow, but easy to compare with https://prng.di.unimi.it/xoshiro128starstar.c */
+/**
+ * The authors' C code, ported to BigInt. It is slow, but easy to compare with
+ * https://prng.di.unimi.it/xoshiro128starstar.c
+ */
 class ReferenceRandom {
   readonly state: bigint[];
 
@@ -31,7 +36,10 @@ function rotateLeft(x: bigint, bits: bigint): bigint {
   return u32((x << bits) | (x >> (32n - bits)));
 }
 
-/** Derives the initial state from a seed. It hashes the seed with FNV-1a, and expands the hash to four words with splitmix32. */
+/**
+ * Derives the initial state from a seed. It hashes the seed with FNV-1a, and expands the hash to four words with
+ * splitmix32.
+ */
 function deriveState(seed: string): readonly bigint[] {
   let h = 0x811c9dc5n;
   for (let i = 0; i < seed.length; i++) h = u32((h ^ BigInt(seed.charCodeAt(i))) * 0x01000193n);

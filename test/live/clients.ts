@@ -31,7 +31,10 @@ export class HistoryClients {
   #lastProcessId = 0;
   #isStopping = false;
 
-  /** Starts the loops at once, and takes ownership of the clients. `onAcknowledged` is called after each successful write. */
+  /**
+   * Starts the loops at once, and takes ownership of the clients. `onAcknowledged` is called after each successful
+   * write.
+   */
   constructor(options: {
     readonly recorder: Recorder;
     readonly clients: readonly ClusterClient[];
@@ -71,8 +74,8 @@ export class HistoryClients {
         classifyError,
       });
       if (outcome === 'ok' && isWrite(requestedAction)) this.#onAcknowledged();
-      // A process in a history has only one operation in flight. An operation with an unknown outcome never finishes, so the
-      // client continues as a new process.
+      // A process in a history has only one operation in flight. An operation with an unknown outcome never finishes,
+      // so the client continues as a new process.
       if (outcome === 'unknown') process = this.#allocateProcessId();
       await sleep(outcome === 'ok' ? random.int(0, THINK_TIME_MS_MAX) : ERROR_BACKOFF_MS);
     }
@@ -125,7 +128,10 @@ function createScan(group: KeyGroup): Action {
   return { kind: 'txn', steps: group.keys.map((key) => ({ kind: 'get', key, value: undefined })) };
 }
 
-/** Runs an action, updates `group.lastValues` with the values that it read or wrote, and returns the action with its results. */
+/**
+ * Runs an action, updates `group.lastValues` with the values that it read or wrote, and returns the action with its
+ * results.
+ */
 async function executeAndTrack(client: ClusterClient, group: KeyGroup, requestedAction: Action): Promise<Action> {
   const completedAction = await execute(client, group, requestedAction);
   const steps = completedAction.kind === 'txn' ? completedAction.steps : [completedAction];

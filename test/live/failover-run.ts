@@ -18,8 +18,8 @@ export interface FailoverResult {
   /** The time from the call of `crash()` to the next acknowledged write. */
   readonly failoverMs: Percentiles;
   /**
-   * The part of `failoverMs` that is spent waiting for the leader's thread to exit. It is reported separately because it measures
-   * `Worker.terminate()`, not Raft.
+   * The part of `failoverMs` that is spent waiting for the leader's thread to exit. It is reported separately because
+   * it measures `Worker.terminate()`, not Raft.
    */
   readonly terminateMs: Percentiles;
   /** Descriptions of the writes that were lost or applied twice. The list must be empty. */
@@ -105,7 +105,10 @@ async function waitForCatchUp(cluster: ClusterHandle, id: number): Promise<void>
   }
 }
 
-/** Records the latest elections, crashes and restarts (event levels 0 and 1). Returns a function that lists them as lines. */
+/**
+ * Records the latest elections, crashes and restarts (event levels 0 and 1). Returns a function that lists them as
+ * lines.
+ */
 function trackRecentEvents(cluster: ClusterHandle): () => readonly string[] {
   let lines: string[] = [];
   cluster.onEvent(({ atMs, node, level, text }) => {

@@ -1,7 +1,7 @@
 /**
- * `npm run tool -- fixtures` writes small cluster directories for each engine to test/fixtures/data, under the number of the
- * current format. test/fixtures/formats.long.test.ts checks the contents. A directory that exists is kept, because the fixtures of
- * a released format must never change.
+ * `npm run tool -- fixtures` writes small cluster directories for each engine to test/fixtures/data, under the number
+ * of the current format. test/fixtures/formats.long.test.ts checks the contents. A directory that exists is kept,
+ * because the fixtures of a released format must never change.
  */
 import { cpSync, existsSync, writeFileSync } from 'node:fs';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -31,7 +31,8 @@ async function writeCluster(dataDir: string, engine: EngineKind): Promise<void> 
     assert('header' in response, JSON.stringify(response));
   };
 
-  // The same kinds of data are written twice: the snapshot or the tables hold the first half, and the log holds the second.
+  // The same kinds of data are written twice: the snapshot or the tables hold the first half, and the log holds the
+  // second.
   for (const [i, half] of ['checkpoint', 'log'].entries()) {
     for (const value of ['red', 'green', 'blue']) await send({ Set: { key: `${half}/color`, value } });
     await send({ Set: { key: `${half}/deleted`, value: 'x' } });

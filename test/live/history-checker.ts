@@ -1,11 +1,13 @@
-/** Checks the histories of a torture run for linearizability, one group of keys at a time, and explains any violation. */
+/**
+ * Checks the histories of a torture run for linearizability, one group of keys at a time, and explains any violation.
+ */
 import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
 import { type CheckResult, checkHistory } from '../../src/sim/linearizability/check.ts';
 import type { KeyGroup } from './recorder.ts';
 
 /**
- * The limit on search steps in the first check of a group. It is low because the check blocks the clients, which run in the same
- * thread.
+ * The limit on search steps in the first check of a group. It is low because the check blocks the clients, which run in
+ * the same thread.
  */
 const QUICK_STEPS_MAX = 200_000;
 const DEFERRED_STEPS_MAX = 20_000_000;
@@ -28,8 +30,8 @@ export class HistoryChecker {
   }
 
   /**
-   * Checks a group that has no operations in flight, and returns its violations. If the quick check reaches no verdict, the group
-   * is deferred to {@link HistoryChecker.checkDeferred}.
+   * Checks a group that has no operations in flight, and returns its violations. If the quick check reaches no verdict,
+   * the group is deferred to {@link HistoryChecker.checkDeferred}.
    */
   check(group: KeyGroup): readonly string[] {
     const verdict = checkHistory(group.operations, { stepsMax: QUICK_STEPS_MAX });

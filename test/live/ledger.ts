@@ -1,7 +1,7 @@
 /**
- * Records the outcomes of writes, and checks reads against them. Each key belongs to one writer, which numbers its writes 1, 2,
- * 3… and sends them in order through one session. A value contains the sequence number (`seq`) of its write, so the stored
- * sequence number must never decrease.
+ * Records the outcomes of writes, and checks reads against them. Each key belongs to one writer, which numbers its
+ * writes 1, 2, 3… and sends them in order through one session. A value contains the sequence number (`seq`) of its
+ * write, so the stored sequence number must never decrease.
  */
 import { assert, at } from '../../src/lib/assert.ts';
 
@@ -53,8 +53,8 @@ export class Ledger {
   }
 
   /**
-   * Returns the sequence number of the last write to `key` if that write was acknowledged, in which case the store must hold its
-   * value. Otherwise returns undefined.
+   * Returns the sequence number of the last write to `key` if that write was acknowledged, in which case the store must
+   * hold its value. Otherwise returns undefined.
    */
   getLastSeqIfAcknowledged(key: string): number | undefined {
     const history = this.#histories.get(key);

@@ -1,6 +1,6 @@
 /**
- * Grows a cluster under load, shrinks it again, replaces every node including the leader, and transfers leadership. It measures
- * the longest time without an acknowledged write around each change, and checks for lost writes at the end.
+ * Grows a cluster under load, shrinks it again, replaces every node including the leader, and transfers leadership. It
+ * measures the longest time without an acknowledged write around each change, and checks for lost writes at the end.
  */
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -25,7 +25,10 @@ export interface MeasuredChange {
   readonly description: string;
   /** The duration of the call that makes the change. */
   readonly durationMs: number;
-  /** The longest time without an acknowledged write, measured from `PAUSE_MS` before the change until `PAUSE_MS` after it. */
+  /**
+   * The longest time without an acknowledged write, measured from `PAUSE_MS` before the change until `PAUSE_MS` after
+   * it.
+   */
   readonly gapMs: number;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Injects random faults into a cluster of processes, like a Jepsen nemesis. A scenario injects one or more faults, and the caller
- * repairs the cluster afterwards. A seed reproduces the choice of faults but not the exact run, because timing depends on the
- * machine.
+ * Injects random faults into a cluster of processes, like a Jepsen nemesis. A scenario injects one or more faults, and
+ * the caller repairs the cluster afterwards. A seed reproduces the choice of faults but not the exact run, because
+ * timing depends on the machine.
  */
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -210,8 +210,8 @@ async function resetConnections({ nodes, random, pause }: FaultContext): Promise
 }
 
 /**
- * Suspends the leader so that it is deposed, and resumes it during a partition. The old leader must not serve requests from its
- * stale state.
+ * Suspends the leader so that it is deposed, and resumes it during a partition. The old leader must not serve requests
+ * from its stale state.
  */
 async function suspendAndPartition(context: FaultContext): Promise<string> {
   const { nodes, random, pause, leader } = context;

@@ -1,6 +1,6 @@
 /**
- * A cluster with one `oxide-kv node` process per node, whose peer connections go through proxies. Each method injects or repairs
- * one kind of fault.
+ * A cluster with one `oxide-kv node` process per node, whose peer connections go through proxies. Each method injects
+ * or repairs one kind of fault.
  */
 import { join } from 'node:path';
 import { connect } from '../../src/client/connect.ts';
@@ -152,7 +152,10 @@ export class NodeProcesses {
     await Promise.all(this.#processes.map(async (child) => await child?.waitForOutput(/\n/)));
   }
 
-  /** Asks all nodes for their status, and returns the leader with the highest term. Returns undefined if no node is leader. */
+  /**
+   * Asks all nodes for their status, and returns the leader with the highest term. Returns undefined if no node is
+   * leader.
+   */
   async findLeader(): Promise<number | undefined> {
     const statuses = await Promise.all(this.endpoints.map(readStatus));
     const leaders = statuses.filter((status) => status?.role === 'leader');

@@ -112,7 +112,8 @@ test('LinkProxy forwards each response of the peer once, and none while the link
 test('LinkProxy leaks no socket when a connection is reset just after the caller has ended it', async () => {
   const { peer, link, dial } = await setUpLink();
   const socketCountBefore = countOpenSockets();
-  // Vary the number of event loop turns between the end and the reset, so that the reset hits each stage of the shutdown.
+  // Vary the number of event loop turns between the end and the reset, so that the reset hits each stage of the
+  // shutdown.
   for (let turnCount = 0; turnCount < 30; turnCount++) {
     const caller = await dial();
     caller.end('all');

@@ -1,7 +1,8 @@
 /**
- * One directed link between two nodes, as a TCP proxy on loopback that can be cut, delayed and reset. A node dials the proxy
- * instead of its peer. With one proxy per pair and direction, each link can fail independently. The peer's responses on the same
- * connection are forwarded while the link is open, because an HTTP/2 sender would soon stall without them.
+ * One directed link between two nodes, as a TCP proxy on loopback that can be cut, delayed and reset. A node dials the
+ * proxy instead of its peer. With one proxy per pair and direction, each link can fail independently. The peer's
+ * responses on the same connection are forwarded while the link is open, because an HTTP/2 sender would soon stall
+ * without them.
  */
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import type { Random } from '../../src/lib/random.ts';
@@ -12,11 +13,12 @@ const DELAYED_BYTES_MAX = 4 * 1024 * 1024;
 
 /**
  * The behavior of a link.
- * - `open` forwards everything in order. With a delay, each chunk is split in two, and each part takes 0.5 to 1.5 times the
- *   delay.
+ *
+ * - `open` forwards everything in order. With a delay, each chunk is split in two, and each part takes 0.5 to 1.5 times
+ *   the delay.
  * - `stalled` holds back all data. The data arrives when the link opens, as in a short outage that TCP survives.
- * - `dropping` discards everything. Neither end is notified, even if the other dies. When the link opens, its connections are
- *   reset, as in a long outage that TCP does not survive.
+ * - `dropping` discards everything. Neither end is notified, even if the other dies. When the link opens, its connections
+ *   are reset, as in a long outage that TCP does not survive.
  */
 export type LinkState =
   | { readonly kind: 'open'; readonly delayMs: number }
@@ -114,8 +116,8 @@ class ProxiedConnection {
   /** Whether one end has closed. The other end is reset as soon as the link is open. */
   #hasEitherEndClosed = false;
   /**
-   * The progress of `resetMidFrame()`. It is `requested` while it waits for the next chunk, and `started` once half of that chunk
-   * has been written.
+   * The progress of `resetMidFrame()`. It is `requested` while it waits for the next chunk, and `started` once half of
+   * that chunk has been written.
    */
   #midFrameReset: 'none' | 'requested' | 'started' = 'none';
   #isClosed = false;
@@ -242,8 +244,8 @@ class ProxiedConnection {
 }
 
 /**
- * Resets a socket. Node.js cannot reset a socket that is connecting or shutting down, and would leave it open, so such a socket
- * is destroyed instead.
+ * Resets a socket. Node.js cannot reset a socket that is connecting or shutting down, and would leave it open, so such
+ * a socket is destroyed instead.
  */
 function resetSocket(socket: Socket): void {
   if (socket.connecting || socket.writableEnded) socket.destroy();

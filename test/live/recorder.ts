@@ -1,7 +1,8 @@
 /**
- * Records the history of a torture run, split into independent groups of keys. A group's operations stay in memory until they are
- * checked, and are also written to a file for external checkers. The checker's work grows with the number of operations on one
- * key, so after a few hundred operations a group is retired: clients stop using it, and a new group takes its place.
+ * Records the history of a torture run, split into independent groups of keys. A group's operations stay in memory
+ * until they are checked, and are also written to a file for external checkers. The checker's work grows with the
+ * number of operations on one key, so after a few hundred operations a group is retired: clients stop using it, and a
+ * new group takes its place.
  */
 import { type WriteStream, createWriteStream } from 'node:fs';
 import { once } from 'node:events';
@@ -71,8 +72,8 @@ export class Recorder {
   }
 
   /**
-   * Runs an operation and records its outcome. If `run` resolves, the action that it returns is recorded, including its results.
-   * If `run` rejects, `requestedAction` is recorded with the outcome that `classifyError` returns.
+   * Runs an operation and records its outcome. If `run` resolves, the action that it returns is recorded, including its
+   * results. If `run` rejects, `requestedAction` is recorded with the outcome that `classifyError` returns.
    */
   async record(
     group: KeyGroup,

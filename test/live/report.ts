@@ -1,6 +1,6 @@
 /**
- * Argument parsing and output for the tools in this directory: machine details, progress, percentiles, and results as text or
- * JSON.
+ * Argument parsing and output for the tools in this directory: machine details, progress, percentiles, and results as
+ * text or JSON.
  */
 import { cpus, loadavg } from 'node:os';
 import { parseArgs } from 'node:util';
@@ -55,7 +55,8 @@ export interface ValueOption {
 }
 
 /**
- * Parses the command line of a tool. For `--help` it prints the help and exits. For invalid arguments it exits with code 64.
+ * Parses the command line of a tool. For `--help` it prints the help and exits. For invalid arguments it exits with
+ * code 64.
  *
  * @param options the options by name, with their default values
  */

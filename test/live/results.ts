@@ -1,6 +1,6 @@
 /**
- * Reads and writes the results file, which has one line of JSON for each run of a tool, and computes totals from it. Published
- * torture results are taken from this file.
+ * Reads and writes the results file, which has one line of JSON for each run of a tool, and computes totals from it.
+ * Published torture results are taken from this file.
  */
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
@@ -37,7 +37,10 @@ export function appendResult(path: string, toolName: string, fields: ResultLine)
   appendFileSync(path, `${JSON.stringify(line)}\n`);
 }
 
-/** Returns the current commit, followed by "+" if the sources have uncommitted changes, or "unknown" outside a repository. */
+/**
+ * Returns the current commit, followed by "+" if the sources have uncommitted changes, or "unknown" outside a
+ * repository.
+ */
 export function getCurrentCommit(): string {
   try {
     const isDirty = runGit('status', '--porcelain', '--', 'src', 'workers', 'bin') !== '';

@@ -90,7 +90,10 @@ const createIncrementTask = (store: ClusterClient) => async (): Promise<void> =>
   }
 };
 
-/** Takes one member of a pair off duty, but only while the other member is on duty. Write skew would leave nobody on duty. */
+/**
+ * Takes one member of a pair off duty, but only while the other member is on duty. Write skew would leave nobody on
+ * duty.
+ */
 const createShiftTask = (store: ClusterClient, ownName: string, otherName: string) => async (): Promise<void> => {
   const pair = randomInt(ON_CALL_PAIR_COUNT);
   await store.transaction(async (tx) => {
@@ -158,8 +161,8 @@ await sleep(TIMEOUT_MS);
 for (let i = 0; i < 3; i++) await getStore(0).sweep();
 await getStore(0).close();
 /**
- * Internal keys begin with a NUL byte. After the sweeps, no transaction records may remain, only the permanent keys that mark a
- * cluster as a shard (`SHARD_MARKER_PREFIX`).
+ * Internal keys begin with a NUL byte. After the sweeps, no transaction records may remain, only the permanent keys
+ * that mark a cluster as a shard (`SHARD_MARKER_PREFIX`).
  */
 const scanResults = await Promise.all(createClients().map((client) => client.scan('\0')));
 const leftoverTransactionRecords = scanResults

@@ -1,4 +1,6 @@
-/** Counts elections where there should be none: while the cluster is idle, at full load, and while followers are frozen. */
+/**
+ * Counts elections where there should be none: while the cluster is idle, at full load, and while followers are frozen.
+ */
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -24,7 +26,8 @@ export interface PhaseResult {
   /** The number of new terms. It must be 0. */
   readonly elections: number;
   /**
-   * The number of times that a follower started a pre-vote. A failed pre-vote is harmless, but shows that a follower timed out.
+   * The number of times that a follower started a pre-vote. A failed pre-vote is harmless, but shows that a follower
+   * timed out.
    */
   readonly preVotes: number;
   /** The number of writes that were acknowledged. */
@@ -45,7 +48,9 @@ const PROBE_INTERVAL_MS = 10;
 /** The number of writes in flight during the phase in which followers freeze. */
 const LIGHT_LOAD_WRITES = 16;
 
-/** Runs all three phases. `log` receives a line after each phase, and the events of a phase with elections or pre-votes. */
+/**
+ * Runs all three phases. `log` receives a line after each phase, and the events of a phase with elections or pre-votes.
+ */
 export async function countElections(
   options: ElectionCountOptions,
   log: (line: string) => void,

@@ -1,6 +1,6 @@
 /**
- * The three ways to run the cluster under test: in one child process, in one child process per node, or in threads of this
- * process.
+ * The three ways to run the cluster under test: in one child process, in one child process per node, or in threads of
+ * this process.
  */
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
@@ -22,8 +22,8 @@ const FAST_ELECTIONS = ['--election-ms', '250'];
 const EVENTS_MAX = 200;
 
 /**
- * `single-process` runs `oxide-kv serve` in one child process. `process-per-node` runs one `oxide-kv node` child process per node. `threads`
- * runs the nodes in threads of this process.
+ * `single-process` runs `oxide-kv serve` in one child process. `process-per-node` runs one `oxide-kv node` child
+ * process per node. `threads` runs the nodes in threads of this process.
  */
 export type TargetMode = 'single-process' | 'process-per-node' | 'threads';
 

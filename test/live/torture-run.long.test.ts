@@ -43,8 +43,8 @@ class FakeStore implements TortureTarget {
   async start(): Promise<void> {}
 
   /**
-   * The torture run omits `firstNode` only when it checks that the store is writable again. That check must succeed, so such a
-   * client bypasses the flaw.
+   * The torture run omits `firstNode` only when it checks that the store is writable again. That check must succeed, so
+   * such a client bypasses the flaw.
    */
   async createClient(_timeoutMs: number, firstNode?: number): Promise<ClusterClient> {
     if (firstNode !== undefined) return this.connectToNode(0);
@@ -178,8 +178,8 @@ test('torture() of a correct store finds no violation, checks every operation, a
   });
   const history = parseHistory(readFileSync(path));
   expect(history).toHaveLength(result.checkedOperations);
-  // After an operation with an unknown outcome, the client continues under a new process number, so the old number never appears
-  // again.
+  // After an operation with an unknown outcome, the client continues under a new process number, so the old number
+  // never appears again.
   const retiredProcesses = new Set<number>();
   for (const { process, outcome } of history) {
     expect(retiredProcesses).not.toContain(process);

@@ -1,9 +1,8 @@
 /**
  * Repeatedly injects faults into a store while clients use it, until the time is up. There are two checks:
  *
- * 1. Some writers each use their own keys, and record the outcome of every write in a ledger. After every fault, the data of
- * every node is compared with that ledger.
- *
+ * 1. Some writers each use their own keys, and record the outcome of every write in a ledger. After every fault, the data
+ *    of every node is compared with that ledger.
  * 2. Other clients share their keys, and their history is checked for linearizability.
  */
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
@@ -34,8 +33,8 @@ export interface TortureOptions {
   readonly seed: number;
   readonly snapshotEntries: number;
   /**
-   * The parent of the data directory. If this option is empty, a temporary directory is used, which is kept only after a
-   * violation.
+   * The parent of the data directory. If this option is empty, a temporary directory is used, which is kept only after
+   * a violation.
    */
   readonly dataDir: string;
   /** The path of the history file. If this option is empty, the file is created in the data directory. */
@@ -57,8 +56,8 @@ export interface TortureResult {
   /** The number of acknowledged writes in the ledger. They were verified after each fault and at the end. */
   readonly ledgerWrites: number;
   /**
-   * Descriptions of lost or duplicated writes, of reads that returned a stale or never written value, and of unexpected exits.
-   * The list must be empty.
+   * Descriptions of lost or duplicated writes, of reads that returned a stale or never written value, and of unexpected
+   * exits. The list must be empty.
    */
   readonly violations: readonly string[];
   /** The time from the repair of a fault to the first acknowledged write of a new client. */
@@ -78,8 +77,8 @@ export interface ProgressListener {
 
 const CLIENT_TIMEOUT_MS = 2000;
 /**
- * The request timeouts that are assigned round-robin to the history clients. Short ones produce many unknown outcomes, and long
- * ones exercise failover.
+ * The request timeouts that are assigned round-robin to the history clients. Short ones produce many unknown outcomes,
+ * and long ones exercise failover.
  */
 const HISTORY_TIMEOUTS_MS: readonly number[] = [200, 400, 800, 2000];
 const CHECK_TIMEOUT_MS = 30_000;
@@ -91,8 +90,8 @@ const VIOLATIONS_MAX = 100;
 const SLOW_RECOVERY_MS = 5000;
 const EVENTS_MAX = 400;
 /**
- * The delay between retiring a group of keys and reading it for the last time. Faults during this delay test that the group's
- * last writes are durable.
+ * The delay between retiring a group of keys and reading it for the last time. Faults during this delay test that the
+ * group's last writes are durable.
  */
 const FINAL_READ_DELAY_MS = 10_000;
 
@@ -261,7 +260,9 @@ class TortureRun {
     return results.flat();
   }
 
-  /** Takes the groups that were retired before `untilMs`, reads their keys one last time, and checks their histories. */
+  /**
+   * Takes the groups that were retired before `untilMs`, reads their keys one last time, and checks their histories.
+   */
   async #checkRetiredGroups(untilMs: number): Promise<void> {
     const groups = this.#recorder.takeCompleteGroups(untilMs);
     if (groups.length === 0) return;
@@ -294,8 +295,8 @@ class TortureRun {
   }
 
   /**
-   * Runs one step. A failure, such as a store that does not recover, is recorded as a violation, so that the run still ends with
-   * a report.
+   * Runs one step. A failure, such as a store that does not recover, is recorded as a violation, so that the run still
+   * ends with a report.
    */
   async #runStep(description: string, run: () => Promise<void>): Promise<void> {
     try {

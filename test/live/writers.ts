@@ -1,5 +1,6 @@
 /**
- * Writers that keep a store busy and record their outcomes in a ledger, and a reader that checks the store against that ledger.
+ * Writers that keep a store busy and record their outcomes in a ledger, and a reader that checks the store against that
+ * ledger.
  */
 import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';
@@ -9,8 +10,8 @@ import { type Ledger, type WriteOutcome, buildValue } from './ledger.ts';
 
 const KEYS_PER_GENERATION = 4;
 /**
- * After a write with an unknown outcome, a write loop switches to a new set of keys, called a generation. This many generations
- * share a key prefix, so that `checkLedger()` can read them in one scan and stay far below `SCAN_LIMIT`.
+ * After a write with an unknown outcome, a write loop switches to a new set of keys, called a generation. This many
+ * generations share a key prefix, so that `checkLedger()` can read them in one scan and stay far below `SCAN_LIMIT`.
  */
 const GENERATIONS_PER_SCAN = 100;
 const SCAN_LIMIT = 10_000;

@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { describeCertExpiry } from '../../src/net/cert-expiry.ts';
 import { EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 
-// The warning begins 14 days before a certificate expires. For a short-lived certificate, it begins when a fifth of the validity
-// period remains.
+// The warning begins 14 days before a certificate expires. For a short-lived certificate, it begins when a fifth of the
+// validity period remains.
 test.each([
   ['valid for a century, three weeks before it expires', NODE_CERT, '2119-12-10', undefined],
   ['valid for a century, ten days before it expires', NODE_CERT, '2119-12-22', 'expires at 2120-01-01T00:00:00.000Z'],

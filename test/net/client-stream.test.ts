@@ -53,7 +53,8 @@ test('a long list is split into several messages, in order', () => {
   expect(parts.length).toBeGreaterThan(1);
   expect(parts.flat()).toEqual(requests);
   const smallItems = Array.from({ length: 10_000 }, (_, id): ClientItem => ({ kind: 'more', id }));
-  // A message holds at most 4,096 items. Messages are filled from the end of the list, so the first one gets the remainder.
+  // A message holds at most 4,096 items. Messages are filled from the end of the list, so the first one gets the
+  // remainder.
   expect(decodeAll(encodeClientItems(smallItems), decodeClientItems).map(({ length }) => length)).toEqual([
     1808, 4096, 4096,
   ]);

@@ -511,9 +511,9 @@ describe('every decoder', () => {
 });
 
 /**
- * Creates a fuzz target for a codec. Its method `acceptsMutated` decodes one mutated frame, and returns whether the decoder
- * accepted it. An accepted value must survive a round trip, which shows that the decoder returns only values that the encoder can
- * write.
+ * Creates a fuzz target for a codec. Its method `acceptsMutated` decodes one mutated frame, and returns whether the
+ * decoder accepted it. An accepted value must survive a round trip, which shows that the decoder returns only values
+ * that the encoder can write.
  */
 function createFuzzTarget<T>(
   items: readonly T[],

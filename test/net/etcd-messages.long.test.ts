@@ -1,4 +1,7 @@
-/** Tests that etcd's messages have etcd's Protobuf and JSON encodings, survive a round trip, and withstand hostile input. */
+/**
+ * Tests that etcd's messages have etcd's Protobuf and JSON encodings, survive a round trip, and withstand hostile
+ * input.
+ */
 import { describe, expect, test } from 'vitest';
 import { OxideError } from '../../src/lib/errors.ts';
 import type { SchemaNode } from '../../src/lib/codec/schema-node.ts';
@@ -130,8 +133,8 @@ function checkRandomValues(
 }
 
 /**
- * Returns the result of `read`, or undefined if it throws `bad_request`. Other errors fail the test, because they would crash a
- * node.
+ * Returns the result of `read`, or undefined if it throws `bad_request`. Other errors fail the test, because they would
+ * crash a node.
  */
 function tryRead(read: () => unknown): unknown {
   try {

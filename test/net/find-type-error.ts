@@ -3,7 +3,9 @@ import { makeEntry } from '../../src/raft/entry.ts';
 
 /** These fields may hold any number. All other number fields are safe non-negative integers. */
 const FLOAT_FIELDS = new Set(['deadlineMs', 'leaseUntilMs']);
-/** These fields of queries and results may be negative. The decoder lets them pass, and the store validates them later. */
+/**
+ * These fields of queries and results may be negative. The decoder lets them pass, and the store validates them later.
+ */
 const SIGNED_FIELD_PATTERN = /revision$|^(?:version|count|limit|deleted|remainingMs|ttlSeconds|grantedTtlSeconds)$/i;
 
 const ENTRY_PROTOTYPE: unknown = Object.getPrototypeOf(

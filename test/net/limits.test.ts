@@ -1,6 +1,6 @@
 /**
- * Tests that `validateRequest()` accepts only requests that a node can decode. This matters because a single request that exceeds
- * a limit would make the node reject the whole frame.
+ * Tests that `validateRequest()` accepts only requests that a node can decode. This matters because a single request
+ * that exceeds a limit would make the node reject the whole frame.
  */
 import { createGetRequest } from '../support/requests.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
@@ -115,7 +115,10 @@ const CASES: readonly {
   })),
 ];
 
-/** Returns whether a node can decode the request. A request with a negative or fractional number already fails to encode. */
+/**
+ * Returns whether a node can decode the request. A request with a negative or fractional number already fails to
+ * encode.
+ */
 function isDecodable(request: LeaderRequest): boolean {
   try {
     return (
@@ -134,7 +137,8 @@ describe('validateRequest()', () => {
     else expect(rejection).toMatchObject({ code: 'too_large', message: expect.stringContaining(error) });
   });
 
-  // Writes and queries are left out, because only validateRequest() checks their size. The decoder of the frame does not.
+  // Writes and queries are left out, because only validateRequest() checks their size. The decoder of the frame does
+  // not.
   test.each(CASES.filter(({ request }) => request.kind !== 'write' && request.kind !== 'query'))(
     '$name: the decoder accepts the request exactly when validateRequest() does',
     ({ request }) => {

@@ -29,10 +29,11 @@ function encodeRawFrame(...fields: readonly RawField[]): Uint8Array {
 }
 
 describe('ENVELOPES_CODEC with handwritten frames', () => {
-  // The first number is the tag of the envelope in codec.ts: 1 is `raft`, 2 `hello`, 6 `snapshotPart`, 8 `snapshotEnd`, 9
-  // `forward` and 10 `forwardReply`. In a `raft` envelope, the second number is the tag of the message: 2 is `voteReply`, 3 `append`
-  // and 6 `heartbeat`. In `forward` and `forwardReply`, the third number is the tag of the request or reply: 1 is `write`, and 8
-  // `error`. The last column is the reason for the rejection. The next test has valid versions of these frames.
+  // The first number is the tag of the envelope in codec.ts: 1 is `raft`, 2 `hello`, 6 `snapshotPart`, 8 `snapshotEnd`,
+  // 9 `forward` and 10 `forwardReply`. In a `raft` envelope, the second number is the tag of the message: 2 is
+  // `voteReply`, 3 `append` and 6 `heartbeat`. In `forward` and `forwardReply`, the third number is the tag of the
+  // request or reply: 1 is `write`, and 8 `error`. The last column is the reason for the rejection. The next test has
+  // valid versions of these frames.
   it.each<[string, readonly RawField[], string]>([
     ['no fields', [], 'too many items (1)'],
     ['an unknown envelope', [99, 1, 2, 3], 'kind is 0x63'],

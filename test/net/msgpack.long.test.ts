@@ -1,6 +1,6 @@
 /**
- * Tests the MessagePack frames between threads. Every kind of message must survive a round trip, and nothing malformed may be
- * accepted.
+ * Tests the MessagePack frames between threads. Every kind of message must survive a round trip, and nothing malformed
+ * may be accepted.
  */
 import { Packr } from 'msgpackr/pack';
 import { describe, expect, test } from 'vitest';
@@ -133,7 +133,8 @@ test('transactions may be nested only as deep as the schema allows', () => {
   expect(unpackFrame(packNestedTransaction(200))).toBeUndefined();
 });
 
-// An envelope is an array that begins with its tag in codec.ts: 1 is `raft`, 4 `alarm`, 6 `snapshotPart` and 7 `snapshotAck`.
+// An envelope is an array that begins with its tag in codec.ts: 1 is `raft`, 4 `alarm`, 6 `snapshotPart` and 7
+// `snapshotAck`.
 test.each<[string, unknown]>([
   ['a value that is not bytes', [[7, 1, 2, 3]]],
   ['a frame in the binary format of codec.ts', ENVELOPES_CODEC.encode([ACK])],

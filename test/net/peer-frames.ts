@@ -19,7 +19,9 @@ export function createCallHeaders(text: string, path = '/oxide_kv.Peers/Stream')
   return { ':method': 'POST', ':scheme': 'http', ':path': path, 'oxide-kv-peer': text };
 }
 
-/** Encodes the start of a gRPC call between nodes. `text` is the handshake header: "PROTOCOL NODE_ID RUN_ID VERSION". */
+/**
+ * Encodes the start of a gRPC call between nodes. `text` is the handshake header: "PROTOCOL NODE_ID RUN_ID VERSION".
+ */
 export function encodeCallStart(text: string, path?: string): Uint8Array {
   return concatBytes([PREFACE, encodeOpeningFrames(createCallHeaders(text, path))]);
 }

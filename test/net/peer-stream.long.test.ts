@@ -1,6 +1,6 @@
 /**
- * Fuzzes the input of a `PeerCall`, the gRPC stream between two nodes. It must never throw, since an exception would end the
- * node's thread.
+ * Fuzzes the input of a `PeerCall`, the gRPC stream between two nodes. It must never throw, since an exception would
+ * end the node's thread.
  */
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
@@ -40,7 +40,10 @@ function corruptBytes(random: Random, bytes: Uint8Array, start: number): void {
   }
 }
 
-/** Feeds corrupted input to the server or client end of a `PeerCall`, and returns the number of batches that it accepted. */
+/**
+ * Feeds corrupted input to the server or client end of a `PeerCall`, and returns the number of batches that it
+ * accepted.
+ */
 function feedCorruptedInput(random: Random, role: 'server' | 'client', batches: readonly Uint8Array[]): number {
   const socket = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() });
   let acceptedCount = 0;

@@ -1,4 +1,6 @@
-/** Tests the Protobuf messages between nodes against an independent implementation that knows only their .proto file. */
+/**
+ * Tests the Protobuf messages between nodes against an independent implementation that knows only their .proto file.
+ */
 import protobuf from 'protobufjs';
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';

@@ -22,7 +22,10 @@ afterEach(async () => {
   await Promise.all(cleanups.splice(0).map((close) => close()));
 });
 
-/** Starts nodes 1 and 2, which dial each other. The arguments are their secrets, and undefined means that a node has none. */
+/**
+ * Starts nodes 1 and 2, which dial each other. The arguments are their secrets, and undefined means that a node has
+ * none.
+ */
 async function startPair(...secrets: readonly (Uint8Array | undefined)[]): Promise<readonly [TestNode, TestNode]> {
   const ports = [await findFreePorts(1), await findFreePorts(1)] as const;
   const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] }, { secret: secrets[0] });

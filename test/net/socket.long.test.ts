@@ -109,8 +109,8 @@ describe('SocketTransport with untrusted connections', () => {
     padding: '9'.repeat(70_000),
   });
 
-  // The last column lists the envelopes that are accepted before the connection closes, by their numbers. A `hello` envelope,
-  // which a node sends after the handshake to identify its cluster, is listed as -1.
+  // The last column lists the envelopes that are accepted before the connection closes, by their numbers. A `hello`
+  // envelope, which a node sends after the handshake to identify its cluster, is listed as -1.
   test.each<readonly [string, readonly Uint8Array[], readonly number[]]>([
     ['another protocol', [encodeUtf8('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')], []],
     [

@@ -1,6 +1,6 @@
 /**
- * Provides `TestNode`, a TCP transport that records what it receives, and a connected pair of such nodes for the conformance
- * suite.
+ * Provides `TestNode`, a TCP transport that records what it receives, and a connected pair of such nodes for the
+ * conformance suite.
  */
 import { Socket } from 'node:net';
 import { expect, vi } from 'vitest';
@@ -27,8 +27,8 @@ let nextRunId = 1;
 export const UNKNOWN_NODE_ID = 66;
 
 /**
- * A transport that records the messages and events that it reports. It starts with at most one peer. To restart a node, open a
- * new instance.
+ * A transport that records the messages and events that it reports. It starts with at most one peer. To restart a node,
+ * open a new instance.
  */
 export class TestNode {
   readonly received: { readonly from: number; readonly envelope: Envelope }[] = [];

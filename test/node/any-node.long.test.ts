@@ -42,7 +42,8 @@ class Writer {
   }
 
   /**
-   * If the pending write has a response, records it and starts the next write. Call this after each event loop turn of a node.
+   * If the pending write has a response, records it and starts the next write. Call this after each event loop turn of
+   * a node.
    */
   poll(): void {
     const { outcome } = this.#pendingWrite;

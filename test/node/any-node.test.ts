@@ -1,6 +1,6 @@
 /**
- * Tests writes that a client sends to a follower. The follower forwards them to the leader, retries them after a leader change,
- * and normally responds only after it has applied them itself.
+ * Tests writes that a client sends to a follower. The follower forwards them to the leader, retries them after a leader
+ * change, and normally responds only after it has applied them itself.
  */
 import { describe, expect, test } from 'vitest';
 import type { CommandSession } from '../../src/kv/command.ts';
@@ -57,8 +57,8 @@ describe('the leader’s response to a forwarded write', () => {
 });
 
 /**
- * Responds to the first forwarded request, which opens the session. Then checks that the given writes are still pending.
- * `replyIndexes` are their positions in `fixture.replies`.
+ * Responds to the first forwarded request, which opens the session. Then checks that the given writes are still
+ * pending. `replyIndexes` are their positions in `fixture.replies`.
  */
 function completeSessionOpening(fixture: RequestFixture, replyIndexes: readonly number[]): void {
   const [sessionRequest] = fixture.dispatch(0, LEADER_N2, false).forwards;

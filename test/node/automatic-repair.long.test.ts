@@ -1,4 +1,7 @@
-/** Checks that automatic repair keeps the only copy of data, whichever file system call fails during a membership change. */
+/**
+ * Checks that automatic repair keeps the only copy of data, whichever file system call fails during a membership
+ * change.
+ */
 import { describe, expect, test } from 'vitest';
 import { hasOtherVoters } from '../../src/raft/membership.ts';
 import type { Fault } from '../../src/sim/engine/disk.ts';

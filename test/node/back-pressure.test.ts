@@ -1,6 +1,6 @@
 /**
- * Tests write throttling. When the storage engine falls behind, the leader admits only a fraction of the earlier write rate and
- * delays the rest. It rejects writes only at 100 percent pressure.
+ * Tests write throttling. When the storage engine falls behind, the leader admits only a fraction of the earlier write
+ * rate and delays the rest. It rejects writes only at 100 percent pressure.
  */
 import { createLockTxn, createPut, createUnlockTxn } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -32,7 +32,8 @@ function createBackPressure(pressurePercent: number, bytesPerMs = 10_000): BackP
 }
 
 /**
- * Measures the bytes per millisecond that are admitted over ten seconds, when writes of `writeBytes` arrive as fast as allowed.
+ * Measures the bytes per millisecond that are admitted over ten seconds, when writes of `writeBytes` arrive as fast as
+ * allowed.
  */
 function measureAdmittedRate(backPressure: BackPressure, pressurePercent: number, writeBytes = 1000): number {
   let bytes = 0;
@@ -50,8 +51,8 @@ function measureAdmittedRate(backPressure: BackPressure, pressurePercent: number
 function createPausedBackPressure(): BackPressure {
   const backPressure = new BackPressure(0);
   backPressure.update(0, 50);
-  // At 50 percent pressure, half of the minimum rate is admitted, which is 512 bytes per millisecond. This write therefore causes
-  // a pause of 50 ms.
+  // At 50 percent pressure, half of the minimum rate is admitted, which is 512 bytes per millisecond. This write
+  // therefore causes a pause of 50 ms.
   backPressure.recordAdmitted(50 * 512);
   expect([backPressure.state, backPressure.pausedUntilMs]).toEqual(['paused', 50]);
   return backPressure;

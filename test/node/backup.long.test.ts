@@ -1,6 +1,6 @@
 /**
- * Tests backups in etcd's format. A backup must contain exactly the state from the moment it began, despite concurrent writes, or
- * else fail.
+ * Tests backups in etcd's format. A backup must contain exactly the state from the moment it began, despite concurrent
+ * writes, or else fail.
  */
 import { describe, expect, test } from 'vitest';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
@@ -53,7 +53,10 @@ function queryHash(network: NodeNetwork, query: { readonly kind: 'hash'; readonl
   return reply.kind === 'read' ? reply.result : expect.fail(reply.kind);
 }
 
-/** Computes the hash as etcd does. Up to the compacted revision, it skips every version that is not the newest one of its key. */
+/**
+ * Computes the hash as etcd does. Up to the compacted revision, it skips every version that is not the newest one of
+ * its key.
+ */
 function computeHash(file: BoltReader, compactedRevision: number): number {
   const newestRevisions = new Map(
     Array.from(file.readBucket('key'), decodeVersionRow).map(({ key, revision }) => [key, revision]),
@@ -127,8 +130,8 @@ describe.each(STORES)('a backup of the $kind engine', (storage) => {
     expect(ids).toEqual(ids.toSorted((a, b) => (a < b ? -1 : 1)));
     expect(leases[0]).toMatchObject({ id: 7n, ttlSeconds: 600 });
     expect(leases[0]?.remainingSeconds).toBeOneOf([589, 590, 591]);
-    // This is the internal lease of the key that was written with a TTL. Its id is negative, and etcd would drop such a lease, so
-    // the backup gives it another id.
+    // This is the internal lease of the key that was written with a TTL. Its id is negative, and etcd would drop such a
+    // lease, so the backup gives it another id.
     expect(leases[1]).toMatchObject({ ttlSeconds: 61, remainingSeconds: 51 });
     const meta = new Map(Array.from(file.readBucket('meta'), ({ key, value }) => [toLatin1(key), toLatin1(value)]));
     // etcd encodes a revision as eight bytes, an underscore, and eight bytes of sub-revision. The byte 120 is "x".

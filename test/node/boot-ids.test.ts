@@ -1,6 +1,6 @@
 /**
- * Checks that each start of a node adds a boot id to the data directory, even if the disk is full or the power fails. Peers use
- * the boot ids to detect a node that runs on an old copy of its directory.
+ * Checks that each start of a node adds a boot id to the data directory, even if the disk is full or the power fails.
+ * Peers use the boot ids to detect a node that runs on an old copy of its directory.
  */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';

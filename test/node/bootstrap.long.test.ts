@@ -186,7 +186,8 @@ describe('the only initial member of a cluster that has since grown, after losin
       code: 'unavailable',
       message: expect.stringMatching(/^This node is refused by n2: n1 is on a new data directory/),
     });
-    // When node 2 reconnects, its rejection takes a moment to arrive. Node 1 must not become leader in that interval either.
+    // When node 2 reconnects, its rejection takes a moment to arrive. Node 1 must not become leader in that interval
+    // either.
     network.crash(2);
     network.run(network.nowMs + 1000);
     network.start(2);

@@ -48,8 +48,8 @@ test('a leader keeps sending heartbeats while it deletes many keys, and then all
   const envelopesToN2 = sentMessages.filter(({ to }) => to === 2).map(({ envelope }) => envelope);
   expect(envelopesToN2.filter((envelope) => isDeepStrictEqual(envelope, heartbeat)).length).toBeGreaterThan(1);
 
-  // The deletion took about a second, and will block the followers for as long. The leader therefore waits that much longer for
-  // their responses before it steps down.
+  // The deletion took about a second, and will block the followers for as long. The leader therefore waits that much
+  // longer for their responses before it steps down.
   for (let i = 0; i < 10; i++) solo.runTurns(100);
   expect(solo.node.status().raft.role).toBe('leader');
   for (let i = 0; i < 5; i++) solo.runTurns(100);

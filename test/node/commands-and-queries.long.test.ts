@@ -282,7 +282,8 @@ describe('a leader, without any client request,', () => {
     network.runUntilElected();
     // Wait until all nodes have applied their logs.
     network.run(network.nowMs + 200);
-    // The estimate may be too high by the time without a leader, plus a second, plus a tenth of the lease's remaining time.
+    // The estimate may be too high by the time without a leader, plus a second, plus a tenth of the lease's remaining
+    // time.
     expectOverestimateBelow(network.nowMs - crashedAtMs + 1000 + (expiryMs - crashedAtMs) / 10);
   });
 
@@ -323,8 +324,8 @@ describe('a leader, without any client request,', () => {
     network.run(network.nowMs + 10_000);
     const getApplied = (node: number): number => network.host(node).runningNode.getInvariantState().raft.applied;
     const targetIndex = getApplied(follower);
-    // Transfer leadership to the third node. A new leader sends its entries once to every follower, including one whose disk is
-    // full. This lets the former leader apply them.
+    // Transfer leadership to the third node. A new leader sends its entries once to every follower, including one whose
+    // disk is full. This lets the former leader apply them.
     network.submit(follower, { kind: 'transferLeader', to: 6 - leader - follower });
     expect(network.runUntil(() => getApplied(leader) >= targetIndex, 20_000)).toBe(true);
     // If the former leader had kept its own lease clock, which is minutes ahead, it would consider the lease expired.
@@ -335,8 +336,8 @@ describe('a leader, without any client request,', () => {
     const { network, leader, follower } = startCluster();
     runOperation(network, leader, { kind: 'leaseGrant', id: 7n, ttlSeconds: 3 });
     network.run(network.nowMs + 2900);
-    // While the followers are frozen, nothing commits. The leader therefore proposes the revocation after the renewal, which it
-    // has not applied yet.
+    // While the followers are frozen, nothing commits. The leader therefore proposes the revocation after the renewal,
+    // which it has not applied yet.
     const others = network.hosts.map(({ id }) => id).filter((id) => id !== leader);
     for (const id of others) network.freeze(id, network.nowMs + 150);
     const renewal = createWriteRequest({ kind: 'leaseKeepAlive', id: 7n });
@@ -366,8 +367,8 @@ describe('a leader, without any client request,', () => {
     if (reply?.kind !== 'read') throw new Error('A result was expected');
     const { result } = reply;
     const remainingMs = result.kind === 'leaseTimeToLive' ? result.lease?.remainingMs : undefined;
-    // The first node ran for 100 s after the grant. At most 2 s of that, the time before the first checkpoint of the lease clock,
-    // is not counted.
+    // The first node ran for 100 s after the grant. At most 2 s of that, the time before the first checkpoint of the
+    // lease clock, is not counted.
     expect(remainingMs).toBeGreaterThanOrEqual(3_500_000);
     expect(remainingMs).toBeLessThanOrEqual(3_502_000);
   });

@@ -1,5 +1,6 @@
 /**
- * Checks that replicas compare hashes of their states, and that a replica that differs from the majority detects its corruption.
+ * Checks that replicas compare hashes of their states, and that a replica that differs from the majority detects its
+ * corruption.
  */
 import { describe, expect, test } from 'vitest';
 import { CorruptionAlarmError } from '../../src/lib/errors.ts';
@@ -62,7 +63,8 @@ class Replicas {
   }
 
   /**
-   * Calls `action` with the node's `CorruptionCheck`, and records the node as corrupt if that throws. Corrupt nodes are skipped.
+   * Calls `action` with the node's `CorruptionCheck`, and records the node as corrupt if that throws. Corrupt nodes are
+   * skipped.
    */
   #runOnNode(id: NodeId, action: (check: CorruptionCheck) => void): void {
     const check = this.checks.get(id);

@@ -32,7 +32,10 @@ export function flipBit(fs: CrashFileSystem, path: string, offset: number): void
   fs.overwriteFile(path, bytes);
 }
 
-/** Flips a bit in every file whose name starts or ends with `prefixOrSuffix`, and returns the name of one of those files. */
+/**
+ * Flips a bit in every file whose name starts or ends with `prefixOrSuffix`, and returns the name of one of those
+ * files.
+ */
 export function damageFiles(fs: CrashFileSystem, folder: string, prefixOrSuffix: string): string {
   const names = fs.list(folder).filter((name) => name.endsWith(prefixOrSuffix) || name.startsWith(prefixOrSuffix));
   expect(names).not.toEqual([]);
@@ -99,8 +102,8 @@ export function breakCheckpoints(): void {
 }
 
 /**
- * Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4. The
- * snapshot is then damaged.
+ * Creates the disk of node 1, with a snapshot up to index 3, acknowledged entries up to index 5, and a vote in term 4.
+ * The snapshot is then damaged.
  */
 export function createDamagedDisk(): CrashFileSystem {
   const fs = createDisk();

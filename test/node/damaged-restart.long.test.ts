@@ -1,6 +1,6 @@
 /**
- * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot has repaired
- * it.
+ * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot
+ * has repaired it.
  */
 import { createGetRequest } from '../support/requests.ts';
 import { afterEach, describe, expect, test, vi } from 'vitest';
@@ -263,8 +263,8 @@ describe('a node that sets its damaged data aside', () => {
     const solo = new SoloNode({ fs: createDamagedDisk(), seed: 2 }).completeHandshakes();
     solo.deliver(3, createSnapshotPart(4, { index: 3, term: 2 }));
     solo.runTurns();
-    // The node has acknowledged entry 5, so it must abstain while its log ends at index 4. It still abstains at index 5, because
-    // it records the loss with its own term (4), not with the term of its last entry (3).
+    // The node has acknowledged entry 5, so it must abstain while its log ends at index 4. It still abstains at index
+    // 5, because it records the loss with its own term (4), not with the term of its last entry (3).
     for (const [last, isAbstaining] of [
       [{ index: 4, term: 3 }, true],
       [{ index: 5, term: 3 }, true],

@@ -1,4 +1,6 @@
-/** Tests a running node whose data directory is deleted, restored, replaced by a copy, or taken over by another process. */
+/**
+ * Tests a running node whose data directory is deleted, restored, replaced by a copy, or taken over by another process.
+ */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';

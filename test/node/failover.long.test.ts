@@ -22,7 +22,10 @@ function getHighestTerm(network: NodeNetwork): number {
   return Math.max(...network.upHosts.map(({ runningNode }) => runningNode.summary.term));
 }
 
-/** Crashes n1. `delaysMs` has for n2, n3 and so on how long they take to notice. Returns the time until there is a leader. */
+/**
+ * Crashes n1. `delaysMs` has for n2, n3 and so on how long they take to notice. Returns the time until there is a
+ * leader.
+ */
 function failOver(network: NodeNetwork, delaysMs: readonly number[]): number {
   const startMs = network.nowMs;
   network.crash(1);

@@ -1,6 +1,6 @@
 /**
- * Checks that a node survives a full disk. It delays its votes and acknowledgements until there is space, and then continues
- * without a restart.
+ * Checks that a node survives a full disk. It delays its votes and acknowledgements until there is space, and then
+ * continues without a restart.
  */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
@@ -108,8 +108,8 @@ describe('Node without space for its log', () => {
     expect(countSegments()).toBe(2);
     solo.fs.capacityBytes = Infinity;
     expect(omitHellosAndAlarms(solo.runTurns(200))).toMatchObject([{ message: { kind: 'appendReply', match: 3 } }]);
-    // The record follows the 24-byte segment header, and its type is at offset 8. A new segment must begin with a record of type
-    // 2, which says where the log continues.
+    // The record follows the 24-byte segment header, and its type is at offset 8. A new segment must begin with a
+    // record of type 2, which says where the log continues.
     const firstRecordType = solo.fs.peekFile('data/wal/000002.wal')[24 + 8];
     expect(firstRecordType, 'type of the first record').toBe(2);
   });
@@ -169,8 +169,8 @@ describe('a cluster with a full disk', () => {
     });
     expect(extractValue(network.submitAndWait(1, GET_BEFORE_KEY))).toBe('v'.repeat(300));
     expect(host.runningNode.status()).toMatchObject({ storage: 'full', raft: { role: 'leader' } });
-    // The pending write was proposed before the node knew that its disk was full. Its outcome is reported as unknown, and it is
-    // applied once there is space.
+    // The pending write was proposed before the node knew that its disk was full. Its outcome is reported as unknown,
+    // and it is applied once there is space.
     expect(pendingWrite.outcome).toMatchObject({ kind: 'error', code: 'unknown' });
     host.fs.capacityBytes = Infinity;
     network.run(network.nowMs + 300);
@@ -216,8 +216,8 @@ function writeKeys(network: NodeNetwork, count: number): void {
 }
 
 /**
- * Creates a node that has just received a complete snapshot at index 30. The file system calls that match `shouldFail` fail with
- * ENOSPC.
+ * Creates a node that has just received a complete snapshot at index 30. The file system calls that match `shouldFail`
+ * fail with ENOSPC.
  */
 function createNodeWithSnapshot(shouldFail: (call: Call) => boolean): SoloNode {
   const solo = new SoloNode().completeHandshakes();
@@ -246,7 +246,8 @@ describe('Node without space to install a received snapshot', () => {
     const network = createClusterWithBlockedInstall(storage);
     const node = network.host(3).runningNode;
     expect(node.status()).toMatchObject({ snapshotIndex: 0, raft: { applied: 0 } });
-    // Later entries and more snapshots arrive meanwhile. The node acknowledges nothing, and the others continue without it.
+    // Later entries and more snapshots arrive meanwhile. The node acknowledges nothing, and the others continue without
+    // it.
     writeKeys(network, 100);
     network.run(network.nowMs + 3000);
     expect(node.status()).toMatchObject({ storage: 'full', snapshotIndex: 0, raft: { applied: 0 } });
@@ -295,8 +296,8 @@ describe('Node without space to install a received snapshot', () => {
     for (let failingCall = 1, hasTriedEveryCall = false; !hasTriedEveryCall; failingCall++) {
       const solo = new SoloNode().completeHandshakes();
       let callsUntilFailure = failingCall;
-      // A failed sync stops the node permanently, so this test injects no error there. The exception is EMFILE in a directory
-      // sync, which only means that the directory could not be opened.
+      // A failed sync stops the node permanently, so this test injects no error there. The exception is EMFILE in a
+      // directory sync, which only means that the directory could not be opened.
       solo.fs.intercept = ({ kind }) =>
         kind !== 'sync' && (kind !== 'syncDirectory' || errno === 'EMFILE') && --callsUntilFailure === 0
           ? { kind: 'error', errno }

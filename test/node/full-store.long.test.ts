@@ -123,7 +123,8 @@ describe('a lease that could not be renewed on completely full disks', () => {
       store.putWithLease('renewed', 1n);
       store.wait(1200);
       store.setFreeBytes(toIds(full), 0);
-      // This write blocks the disks. If a checkpoint of the lease clock did so, it would set the next leader's clock back.
+      // This write blocks the disks. If a checkpoint of the lease clock did so, it would set the next leader's clock
+      // back.
       store.network.submit(leader, createWriteRequest(createPut('a', VALUE)));
       store.wait(1500);
       // A client of etcd needs the node's session, which cannot be opened now, so its renewals never reach the log.

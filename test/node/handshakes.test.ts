@@ -42,7 +42,10 @@ function openHandshakes(
   return handshakes;
 }
 
-/** Returns the configuration after some changes, each committed before the next. Each change is paired with its log index. */
+/**
+ * Returns the configuration after some changes, each committed before the next. Each change is paired with its log
+ * index.
+ */
 function applyChanges(changes: readonly (readonly [number, MemberChange])[]): Config {
   let config = INITIAL_CONFIG;
   for (const [index, change] of changes) {
@@ -62,8 +65,8 @@ function remove(node: number): MemberChange {
 }
 
 /**
- * Creates the boot ids of a data directory on which one process after another has started. Each argument is the random run id of
- * one process.
+ * Creates the boot ids of a data directory on which one process after another has started. Each argument is the random
+ * run id of one process.
  */
 function createBootIds(...runs: readonly number[]): readonly BootId[] {
   return runs.map((runId, i) => ({ bootCount: i + 1, progressCounter: 0, runId }));
@@ -233,8 +236,8 @@ describe('Handshakes', () => {
     for (const bootIds of [createBootIds(3), createBootIds(3, 4), createBootIds(3, 4, 5, 6)]) {
       expect(getRejectReason(handshakes, 2, { ...createHello(2), bootIds })).toBeUndefined();
     }
-    // The copy was made while the second process (run id 4) was running. The three lists are its boot ids after zero, one and
-    // five further starts.
+    // The copy was made while the second process (run id 4) was running. The three lists are its boot ids after zero,
+    // one and five further starts.
     for (const bootIds of [createBootIds(3, 4), createBootIds(3, 4, 7), createBootIds(3, 4, 7, 8, 9, 10, 11)]) {
       for (const instance of [handshakes, openHandshakes(fs.copy())]) {
         instance.onConnected(2);
@@ -441,7 +444,8 @@ describe('Handshakes during membership changes', () => {
   test('forgets the directory of a member that was removed and added again', () => {
     const fs = createDurableDisk();
     openHandshakes(fs).handleHello(2, createHello(2, 'first'));
-    // This node missed both the removal and the addition. It can tell only from the changed log index at which node 2 was added.
+    // This node missed both the removal and the addition. It can tell only from the changed log index at which node 2
+    // was added.
     const restarted = openHandshakes(fs, {
       config: applyChanges([
         [10, remove(2)],

@@ -60,8 +60,8 @@ export class SnapshotObserver {
 }
 
 /**
- * Starts a cluster in which nodes 1 and 2 have the same snapshot, and node 3 is empty. The snapshot has `keyCount` keys, each
- * with a value of `valueBytes` bytes.
+ * Starts a cluster in which nodes 1 and 2 have the same snapshot, and node 3 is empty. The snapshot has `keyCount`
+ * keys, each with a value of `valueBytes` bytes.
  */
 export function startWithSnapshot(
   options: Partial<NodeNetworkOptions> & { readonly keyCount: number; readonly valueBytes: number },
@@ -117,8 +117,8 @@ export function degradeLinks(network: NodeNetwork, condition: Parameters<NodeNet
 }
 
 /**
- * Checks that a snapshot of `keyCount` values of 64 KiB arrives although 10 % of the frames are lost, and that the transfer
- * delays no heartbeat.
+ * Checks that a snapshot of `keyCount` values of 64 KiB arrives although 10 % of the frames are lost, and that the
+ * transfer delays no heartbeat.
  */
 export function expectTransferDespiteLosses(keyCount: number): void {
   const { network, observer, totalBytes } = startWithSnapshot({ keyCount, valueBytes: 65_536 });
@@ -126,6 +126,7 @@ export function expectTransferDespiteLosses(keyCount: number): void {
   expect(totalBytes).toBeGreaterThan(keyCount * 65_536);
   expect(network.runUntil(() => isInstalled(network), 120_000)).toBe(true);
   expect(observer.longestHeartbeatGapMs).toBeLessThanOrEqual(2 * HEARTBEAT_MS);
-  // After a loss, the parts that were in flight are sent again. Even so, less than twice the size of the snapshot must be sent.
+  // After a loss, the parts that were in flight are sent again. Even so, less than twice the size of the snapshot must
+  // be sent.
   expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes * 2);
 }

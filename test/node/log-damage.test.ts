@@ -1,5 +1,6 @@
 /**
- * Checks that a node with peers keeps the intact part of a damaged log, and abstains from elections until the rest is restored.
+ * Checks that a node with peers keeps the intact part of a damaged log, and abstains from elections until the rest is
+ * restored.
  */
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -64,7 +65,9 @@ function reopen(fs: CrashFileSystem, canRestoreFromPeers = true): ReturnType<typ
   return recovered;
 }
 
-/** Writes and syncs the entries `from` to `to` of a term. Pass 1 as `segmentBytesMax` to put them into a new segment. */
+/**
+ * Writes and syncs the entries `from` to `to` of a term. Pass 1 as `segmentBytesMax` to put them into a new segment.
+ */
 function append(store: LogStore, term: number, from: number, to: number, segmentBytesMax?: number): void {
   const write = { after: from - 1, entries: createPutEntries(term, from, to) };
   const hardState = { term, vote: 0, commit: 0 };
@@ -186,7 +189,8 @@ describe('LogStore.open() of a damaged log', () => {
       const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints });
       append(store, term, 1, 2);
       append(store, term, 3, 4, 1);
-      // The leader of term 4 replaces all entries. A snapshot covers the first two new entries, so the first segment is deleted.
+      // The leader of term 4 replaces all entries. A snapshot covers the first two new entries, so the first segment is
+      // deleted.
       append(store, 4, 1, 3);
       append(store, 4, 4, 4);
       checkpoints.position = { index: 2, term: 4 };
@@ -209,8 +213,8 @@ describe('LogStore.open() of a damaged log', () => {
       damageRecord(fs, 1);
       const checkpoints = { position: { index: 0, term: 0 } };
       const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints, canRestoreFromPeers: () => true });
-      // The leader sends entries of term 2. The node was in term 3 when it lost entries, so these do not complete the repair. Entry
-      // 3 begins a new segment.
+      // The leader sends entries of term 2. The node was in term 3 when it lost entries, so these do not complete the
+      // repair. Entry 3 begins a new segment.
       for (let index = 2; index <= 4; index++) {
         const hardState = { term: 3, vote: 3, commit: Math.min(index, commit) };
         const write = { after: index - 1, entries: createPutEntries(2, index, index) };

@@ -66,8 +66,8 @@ class Workload {
     const recoveredEntries = formatLog(recovered);
     const { index } = recovered.base;
     const expectedEntries = this.durableEntries.filter((name) => Number(name.split('@')[0]) > index);
-    // The last write may have reached the disk although its sync did not return. It may have truncated durable entries, so only
-    // the term is checked in that case.
+    // The last write may have reached the disk although its sync did not return. It may have truncated durable entries,
+    // so only the term is checked in that case.
     if (recovered.hardState.term > this.durableHardState.term) {
       expect(recovered.hardState.term).toBe(this.durableHardState.term + 1);
       return;

@@ -312,7 +312,8 @@ describe('LogStore', () => {
     const fs = createDisk();
     const { store } = openReplica(fs, 100);
     append(store, 1, 1, 15);
-    // The peers persisted entries 16 to 18 first, so this node applied them and saved a snapshot before its own write finished.
+    // The peers persisted entries 16 to 18 first, so this node applied them and saved a snapshot before its own write
+    // finished.
     store.saveSnapshot({ index: 18, term: 1 }, CONFIG, []);
     append(store, 1, 16, 20);
     append(store, 1, 21, 21);
@@ -353,7 +354,10 @@ describe('LogStore', () => {
   });
 });
 
-/** Returns a copy of the disk whose last segment has lost up to 40 bytes, as after a torn write. The original is unchanged. */
+/**
+ * Returns a copy of the disk whose last segment has lost up to 40 bytes, as after a torn write. The original is
+ * unchanged.
+ */
 function copyWithTornTail(fs: CrashFileSystem, seed: number): CrashFileSystem {
   const copy = createDisk();
   for (const directory of ['data/wal', 'data/snapshots']) {

@@ -1,4 +1,7 @@
-/** Checks that clients do not wait behind the leader's own work, here the revocation of many leases that expire together. */
+/**
+ * Checks that clients do not wait behind the leader's own work, here the revocation of many leases that expire
+ * together.
+ */
 import { expect, test } from 'vitest';
 import { type Operation, createPut, createTxn, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';

@@ -1,4 +1,7 @@
-/** Tests membership changes on complete nodes in virtual time, from the client's request to the handshake with the new node. */
+/**
+ * Tests membership changes on complete nodes in virtual time, from the client's request to the handshake with the new
+ * node.
+ */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
@@ -511,8 +514,8 @@ test('a joining node that has only part of the log does not vote, even if a stal
   joiningNode.runTurns();
   const logStart = { index: 0, term: 0 };
   const append = { kind: 'append', entries: [], commit: 0, round: 1 } as const;
-  // Node 2 is a stale leader. Its configuration still has a removed member with the same id as the joining node, so it mistakes
-  // the joining node for that member.
+  // Node 2 is a stale leader. Its configuration still has a removed member with the same id as the joining node, so it
+  // mistakes the joining node for that member.
   joiningNode.deliverRaft(2, { ...append, term: 2, prev: { index: 3, term: 1 } });
   joiningNode.runTurns();
   // Node 3 is the current leader. Its log has nine entries, of which the joining node receives only five.
@@ -555,7 +558,8 @@ test('a node still reports when it was added while its removal is uncommitted, b
   solo.runTurns();
   expect(readAddedAtIndexes(solo)).toEqual([2]);
   expect(readAddedAtIndexes(new SoloNode({ fs: solo.fs, voters: [] }))).toEqual([2]);
-  // The node became a member through the first append, which restarted the handshake. Node 2 must therefore send its hello again.
+  // The node became a member through the first append, which restarted the handshake. Node 2 must therefore send its
+  // hello again.
   solo.deliver(2, createHello(2));
   solo.deliverRaft(2, {
     kind: 'append',

@@ -187,8 +187,8 @@ describe('Node whose disk fails', () => {
 });
 
 /**
- * Runs the node until it has saved a snapshot. Each write to the snapshot file takes 3 ms of virtual time. Returns the total
- * elapsed time, and the time that the node spent writing.
+ * Runs the node until it has saved a snapshot. Each write to the snapshot file takes 3 ms of virtual time. Returns the
+ * total elapsed time, and the time that the node spent writing.
  */
 function measureSnapshot(solo: SoloNode): { readonly elapsedMs: number; readonly busyMs: number } {
   const { snapshotIndex } = solo.node.status();
@@ -261,7 +261,8 @@ describe('Node and forwarded requests', () => {
     solo.deliverRaft(2, { kind: 'appendReply', term, match: 2, round: 0 });
     const responses = solo.runTurns().filter(({ envelope }) => envelope.kind === 'forwardReply');
     expect(responses).toMatchObject([{ to: 3, envelope: { id: 7, reply: { kind: 'done', index: 2 } } }]);
-    // The response may have been lost in transit, so the leader proposes the request again if it is resent after the response.
+    // The response may have been lost in transit, so the leader proposes the request again if it is resent after the
+    // response.
     solo.deliver(3, { kind: 'forward', id: 7, request: PUT_REQUEST });
     solo.runTurns();
     expect(solo.node.status().raft.last.index).toBe(3);

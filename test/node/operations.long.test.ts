@@ -12,13 +12,13 @@ test.each(['memory', 'lsm'] as const)(
     const put = (key: string, value: string): unknown =>
       network.submitAndWait(1, createWriteRequest(createPut(key, value)));
     let peakMegabytes = 0;
-    // After these small writes, most revisions are tiny. Compacting half of the revisions would then free far less than half of
-    // the bytes.
+    // After these small writes, most revisions are tiny. Compacting half of the revisions would then free far less than
+    // half of the bytes.
     for (let i = 0; i < 2000; i++) put('small', `${i}`);
     for (let i = 0; i < 110; i++) {
       expect(put('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });
-      // Each log entry and each version of the key takes a megabyte. Versions are not counted for the LSM engine, which keeps
-      // most of them on disk.
+      // Each log entry and each version of the key takes a megabyte. Versions are not counted for the LSM engine, which
+      // keeps most of them on disk.
       const { raft, engine } = network.host(1).runningNode.status();
       const loggedEntries = Math.min(i, raft.last.index - raft.first);
       peakMegabytes = Math.max(peakMegabytes, loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));

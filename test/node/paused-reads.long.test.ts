@@ -1,7 +1,7 @@
 /**
- * Runs random reads and watches on a simulated cluster whose share for reads is so small that most of them pause. Meanwhile keys
- * are written, the history is compacted, checkpoints are written, and a follower installs snapshots from the leader. Every result
- * must equal that of a state machine that never pauses, and that of the naive model.
+ * Runs random reads and watches on a simulated cluster whose share for reads is so small that most of them pause.
+ * Meanwhile keys are written, the history is compacted, checkpoints are written, and a follower installs snapshots from
+ * the leader. Every result must equal that of a state machine that never pauses, and that of the naive model.
  */
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { afterEach, expect, test, vi } from 'vitest';
@@ -67,7 +67,9 @@ interface PausedRead {
   hasEnded: boolean;
 }
 
-/** Observes the steps of all reads, and counts the events that happened on a read's own node while the read was paused. */
+/**
+ * Observes the steps of all reads, and counts the events that happened on a read's own node while the read was paused.
+ */
 class PauseObserver {
   readonly #allReads: PausedRead[] = [];
   readonly #openReads: Set<PausedRead> = new Set();
@@ -188,7 +190,8 @@ class Run {
     this.#isReading = true;
     for (let round = 0; round < ROUNDS; round++) {
       this.#changeStore(this.#reader);
-      // The leader keeps its log for a follower that has installed a snapshot, until a checkpoint finds that it has caught up.
+      // The leader keeps its log for a follower that has installed a snapshot, until a checkpoint finds that it has
+      // caught up.
       this.#waitUntil(() => new Set(this.#peers.map(({ match }) => match)).size === 1);
       this.#writeCheckpoint(this.#leader);
       const snapshotCount = this.#snapshotCount;

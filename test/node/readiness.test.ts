@@ -23,7 +23,8 @@ function startCluster(seed: number): {
 }
 
 /**
- * Returns the reason why a node is not ready, or an empty string if it is ready. Asserts that the reply arrives within 600 ms.
+ * Returns the reason why a node is not ready, or an empty string if it is ready. Asserts that the reply arrives within
+ * 600 ms.
  */
 function checkReadiness(cluster: NodeNetwork, id: number): string {
   const startMs = cluster.nowMs;

@@ -96,6 +96,7 @@ export class RequestFixture {
 
   /**
    * Sets the state of the node, dispatches the pending requests, and returns what the dispatch produced.
+   *
    * @param backPressure The state of the leader's back-pressure as of its last update.
    */
   dispatch(
@@ -135,7 +136,8 @@ export class RequestFixture {
   }
 
   /**
-   * The outcome of the only submitted request: the kind of its reply, the code of its error, or undefined if it has no reply yet.
+   * The outcome of the only submitted request: the kind of its reply, the code of its error, or undefined if it has no
+   * reply yet.
    */
   get outcome(): string | undefined {
     const [reply] = this.soleReplies;
@@ -143,7 +145,8 @@ export class RequestFixture {
   }
 
   /**
-   * The replies to the only submitted request. Asserts that exactly one request was submitted, and that it has at most one reply.
+   * The replies to the only submitted request. Asserts that exactly one request was submitted, and that it has at most
+   * one reply.
    */
   get soleReplies(): readonly Reply[] {
     expect(this.replies).toHaveLength(1);

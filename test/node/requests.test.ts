@@ -1,6 +1,6 @@
 /**
- * Checks that every request gets exactly one reply. A write that may have taken effect must never get a definite error, which
- * would tell the client that it had no effect.
+ * Checks that every request gets exactly one reply. A write that may have taken effect must never get a definite error,
+ * which would tell the client that it had no effect.
  */
 import type { Result } from '../../src/kv/command.ts';
 import { createLogCommand, createGetRequest, createGetReply } from '../support/requests.ts';
@@ -156,7 +156,8 @@ describe('Requests that the core rejects', () => {
       expect(fixture.outcome).toBe(outcome);
       if (outcome === 'not_leader') expect(fixture.soleReplies[0]).toMatchObject({ leader: N2 });
       if (outcome !== undefined) return;
-      // The request waits for the next leader, and is forwarded unchanged. For a read, only the read index is requested.
+      // The request waits for the next leader, and is forwarded unchanged. For a read, only the read index is
+      // requested.
       const { forwards, leaseReads } = fixture.dispatch(1, N2, false);
       expect(forwards).toEqual(request === GET ? [] : [{ to: 2, id, request }]);
       expect(leaseReads).toEqual(request === GET ? [id] : []);
@@ -289,8 +290,8 @@ describe('RequestTracker on a follower', () => {
     const fixture = new RequestFixture();
     const id = fixture.submit(SESSION_PUT);
     fixture.dispatch(0, N2, false);
-    // The first attempt got no response. The leader may have proposed it and then lost leadership before the second attempt
-    // arrived.
+    // The first attempt got no response. The leader may have proposed it and then lost leadership before the second
+    // attempt arrived.
     expect(fixture.dispatch(500, N2, false).forwards).toHaveLength(1);
     fixture.tracker.onForwardedReply(2, id, createErrorReply('not_leader'), 510);
     fixture.dispatch(530, undefined, false);

@@ -1,6 +1,6 @@
 /**
- * Tests clusters that run out of disk space or file descriptors. The leader must keep its role, reads must continue, and writes
- * must resume when the resource is available again.
+ * Tests clusters that run out of disk space or file descriptors. The leader must keep its role, reads must continue,
+ * and writes must resume when the resource is available again.
  */
 import { createGetRequest, extractValue } from '../support/requests.ts';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
@@ -211,8 +211,8 @@ describe.each(ENGINES)('a node without a free file descriptor (%s)', (_, storage
         };
         for (let i = 0; i < 40; i++) network.submitAndWait(1, createPutRequest(`later ${i}`));
         network.run(network.nowMs + 3000);
-        // If a read failed while an entry was being applied, the state in memory is incomplete. A restart applies the entry again
-        // from the log.
+        // If a read failed while an entry was being applied, the state in memory is incomplete. A restart applies the
+        // entry again from the log.
         if (runningNode.mustRestart) {
           network.crash(1);
           expect(network.start(1)).toBe(true);
@@ -233,8 +233,8 @@ test('a node that joins while its disk is full still knows after a restart that 
   for (const peer of [2, 3]) joiningNode.deliver(peer, createHello(peer));
   joiningNode.runTurns();
   fs.capacityBytes = fs.usedBytes;
-  // The leaders probe at index 9, so the joining node must not vote until its log reaches that index. It receives only three
-  // entries.
+  // The leaders probe at index 9, so the joining node must not vote until its log reaches that index. It receives only
+  // three entries.
   const prev = { index: 9, term: 1 };
   joiningNode.deliverRaft(2, { kind: 'append', term: 2, prev, entries: [], commit: 0, round: 1 });
   joiningNode.runTurns();

@@ -52,7 +52,10 @@ class TestStore {
     this.network.run(this.network.nowMs + ms);
   }
 
-  /** Writes until the first rejection, requires that a warning came before it, and returns the number of accepted writes. */
+  /**
+   * Writes until the first rejection, requires that a warning came before it, and returns the number of accepted
+   * writes.
+   */
   fill(writeNext: Load): number {
     let hasWarned = false;
     for (let i = 0; i < 2000; i++) {
@@ -152,7 +155,8 @@ test.each(CASES)('%s fill the %s of the %s engine, and deleting makes room', (lo
   store.wait(11_000);
   const { problems, quotaUsedBytes, quotaBytes = 0 } = store.status;
   expect(problems).toEqual([]);
-  // What stays is the reserve, a few sessions, and the names of the deleted keys, because a watch may begin at their deletion.
+  // What stays is the reserve, a few sessions, and the names of the deleted keys, because a watch may begin at their
+  // deletion.
   expect(quotaUsedBytes / quotaBytes).toBeLessThan(load === 'large values' ? 0.05 : 0.25);
   expect(store.fill(LOADS[load])).toBeGreaterThanOrEqual(0.9 * firstCount);
 });

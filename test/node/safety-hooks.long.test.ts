@@ -1,6 +1,6 @@
 /**
- * Checks that every safety hook is needed. A mutant breaks one hook. Each mutant must fail a script that passes with the correct
- * hooks.
+ * Checks that every safety hook is needed. A mutant breaks one hook. Each mutant must fail a script that passes with
+ * the correct hooks.
  */
 import { describe, expect, it } from 'vitest';
 import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';

@@ -1,6 +1,6 @@
 /**
- * A fixture that runs a single node, while the test plays the role of its peers. The test delivers the messages of the peers, and
- * inspects what the node sends.
+ * A fixture that runs a single node, while the test plays the role of its peers. The test delivers the messages of the
+ * peers, and inspects what the node sends.
  */
 import { createLogCommand } from '../support/requests.ts';
 import { createPut } from '../../src/kv/operation.ts';
@@ -22,8 +22,8 @@ import { finishCheckpoint } from '../support/checkpoints.ts';
 
 const DIRECTORY = 'data';
 /**
- * A placeholder for the `acceptedRunId` field of a hello (handshake). `deliver()` replaces it with the random id that the node
- * chose at startup. By echoing that id, a peer signals that it has accepted the node's hello.
+ * A placeholder for the `acceptedRunId` field of a hello (handshake). `deliver()` replaces it with the random id that
+ * the node chose at startup. By echoing that id, a peer signals that it has accepted the node's hello.
  */
 const CURRENT_RUN_ID = -1;
 
@@ -111,7 +111,8 @@ export class SoloNode {
   }
 
   /**
-   * Advances the clock, runs turns for as long as the node requests them, and returns what the node has sent since the last call.
+   * Advances the clock, runs turns for as long as the node requests them, and returns what the node has sent since the
+   * last call.
    */
   runTurns(elapsedMs = 1): readonly { readonly to: number; readonly envelope: Envelope }[] {
     this.nowMs += elapsedMs;

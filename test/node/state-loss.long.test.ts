@@ -1,4 +1,7 @@
-/** Tests the slower cases of lost state: snapshots that cannot be restored, torn manifests, and power cuts during a repair. */
+/**
+ * Tests the slower cases of lost state: snapshots that cannot be restored, torn manifests, and power cuts during a
+ * repair.
+ */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { PowerCut } from '../../src/sim/engine/disk.ts';

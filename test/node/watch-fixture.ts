@@ -40,7 +40,9 @@ export class WatchClient {
     return this.visitedNodes.at(-1) ?? 0;
   }
 
-  /** Runs the pending action, or moves to the next node if the current one is down. Call this after each turn of a node. */
+  /**
+   * Runs the pending action, or moves to the next node if the current one is down. Call this after each turn of a node.
+   */
   step(): void {
     const action = this.#pendingAction;
     this.#pendingAction = undefined;

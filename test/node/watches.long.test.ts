@@ -14,7 +14,10 @@ import { generateOperation, generateRange } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
 import { WatchClient, createWatches, put, putMany, startCluster, watchAt } from './watch-fixture.ts';
 
-/** Receives the events of one watch. After each batch of changes, it accepts no more until the test calls `requestMore()`. */
+/**
+ * Receives the events of one watch. After each batch of changes, it accepts no more until the test calls
+ * `requestMore()`.
+ */
 class Listener {
   readonly range: KeyRange;
   readonly afterRevision: number;

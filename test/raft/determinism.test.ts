@@ -198,7 +198,8 @@ function listDropReasons(outputs: readonly Output[]): readonly string[] {
 }
 
 /**
- * Generates a random message. Its terms and indexes are close to those of the core, so that the core does not simply discard it.
+ * Generates a random message. Its terms and indexes are close to those of the core, so that the core does not simply
+ * discard it.
  */
 function generateMessage(random: Random, raft: Raft): Message {
   const { term, last, commit } = raft.status;

@@ -67,8 +67,8 @@ describe('a write with a snapshot', () => {
 
   it('keeps the log on disk only if its entries match the snapshot', () => {
     const position = { index: 4, term: 2 };
-    // The new entries are not written yet. Entry 4 on disk is from the old leader, so the log on disk must be discarded before
-    // entries 5 and 6 are appended.
+    // The new entries are not written yet. Entry 4 on disk is from the old leader, so the log on disk must be discarded
+    // before entries 5 and 6 are appended.
     expect(getWriteAfterSnapshot(position, false)).toMatchObject({
       snapshot: { position, keepLog: false },
       append: { after: 4, entries: [{ index: 5 }, { index: 6 }] },
@@ -80,7 +80,9 @@ describe('a write with a snapshot', () => {
   });
 });
 
-/** Sends a heartbeat from node 2 as the leader of `term`. Returns why the node stops, or undefined if it keeps running. */
+/**
+ * Sends a heartbeat from node 2 as the leader of `term`. Returns why the node stops, or undefined if it keeps running.
+ */
 function findStopReason(raft: Raft, term: number): string | undefined {
   for (let output = raft.drain(); output !== undefined; output = raft.drain()) {
     if (output.write !== undefined) raft.step(5000, { kind: 'persisted', seq: output.write.seq });
@@ -119,8 +121,8 @@ describe('a heartbeat from a leader that cannot have been elected', () => {
 });
 
 /**
- * Sends a follower one entry. While the write of that entry hangs, sends the follower one message from `createMessage` for each
- * heartbeat round up to `lastRound`.
+ * Sends a follower one entry. While the write of that entry hangs, sends the follower one message from `createMessage`
+ * for each heartbeat round up to `lastRound`.
  *
  * @returns the messages that the follower sends once the write is durable
  */

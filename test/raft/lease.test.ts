@@ -1,4 +1,6 @@
-/** Tests of leader leases: how far clocks may drift, and how long a voter withholds its vote. See also scripts/lease. */
+/**
+ * Tests of leader leases: how far clocks may drift, and how long a voter withholds its vote. See also scripts/lease.
+ */
 import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import type { Input, Message, Output } from '../../src/raft/messages.ts';
@@ -7,8 +9,8 @@ import { InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { RaftNetwork } from '../support/raft-network.ts';
 
 /**
- * Partitions the leader n1, whose clock runs at `clockRate`, and stops its timers. The other nodes elect a new leader as soon as their
- * promise not to vote expires, and commit a write. Then a client reads at n1.
+ * Partitions the leader n1, whose clock runs at `clockRate`, and stops its timers. The other nodes elect a new leader
+ * as soon as their promise not to vote expires, and commit a write. Then a client reads at n1.
  *
  * @returns `waits for majority` if the read is pending, `served` if it completed, or the name of the violated invariant
  */
@@ -21,7 +23,8 @@ function readAtSlowLeader(clockRate: number, leaseDrift: number): string {
   });
   network.step(1, { kind: 'campaign' });
   network.deliverAll();
-  // n1 sends a heartbeat after 50 ms on its own clock, which starts the lease. The followers then promise not to vote for 250 ms.
+  // n1 sends a heartbeat after 50 ms on its own clock, which starts the lease. The followers then promise not to vote
+  // for 250 ms.
   const firstHeartbeatMs = 50 / clockRate;
   network.advance(firstHeartbeatMs);
   network.deliverAll();
@@ -122,8 +125,8 @@ class Voter {
 const HEARTBEAT: Message = { kind: 'heartbeat', from: 2, to: 1, term: 1, commit: 0, round: 4 };
 
 /**
- * Returns whether a voter grants its vote to the target of a leadership transfer. The transfer began in the given term and
- * heartbeat round. The last heartbeat that the voter received was round 4 of term 1.
+ * Returns whether a voter grants its vote to the target of a leadership transfer. The transfer began in the given term
+ * and heartbeat round. The last heartbeat that the voter received was round 4 of term 1.
  */
 function grantsTransferVote(term: number, round: number): boolean {
   const voter = new Voter({ leaseReads: true });

@@ -69,7 +69,8 @@ describe('RaftLog', () => {
 
   it('markPersisted() ignores a finished write whose entries a later leader has replaced (the ABA race of etcd raft#8)', () => {
     const log = new RaftLog(LOG_START, CONFIG, createEntries(1, 1), 0);
-    // The leaders of terms 1, 2 and 3 each write an entry at index 2. Only the last of these writes makes that index durable.
+    // The leaders of terms 1, 2 and 3 each write an entry at index 2. Only the last of these writes makes that index
+    // durable.
     log.append(createEntries(2, 1), 1);
     const firstMark = log.verifiedMark;
     log.truncateAfter(1);

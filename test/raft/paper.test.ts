@@ -1,5 +1,6 @@
 /**
- * Tests of statements in the Raft paper, modelled on etcd's raft_paper_test.go. Sections refer to the extended version of 2014.
+ * Tests of statements in the Raft paper, modelled on etcd's raft_paper_test.go. Sections refer to the extended version
+ * of 2014.
  */
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -194,7 +195,8 @@ describe('§5.2 leader election', () => {
   });
 
   it.each([
-    // The columns are the number of voters, the nodes that grant their vote, the nodes that reject it, and the resulting role.
+    // The columns are the number of voters, the nodes that grant their vote, the nodes that reject it, and the
+    // resulting role.
     [1, [], [], 'leader'],
     [3, [2, 3], [], 'leader'],
     [3, [2], [], 'leader'],
@@ -314,8 +316,8 @@ describe('§5.3 log replication', () => {
   );
 
   it.each([
-    // The follower's log is 1@1 2@2 (index@term). The columns are the previous index and term, the kind of the expected reply,
-    // and the index in that reply.
+    // The follower's log is 1@1 2@2 (index@term). The columns are the previous index and term, the kind of the expected
+    // reply, and the index in that reply.
     [0, 0, 'appendReply', 0],
     [1, 1, 'appendReply', 1],
     [2, 2, 'appendReply', 2],
@@ -417,7 +419,8 @@ describe('§5.3 log replication', () => {
 
 describe('§5.4.1 election restriction', () => {
   it.each([
-    // The columns are the terms in the voter's log, the candidate's last index and term, and whether the vote is granted.
+    // The columns are the terms in the voter's log, the candidate's last index and term, and whether the vote is
+    // granted.
     [[1], 1, 1, true],
     [[1], 1, 2, true],
     [[1, 1], 1, 2, true],

@@ -1,6 +1,6 @@
 /**
- * Shows that every rule of Raft is needed. A mutant is a broken version of one rule. Each mutant is run with a script that passes
- * under the correct rules, and must cause an invariant or an expectation of that script to fail.
+ * Shows that every rule of Raft is needed. A mutant is a broken version of one rule. Each mutant is run with a script
+ * that passes under the correct rules, and must cause an invariant or an expectation of that script to fail.
  */
 import { describe, expect, it } from 'vitest';
 import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';

@@ -50,7 +50,8 @@ function openConnection(
   });
 }
 
-// These tests simulate remote clients by connecting from other loopback addresses, such as 127.0.0.2, which only Linux provides.
+// These tests simulate remote clients by connecting from other loopback addresses, such as 127.0.0.2, which only Linux
+// provides.
 describe('a server with remote clients', requireLinux(), () => {
   const service = new FakeService();
 

@@ -17,8 +17,8 @@ export class Client {
   readonly admission: ConnectionAdmission;
   unreadBytes = 0;
 
-  // `encodedBytesPerByte` is the factor by which a value can grow when it is encoded: 1 for a binary encoding, and 6 for JSON,
-  // which may write one byte as a six-character escape.
+  // `encodedBytesPerByte` is the factor by which a value can grow when it is encoded: 1 for a binary encoding, and 6
+  // for JSON, which may write one byte as a six-character escape.
   constructor(encodingExpansionFactor: number) {
     this.admission = new ConnectionAdmission(SERVER_LIMITS, {
       unsentBytes: () => this.unreadBytes,

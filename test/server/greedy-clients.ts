@@ -23,8 +23,8 @@ import { sendAndReadLines } from './raw-connection.ts';
 const VALUE_BYTES = 1_000_000;
 
 /**
- * The data that the store must hold for these clients: a value of zero bytes that grows to 6 MB when escaped as JSON, 20 MB under
- * `big/`, and the key of an election's leader.
+ * The data that the store must hold for these clients: a value of zero bytes that grows to 6 MB when escaped as JSON,
+ * 20 MB under `big/`, and the key of an election's leader.
  */
 export const LARGE_KEY_VALUES: readonly (readonly [key: string, value: string])[] = [
   ['a-zeros', '\0'.repeat(VALUE_BYTES)],
@@ -49,7 +49,10 @@ function buildHttp1(path: string, request: unknown, count: number): Buffer {
   return Buffer.from(`POST ${path} HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n${body}`.repeat(count));
 }
 
-/** Opens `count` streams with the same request. Each gets a flow-control window of `windowBytes`, which is never widened. */
+/**
+ * Opens `count` streams with the same request. Each gets a flow-control window of `windowBytes`, which is never
+ * widened.
+ */
 function buildHttp2(path: string, body: Uint8Array | undefined, count: number, windowBytes = 0): Buffer {
   // Only gRPC paths contain a dot, as in `/etcdserverpb.KV/Range`.
   const contentType = path.includes('.') ? 'application/grpc' : 'application/json';
@@ -95,8 +98,8 @@ function buildGrpc(path: string, request: unknown, count: number, windowBytes = 
 }
 
 /**
- * Builds four streams that each create 23,000 watches on the key `polite`, which the well-behaved client writes. The flow-control windows of
- * the streams are large enough for all responses.
+ * Builds four streams that each create 23,000 watches on the key `polite`, which the well-behaved client writes. The
+ * flow-control windows of the streams are large enough for all responses.
  */
 function buildManyWatches(): Buffer {
   const path = '/etcdserverpb.Watch/Watch';
@@ -149,8 +152,8 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
 ];
 
 /**
- * Connects and sends `bytes`, without consuming the responses. An HTTP/2 client blocks the responses through its flow-control
- * windows, so it still reads its socket. The other clients do not read their sockets.
+ * Connects and sends `bytes`, without consuming the responses. An HTTP/2 client blocks the responses through its
+ * flow-control windows, so it still reads its socket. The other clients do not read their sockets.
  */
 export function startGreedyClient(port: number, bytes: Buffer): Socket {
   const socket = connect(port, '127.0.0.1').on('error', () => undefined);
@@ -168,7 +171,10 @@ async function readSteadily(stream: AsyncIterable<Buffer>): Promise<number> {
   return bytes;
 }
 
-/** Acts as a client of each protocol that lists 12 MB over a slow link. Fails unless each gets all of it at its first attempt. */
+/**
+ * Acts as a client of each protocol that lists 12 MB over a slow link. Fails unless each gets all of it at its first
+ * attempt.
+ */
 export async function expectSteadyReadersToFinish(port: number): Promise<void> {
   const range = { key: b64('big/10'), range_end: b64('big/22') };
   const session = connectHttp2(`http://127.0.0.1:${port}`).on('error', () => undefined);
@@ -191,8 +197,8 @@ export async function expectSteadyReadersToFinish(port: number): Promise<void> {
 }
 
 /**
- * Acts as the well-behaved client: watches a key, writes it, and reads a large value, all on new connections. Fails unless each
- * request succeeds at its first attempt.
+ * Acts as the well-behaved client: watches a key, writes it, and reads a large value, all on new connections. Fails
+ * unless each request succeeds at its first attempt.
  */
 export async function expectToBeServed(port: number): Promise<void> {
   const client = new GrpcClient(port);

@@ -20,8 +20,8 @@ import { sendAndReadLines } from './raw-connection.ts';
 const DURATION_MS = process.env['EVERYTHING'] === '1' ? 60_000 : 20_000;
 const CLIENTS_MAX = 24;
 /**
- * How far the resident memory may grow beyond the server's memory budget. The excess consists of uncollected garbage, and of the
- * results that each of the three replicas caches to deduplicate retried writes.
+ * How far the resident memory may grow beyond the server's memory budget. The excess consists of uncollected garbage,
+ * and of the results that each of the three replicas caches to deduplicate retried writes.
  */
 const OVERHEAD_BYTES = 768 * 1_048_576;
 

@@ -1,4 +1,7 @@
-/** Tests HTTP/1.1 at the server: health probes, pipelining, timeouts and rejections. test/server/etcd covers the JSON gateway. */
+/**
+ * Tests HTTP/1.1 at the server: health probes, pipelining, timeouts and rejections. test/server/etcd covers the JSON
+ * gateway.
+ */
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';

@@ -3,7 +3,10 @@ import { expect, test } from 'vitest';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { IdleTimeout } from '../../src/server/idle-timeout.ts';
 
-/** Runs the check every 10 ms for a client that neither reads nor writes. Returns the first state detected, and its time. */
+/**
+ * Runs the check every 10 ms for a client that neither reads nor writes. Returns the first state detected, and its
+ * time.
+ */
 function detectIdleState(writableLengthAt: (nowMs: number) => number, untilMs: number): string | undefined {
   let nowMs = 0;
   const limits = { ...SERVER_LIMITS, writeStallMs: 100, idleMs: 500 };

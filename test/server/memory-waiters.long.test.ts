@@ -1,6 +1,6 @@
 /**
- * Tests that requests and watches that wait for memory are processed exactly once and in order. memory.long.test.ts measures how
- * much memory the server uses.
+ * Tests that requests and watches that wait for memory are processed exactly once and in order. memory.long.test.ts
+ * measures how much memory the server uses.
  */
 import type { Socket } from 'node:net';
 import { afterEach, expect, test } from 'vitest';

@@ -52,7 +52,8 @@ async function waitUntilIdle(): Promise<void> {
   }
 }
 
-// Skip the clients that request metrics or snapshots, because the fake store has only a fixed status and makes no snapshots.
+// Skip the clients that request metrics or snapshots, because the fake store has only a fixed status and makes no
+// snapshots.
 const CLIENTS = GREEDY_CLIENTS.filter(([name]) => !/metrics|snapshots/.test(name));
 
 test.each(CLIENTS)('clients that leave %s unread stay within the budget', async (name, bytes) => {

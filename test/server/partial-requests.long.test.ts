@@ -1,4 +1,7 @@
-/** Tests that, in every protocol, each partial request has a deadline, and that all partial requests share one memory limit. */
+/**
+ * Tests that, in every protocol, each partial request has a deadline, and that all partial requests share one memory
+ * limit.
+ */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -22,8 +25,8 @@ const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const EMPTY_SETTINGS_FRAME = '\0\0\0\u0004\0\0\0\0\0';
 
 /**
- * Builds an HTTP/2 frame on the first stream, as a Latin-1 string. The types used here are DATA (0), HEADERS (1) and CONTINUATION
- * (9). The flags are END_STREAM (1) and END_HEADERS (4).
+ * Builds an HTTP/2 frame on the first stream, as a Latin-1 string. The types used here are DATA (0), HEADERS (1) and
+ * CONTINUATION (9). The flags are END_STREAM (1) and END_HEADERS (4).
  */
 function buildFrame(type: number, flags: number, payload: string): string {
   const prefix = Buffer.alloc(9);
@@ -51,8 +54,9 @@ const GRPC_HEADERS = { 'content-type': 'application/grpc' };
 const CHUNKED_HTTP1 = 'HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n';
 
 /**
- * A test case consists of a description, the start of a request, filler bytes that extend the request without completing it, and
- * the expected response. If the response is undefined, the server is expected to close the connection.
+ * A test case consists of a description, the start of a request, filler bytes that extend the request without
+ * completing it, and the expected response. If the response is undefined, the server is expected to close the
+ * connection.
  */
 type PartialRequest = readonly [name: string, prefix: string, filler: string, response: RegExp | undefined];
 

@@ -1,4 +1,6 @@
-/** Large responses are encoded over many turns of the event loop, in every protocol, and arrive complete and in order. */
+/**
+ * Large responses are encoded over many turns of the event loop, in every protocol, and arrive complete and in order.
+ */
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
@@ -21,7 +23,10 @@ const RANGE = { key: btoa('a'), range_end: btoa('b') };
 const STRINGS_PER_TURN_MAX = 8000;
 const nextTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
-/** Runs `work`, and checks how often `spy` is called in each turn. The server must call it for every key that it encodes. */
+/**
+ * Runs `work`, and checks how often `spy` is called in each turn. The server must call it for every key that it
+ * encodes.
+ */
 async function expectSlices<T>(spy: { mock: { calls: unknown[] } }, work: () => Promise<T>): Promise<T> {
   const state = { isDone: false };
   const result = work().finally(() => (state.isDone = true));

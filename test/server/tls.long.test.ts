@@ -13,7 +13,9 @@ import { closeServers, servers, setAndGet, startServer } from './tls-fixture.ts'
 
 afterEach(closeServers);
 
-/** Sends `text` and reads no response. Returns the milliseconds from connecting until the server closes the connection. */
+/**
+ * Sends `text` and reads no response. Returns the milliseconds from connecting until the server closes the connection.
+ */
 async function measureTimeUntilClose(port: number, text: string): Promise<number> {
   const startMs = performance.now();
   const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });

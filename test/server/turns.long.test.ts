@@ -17,8 +17,8 @@ import {
 } from './turns-fixture.ts';
 
 /**
- * Makes every request take one millisecond on a fake clock. Returns an array that, as requests arrive, records how many were
- * handled in each turn of the event loop.
+ * Makes every request take one millisecond on a fake clock. Returns an array that, as requests arrive, records how many
+ * were handled in each turn of the event loop.
  */
 function countRequestsPerTurn(service: FakeService): readonly number[] {
   const counts: number[] = [];

@@ -1,4 +1,6 @@
-/** Tests that bbolt files can be read back, and that their structure meets the rules of bbolt's own consistency check. */
+/**
+ * Tests that bbolt files can be read back, and that their structure meets the rules of bbolt's own consistency check.
+ */
 import { describe, expect, test } from 'vitest';
 import { concatBytes, fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -50,14 +52,14 @@ function generateKeyValues(
 }
 
 /**
- * Checks a page and its descendants as bbolt does, and adds their numbers to `visitedPages`. Returns the page's first key. The
- * flags of a page are 1 for a branch and 2 for a leaf. A leaf element whose flags are 1 holds a nested bucket.
+ * Checks a page and its descendants as bbolt does, and adds their numbers to `visitedPages`. Returns the page's first
+ * key. The flags of a page are 1 for a branch and 2 for a leaf. A leaf element whose flags are 1 holds a nested bucket.
  */
 function checkPage(file: Buffer, page: number, visitedPages: Set<number>): string | undefined {
   const start = page * PAGE_BYTES;
   expect(file.readBigUInt64LE(start)).toBe(BigInt(page));
-  // The page header has 16 bytes: the page number (8), the flags (2), the element count (2) and the number of overflow pages (4).
-  // The elements follow, with 16 bytes each.
+  // The page header has 16 bytes: the page number (8), the flags (2), the element count (2) and the number of overflow
+  // pages (4). The elements follow, with 16 bytes each.
   const [flags, count, overflow] = [
     file.readUInt16LE(start + 8),
     file.readUInt16LE(start + 10),
@@ -108,7 +110,8 @@ describe('encodeBoltFile()', () => {
       expect(formatKeyValues(reader.readBucket(name))).toEqual(formatKeyValues(expected()));
     }
     expect(formatKeyValues(reader.readBucket('another'))).toEqual([]);
-    // Pages 0 and 1 are the meta pages, and page 2 is the free list. The root page number is at offset 16 after the page header.
+    // Pages 0 and 1 are the meta pages, and page 2 is the free list. The root page number is at offset 16 after the
+    // page header.
     const visitedPages = new Set([0, 1, 2]);
     checkPage(file, Number(file.readBigUInt64LE(16 + 16)), visitedPages);
     expect(visitedPages.size).toBe(file.length / PAGE_BYTES);

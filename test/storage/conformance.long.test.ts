@@ -1,6 +1,6 @@
 /**
- * Runs the checkpoint conformance tests on `MemoryStore` and `LsmStore`, and the engine conformance tests on an LSM tree with a
- * background compactor.
+ * Runs the checkpoint conformance tests on `MemoryStore` and `LsmStore`, and the engine conformance tests on an LSM
+ * tree with a background compactor.
  */
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';

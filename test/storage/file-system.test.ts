@@ -100,8 +100,8 @@ function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
 }
 
 /**
- * Creates a disk whose file `f` durably holds "old". This takes one write and one sync, so the next write or sync is call 2 for
- * `failNthCall()`.
+ * Creates a disk whose file `f` durably holds "old". This takes one write and one sync, so the next write or sync is
+ * call 2 for `failNthCall()`.
  */
 function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: File } {
   const fs = new CrashFileSystem();
@@ -249,7 +249,8 @@ describe('CrashFileSystem', () => {
   });
 
   test('if a failed sync loses a truncation, truncating to the same size again does not make it durable', () => {
-    // The second case first truncates to a different size, so the final truncation is a real change and becomes durable.
+    // The second case first truncates to a different size, so the final truncation is a real change and becomes
+    // durable.
     for (const sizes of [[1], [2, 1]]) {
       const { fs, file } = createDiskWithFile();
       fs.intercept = failNthCall(2, { kind: 'dropPages', errno: 'EIO' }, 'sync');

@@ -8,8 +8,8 @@ import { DIRECTORY, createSnapshotBytes, newDisk, openIncoming, verifyAll } from
 
 describe('IncomingSnapshot', () => {
   test('resumes after a restart or a power cut, and every byte that it keeps is correct', () => {
-    // On resuming, the last `UNSYNCED_BYTES_MAX` bytes are discarded, because they may be torn. The snapshot is a little larger
-    // than that, so some bytes can be kept.
+    // On resuming, the last `UNSYNCED_BYTES_MAX` bytes are discarded, because they may be torn. The snapshot is a
+    // little larger than that, so some bytes can be kept.
     const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
     const slices = splitIntoSlices(bytes);
     const random = new Random('arrival');

@@ -22,8 +22,8 @@ export function createFilledEngine(seed: string, count: number): { engine: Memor
 }
 
 /**
- * Works like `listRetained`, but also includes a compacted tombstone if its key has a newer version. The engine drops such a
- * tombstone only when the compacted revision reaches that newer version.
+ * Works like `listRetained`, but also includes a compacted tombstone if its key has a newer version. The engine drops
+ * such a tombstone only when the compacted revision reaches that newer version.
  */
 export function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision: number): readonly Version[] {
   const retained: Version[] = [];

@@ -12,7 +12,10 @@ import {
 } from '../support/version-model.ts';
 import { createFilledEngine, listRetainedWithTombstones } from './memory-engine-support.ts';
 
-/** Returns the versions that a compaction to `compactedRevision` must keep, sorted by key and then from newest to oldest. */
+/**
+ * Returns the versions that a compaction to `compactedRevision` must keep, sorted by key and then from newest to
+ * oldest.
+ */
 function listRetained(model: FullHistoryEngine, compactedRevision: number): readonly string[] {
   return listRetainedWithTombstones(model, compactedRevision)
     .filter(({ revision, version }) => revision >= compactedRevision || version > 0)

@@ -1,6 +1,6 @@
 /**
- * Tests that every kind of file is rejected if it has a newer format. The error must name the file's format and the supported
- * one, and tell the user to upgrade.
+ * Tests that every kind of file is rejected if it has a newer format. The error must name the file's format and the
+ * supported one, and tell the user to upgrade.
  */
 import { describe, expect, test } from 'vitest';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** Tests that `OverlayFileSystem` behaves like any other file system, and never changes the base file system underneath it. */
+/**
+ * Tests that `OverlayFileSystem` behaves like any other file system, and never changes the base file system underneath
+ * it.
+ */
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';

@@ -1,7 +1,7 @@
 /**
- * Tests the write-ahead log on a real ext4 image, with power cuts and a full disk. The tests need root to mount the image, and
- * Python to force a shutdown of the file system, which simulates a power cut. The shutdown loses all unsynced data and all
- * unflushed journal entries.
+ * Tests the write-ahead log on a real ext4 image, with power cuts and a full disk. The tests need root to mount the
+ * image, and Python to force a shutdown of the file system, which simulates a power cut. The shutdown loses all
+ * unsynced data and all unflushed journal entries.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';

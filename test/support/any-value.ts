@@ -1,4 +1,7 @@
-/** Generates random values for any schema of src/lib/codec/schema.ts. A schema is data, so no test needs to know its fields. */
+/**
+ * Generates random values for any schema of src/lib/codec/schema.ts. A schema is data, so no test needs to know its
+ * fields.
+ */
 import { type SchemaNode, type Fields, createCompiler } from '../../src/lib/codec/schema-node.ts';
 import type { Schema } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -7,7 +10,10 @@ import { bootstrapConfig } from '../../src/raft/membership.ts';
 
 type Generate = (random: Random, depth: number) => unknown;
 
-/** Beyond this nesting depth, lists are empty and optional fields are absent. Otherwise transactions would nest without end. */
+/**
+ * Beyond this nesting depth, lists are empty and optional fields are absent. Otherwise transactions would nest without
+ * end.
+ */
 const DEPTH_MAX = 6;
 const TRIES_MAX = 50;
 const BOUNDARY_NUMBERS = [

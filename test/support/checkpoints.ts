@@ -115,8 +115,8 @@ export function readChunks(source: SnapshotSource): readonly (readonly [number, 
 }
 
 /**
- * Delivers chunks as an unreliable network would: some are lost, duplicated or out of order. Stops once `stopAtBytes` bytes have
- * arrived.
+ * Delivers chunks as an unreliable network would: some are lost, duplicated or out of order. Stops once `stopAtBytes`
+ * bytes have arrived.
  */
 export function deliverChunks(
   incoming: IncomingCheckpoint,

@@ -75,8 +75,8 @@ export class Chromium {
   }
 
   /**
-   * Waits until an expression is true in the page, even across navigations. Playwright's `waitForFunction` cannot be used,
-   * because it needs `eval` for a string, which the content security policy of the page forbids.
+   * Waits until an expression is true in the page, even across navigations. Playwright's `waitForFunction` cannot be
+   * used, because it needs `eval` for a string, which the content security policy of the page forbids.
    */
   async waitUntil(expression: string, timeoutMs = 20_000): Promise<void> {
     const deadlineMs = performance.now() + timeoutMs;

@@ -56,7 +56,9 @@ export class ClientTimeouts {
     await expect.poll(() => this.#timers.size).toBeGreaterThan(0);
   }
 
-  /** Waits until the clients have made `count` further attempts. A retry shows that the attempt before it has failed. */
+  /**
+   * Waits until the clients have made `count` further attempts. A retry shows that the attempt before it has failed.
+   */
   async waitForAttempts(count: number): Promise<void> {
     const expectedCount = this.#countAttempts() + count;
     await expect.poll(() => this.#countAttempts()).toBeGreaterThanOrEqual(expectedCount);
@@ -69,8 +71,8 @@ export class ClientTimeouts {
   }
 
   /**
-   * Lets a call that has just begun time out as soon as `count` attempts have failed. No attempt is in flight then, which would
-   * make the outcome of a write unknown.
+   * Lets a call that has just begun time out as soon as `count` attempts have failed. No attempt is in flight then,
+   * which would make the outcome of a write unknown.
    */
   async expireAfterFailures<T>(count: number, call: Promise<T>): Promise<T> {
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to its instance below

@@ -4,8 +4,8 @@ import { getErrorCode } from '../../src/lib/errors.ts';
 const CONNECT_MS_MAX = 20_000;
 
 /**
- * Connects a client whose requests have a short timeout. `connect()` applies that timeout to the connection too, and a busy
- * machine may need longer for it, so this function tries again.
+ * Connects a client whose requests have a short timeout. `connect()` applies that timeout to the connection too, and a
+ * busy machine may need longer for it, so this function tries again.
  */
 export async function connectWithRetries(
   endpoints: readonly string[] | string,

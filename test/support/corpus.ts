@@ -1,9 +1,10 @@
 /**
- * Reads the regression corpus, test/sim/fuzz/corpus.jsonl. Each line is a JSON entry with a seed that every test run replays.
+ * Reads the regression corpus, test/sim/fuzz/corpus.jsonl. Each line is a JSON entry with a seed that every test run
+ * replays.
  *
- * A change to the fuzzer may make a seed generate a different scenario, so the entries are checked loosely. If an entry names a
- * mutant, some invariant must catch that mutant, with the entry's seed or one of the following seeds. An entry without a mutant
- * must always pass.
+ * A change to the fuzzer may make a seed generate a different scenario, so the entries are checked loosely. If an entry
+ * names a mutant, some invariant must catch that mutant, with the entry's seed or one of the following seeds. An entry
+ * without a mutant must always pass.
  */
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
@@ -17,7 +18,8 @@ export interface CorpusEntry {
   /** The mutant of this run: the name of the rule or safety hook that is broken. The run must detect it. */
   readonly broken?: string;
   /**
-   * What the seed showed when it was added to the corpus: the invariant that it violated, or the rare code paths that it reached.
+   * What the seed showed when it was added to the corpus: the invariant that it violated, or the rare code paths that
+   * it reached.
    */
   readonly finding: string;
 }

@@ -1,7 +1,10 @@
 /** Faults for the simulated disk. */
 import type { CallKind, Fault, CallInterceptor, CrashFileSystem, Directory } from '../../src/sim/engine/disk.ts';
 
-/** Injects `fault` into the nth disk call, counted from the creation of the disk. With `kind`, only calls of that kind count. */
+/**
+ * Injects `fault` into the nth disk call, counted from the creation of the disk. With `kind`, only calls of that kind
+ * count.
+ */
 export function failNthCall(callNumber: number, fault: Fault, kind?: CallKind): CallInterceptor {
   return (call) => {
     if (kind === undefined) return call.number === callNumber ? fault : undefined;

@@ -1,5 +1,6 @@
 /**
- * Generates random operations and queries. They use only a few keys, values, leases and revisions, so that they often conflict.
+ * Generates random operations and queries. They use only a few keys, values, leases and revisions, so that they often
+ * conflict.
  */
 import type {
   Compare,

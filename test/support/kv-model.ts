@@ -1,6 +1,6 @@
 /**
- * A naive model of the state machine. It keeps a whole copy of the map for every revision, and implements each operation as
- * plainly as possible, so it is slow but obviously correct.
+ * A naive model of the state machine. It keeps a whole copy of the map for every revision, and implements each
+ * operation as plainly as possible, so it is slow but obviously correct.
  */
 import type {
   Compare,
@@ -196,7 +196,10 @@ export class KvModel {
     return { kind: 'put', revision: this.revision + 1, previous };
   }
 
-  /** Returns the lease id that the put names. If the put has a TTL instead, creates a single-key lease and returns its id. */
+  /**
+   * Returns the lease id that the put names. If the put has a TTL instead, creates a single-key lease and returns its
+   * id.
+   */
   #resolveLease({ lease }: Put): bigint {
     const ttlMs = decodeSingleKeyLeaseTtl({ lease });
     if (ttlMs === undefined) return lease;

@@ -9,12 +9,14 @@ import { listCommands } from './script-parsing.ts';
 import { createRaftScript } from './raft-script.ts';
 
 /**
- * What caught a mutant. `expectation` means that no invariant was violated, but an expectation of the script failed or timed out.
+ * What caught a mutant. `expectation` means that no invariant was violated, but an expectation of the script failed or
+ * timed out.
  */
 export type Detection = InvariantName | 'expectation';
 
 /**
- * Runs a core script or a node script. The name `raft/x` means test/raft/scripts/x, and `node/x` means test/node/scripts/x.
+ * Runs a core script or a node script. The name `raft/x` means test/raft/scripts/x, and `node/x` means
+ * test/node/scripts/x.
  *
  * @param mutantName the name of the rule or safety hook to break, or undefined for the correct system
  * @returns what caught the mutant, or undefined if nothing did. Any other error is thrown.

@@ -1,6 +1,6 @@
 /**
- * A simulated cluster for scripts and tests, which send requests, inject faults and control individual messages. It uses the same
- * simulated nodes, disks, links and clocks as the fuzzer, but injects no random faults.
+ * A simulated cluster for scripts and tests, which send requests, inject faults and control individual messages. It
+ * uses the same simulated nodes, disks, links and clocks as the fuzzer, but injects no random faults.
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
@@ -275,7 +275,10 @@ export class NodeNetwork {
     this.#scheduler.wipe(id, false);
   }
 
-  /** Stops checking invariants. This is needed when a disk loses durable data, which the invariants assume never happens. */
+  /**
+   * Stops checking invariants. This is needed when a disk loses durable data, which the invariants assume never
+   * happens.
+   */
   stopChecking(): void {
     this.#shouldCheckInvariants = false;
   }
@@ -297,8 +300,8 @@ export class NodeNetwork {
   }
 
   /**
-   * Pauses a node until `untilMs`, and queues its input meanwhile. With `isInTurn`, the node stalls in the middle of a turn (see
-   * {@link Scheduler.pauseMidTurn}).
+   * Pauses a node until `untilMs`, and queues its input meanwhile. With `isInTurn`, the node stalls in the middle of a
+   * turn (see {@link Scheduler.pauseMidTurn}).
    */
   freeze(id: NodeId, untilMs: number, isInTurn = false): void {
     if (isInTurn) this.#scheduler.pauseMidTurn(id, untilMs - this.nowMs);
@@ -343,7 +346,9 @@ export class NodeNetwork {
     this.#scheduler.run(untilMs);
   }
 
-  /** Runs until `isDone` returns true, checking after each event. Returns false if that takes longer than `withinMs`. */
+  /**
+   * Runs until `isDone` returns true, checking after each event. Returns false if that takes longer than `withinMs`.
+   */
   runUntil(isDone: () => boolean, withinMs: number): boolean {
     return isDone() || this.#scheduler.run(this.nowMs + withinMs, isDone);
   }

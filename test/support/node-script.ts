@@ -1,6 +1,6 @@
 /**
- * The script commands for whole nodes, in addition to those in script.ts. The nodes run in virtual time, on disks that can lose
- * unsynced writes. Time passes while a command runs.
+ * The script commands for whole nodes, in addition to those in script.ts. The nodes run in virtual time, on disks that
+ * can lose unsynced writes. Time passes while a command runs.
  *
  * ```text
  * cluster … [snapshotEntries=20] [trailingEntries=5] [segmentBytesMax=500] [requestTimeoutMs=2000]
@@ -23,7 +23,7 @@
  * ```
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
- *   · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained "some words"
+ * · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained "some words"
  */
 import { createGetRequest } from './requests.ts';
 import { createPut, createDelete } from '../../src/kv/operation.ts';
@@ -261,8 +261,8 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   }
 
   /**
-   * Injects the result of `getFault` at the next disk call of this kind whose path contains `path`. If the result is `'later'`,
-   * `getFault` is called again at the next matching disk call.
+   * Injects the result of `getFault` at the next disk call of this kind whose path contains `path`. If the result is
+   * `'later'`, `getFault` is called again at the next matching disk call.
    */
   #intercept(node: NodeId, kind: string, path: string, getFault: () => Fault | 'later' | undefined): void {
     assert(isCallKind(kind), `Unknown kind of disk call: ${kind}`);

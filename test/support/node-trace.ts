@@ -85,8 +85,8 @@ export function listFiles(host: TestHost, directory: string): readonly string[] 
 }
 
 /**
- * Finds the first file in `data/<directory>` that contains `text`, and the offset of `text` in it. If `text` is empty, returns
- * the last file.
+ * Finds the first file in `data/<directory>` that contains `text`, and the offset of `text` in it. If `text` is empty,
+ * returns the last file.
  */
 export function findFile(
   fs: CrashFileSystem,
@@ -108,7 +108,10 @@ export function findDifference(actual: string, expected: string): string | undef
   return actual === expected ? undefined : actual;
 }
 
-/** Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught up. */
+/**
+ * Whether there is a leader, no membership change is in progress, and all running nodes with a good disk have caught
+ * up.
+ */
 export function hasConverged(hosts: readonly TestHost[]): boolean {
   const members = hosts
     .map(({ runningNode }) => ({ running: runningNode, ...runningNode.getInvariantState() }))
@@ -125,13 +128,17 @@ export function hasConverged(hosts: readonly TestHost[]): boolean {
 }
 
 /**
- * Returns the hash of the data without the session count, since a script may show what happens after a node has lost sessions.
+ * Returns the hash of the data without the session count, since a script may show what happens after a node has lost
+ * sessions.
  */
 function getDataHash(node: TestHost['runningNode']): string {
   return node.stateHash.split('/')[0] ?? '';
 }
 
-/** Compares a node with `field=value` pairs, or with `down`. Returns the actual state if it differs, and otherwise undefined. */
+/**
+ * Compares a node with `field=value` pairs, or with `down`. Returns the actual state if it differs, and otherwise
+ * undefined.
+ */
 export function findNodeMismatch(host: TestHost, expected: readonly string[]): string | undefined {
   const isDownExpected = expected[0] === 'down';
   if (!host.isUp) return isDownExpected ? undefined : 'a node that is down';

@@ -1,6 +1,6 @@
 /**
- * Installs packages that only some tests need into node_modules/.cache. Node.js binaries come from the `node-<platform>-<arch>`
- * packages, which the npm package `node` also uses.
+ * Installs packages that only some tests need into node_modules/.cache. Node.js binaries come from the
+ * `node-<platform>-<arch>` packages, which the npm package `node` also uses.
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
@@ -23,7 +23,9 @@ export function installPackage(name: string, version: string): string {
   return folder;
 }
 
-/** Returns the Node.js binary for this platform, after installing it if necessary. `version` is like `24` or `24.1.0`. */
+/**
+ * Returns the Node.js binary for this platform, after installing it if necessary. `version` is like `24` or `24.1.0`.
+ */
 export function installNode(version: string): string {
   const system = process.platform === 'win32' ? 'win' : process.platform;
   const binary = system === 'win' ? 'node.exe' : 'node';

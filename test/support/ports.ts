@@ -3,8 +3,8 @@ import { createServer } from 'node:net';
 
 const PORTS_PER_BLOCK = 16;
 /**
- * Each Vitest worker has its own blocks of ports. While a node of one test is down, its port is free and its peers still dial it,
- * so a node of another test must not listen there.
+ * Each Vitest worker has its own blocks of ports. While a node of one test is down, its port is free and its peers
+ * still dial it, so a node of another test must not listen there.
  */
 const WORKER_COUNT = 8;
 const BLOCKS_PER_WORKER = 125;

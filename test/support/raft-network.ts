@@ -1,7 +1,7 @@
 /**
- * Simulates Raft cores for scripts and tests. Nothing happens by itself. The caller delivers, drops, duplicates and reorders each
- * message, lets time pass, and completes disk writes. It uses the same `CoreCluster` and checks the same invariants as the
- * fuzzer.
+ * Simulates Raft cores for scripts and tests. Nothing happens by itself. The caller delivers, drops, duplicates and
+ * reorders each message, lets time pass, and completes disk writes. It uses the same `CoreCluster` and checks the same
+ * invariants as the fuzzer.
  */
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -54,7 +54,10 @@ export interface NetworkOptions {
 const DELIVERIES_MAX = 100_000;
 
 export class RaftNetwork {
-  /** The caller controls all packets, and none arrives by itself. Consecutive packets to the same node arrive in one turn. */
+  /**
+   * The caller controls all packets, and none arrives by itself. Consecutive packets to the same node arrive in one
+   * turn.
+   */
   readonly messages: MessageControl<Packet> = new MessageControl<Packet>({
     extract: () => [],
     deliver: (packets) => this.#deliver(packets),
@@ -122,8 +125,8 @@ export class RaftNetwork {
   }
 
   /**
-   * Drops packets, except for snapshot reports (see {@link Packet}). The sender of a dropped snapshot gets a report of the
-   * failure.
+   * Drops packets, except for snapshot reports (see {@link Packet}). The sender of a dropped snapshot gets a report of
+   * the failure.
    */
   drop(packets: readonly Packet[]): void {
     this.messages.drop(packets.filter(({ kind }) => kind !== 'report'));
@@ -141,7 +144,10 @@ export class RaftNetwork {
     this.messages.stopDropping();
   }
 
-  /** Returns the time at which the timer of a running node fires, in simulation time rather than on the node's own clock. */
+  /**
+   * Returns the time at which the timer of a running node fires, in simulation time rather than on the node's own
+   * clock.
+   */
   getDeadlineMs(node: Replica): number {
     return node.clock.toTrueTime(node.core.deadlineMs);
   }
@@ -168,7 +174,9 @@ export class RaftNetwork {
     this.advance(untilMs, () => this.deliverAll());
   }
 
-  /** Like {@link run}, but stops when `isDone` holds after a timer. Returns false if that takes longer than `withinMs`. */
+  /**
+   * Like {@link run}, but stops when `isDone` holds after a timer. Returns false if that takes longer than `withinMs`.
+   */
   runUntil(isDone: () => boolean, withinMs: number): boolean {
     const limitMs = this.nowMs + withinMs;
     this.deliverAll();
@@ -214,8 +222,8 @@ export class RaftNetwork {
   }
 
   /**
-   * While `isHeld` is set, the writes of the node stay pending until {@link persist} is called. Otherwise they become durable at
-   * once.
+   * While `isHeld` is set, the writes of the node stay pending until {@link persist} is called. Otherwise they become
+   * durable at once.
    */
   holdWrites(id: NodeId, isHeld: boolean): void {
     this.node(id).isDiskStalled = isHeld;

@@ -1,6 +1,6 @@
 /**
- * The script commands for a network of Raft cores, in addition to those in script.ts. No message arrives until the script
- * delivers it, and no timer fires until the script lets time pass.
+ * The script commands for a network of Raft cores, in addition to those in script.ts. No message arrives until the
+ * script delivers it, and no timer fires until the script lets time pass.
  *
  * ```text
  * cluster … [n1=1,1,2] [t1=3] [offset2=1] [clock2=0.9]   sets for a node the terms of its log entries, its durable
@@ -27,7 +27,7 @@
  * ```
  *
  * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5`
- *   · `x committed|pending|rejected|unknown` · `r readable` · `x`: request x has a response
+ * · `x committed|pending|rejected|unknown` · `r readable` · `x`: request x has a response
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import type { Entry, NodeId } from '../../src/raft/entry.ts';
@@ -250,8 +250,9 @@ function findCoreMismatch(node: Replica, expected: readonly string[]): string | 
 }
 
 /**
- * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows the last index that its log had before the loss.
- * In mode `unknown-size`, it knows only that entries are missing. In mode `unnoticed`, it does not notice the loss at all.
+ * Drops the entries after `lastKeptIndex`. In mode `noticed`, the node knows the last index that its log had before the
+ * loss. In mode `unknown-size`, it knows only that entries are missing. In mode `unnoticed`, it does not notice the
+ * loss at all.
  */
 function damageDisk(disk: ModelDisk, lastKeptIndex: number, mode: 'noticed' | 'unknown-size' | 'unnoticed'): void {
   const { lastIndex, lastHash } = disk.log;

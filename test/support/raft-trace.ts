@@ -10,8 +10,8 @@ import { formatPosition, formatMessageLine } from '../../src/sim/fuzz/core/trace
 import type { ModelSnapshot } from '../../src/sim/fuzz/core/model-log.ts';
 
 /**
- * A message, snapshot or report in flight. A `report` tells the sender of a snapshot whether the snapshot arrived, and can be
- * delayed like any message.
+ * A message, snapshot or report in flight. A `report` tells the sender of a snapshot whether the snapshot arrived, and
+ * can be delayed like any message.
  */
 export type Packet = {
   readonly from: NodeId;

@@ -48,8 +48,8 @@ export function findCodeBlocks(tag: string, page = PAGES.join('\n')): readonly s
 }
 
 /**
- * Compiles an example into a function. Its import statements are removed, so `globals` must provide the imported names too. If
- * two functions in the example share a name, the last one wins.
+ * Compiles an example into a function. Its import statements are removed, so `globals` must provide the imported names
+ * too. If two functions in the example share a name, the last one wins.
  */
 export function compileExample(code: string): (globals: Readonly<Record<string, unknown>>) => unknown {
   return (globals) => {
@@ -61,8 +61,8 @@ export function compileExample(code: string): (globals: Readonly<Record<string, 
 }
 
 /**
- * Creates a folder in which Vitest and `oxide-kv` are installed. `oxide-kv` is copied, because test runners would treat a linked
- * package as source code. The caller must remove the folder.
+ * Creates a folder in which Vitest and `oxide-kv` are installed. `oxide-kv` is copied, because test runners would treat
+ * a linked package as source code. The caller must remove the folder.
  */
 export function makeProject(): string {
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
@@ -108,7 +108,10 @@ export function startServerProgram(code: string, cwd: string, endpoint: string):
   return lines;
 }
 
-/** Raises the time limit of a simulation, which by default stops after 4.5 s, so that it also completes on a busy machine. */
+/**
+ * Raises the time limit of a simulation, which by default stops after 4.5 s, so that it also completes on a busy
+ * machine.
+ */
 export function raiseTimeLimit(program: string): string {
   return program.replaceAll('simulate({}', 'simulate({ timeoutMs: 60_000 }');
 }
@@ -118,7 +121,10 @@ export function maskNumbers(line: string): string {
   return line.replaceAll(/\d+/g, 'N');
 }
 
-/** Runs the program with this number, counted from 1, among the blocks tagged `run`. It must print what its comments say. */
+/**
+ * Runs the program with this number, counted from 1, among the blocks tagged `run`. It must print what its comments
+ * say.
+ */
 export async function expectDocumentedOutput(number: number, folder: string): Promise<void> {
   const code = at(findCodeBlocks('run'), number - 1);
   const file = `program-${number}.mjs`;
@@ -127,7 +133,9 @@ export async function expectDocumentedOutput(number: number, folder: string): Pr
   expect(await runAndReadOutput([file], folder)).toBe(expectedLines.join(''));
 }
 
-/** Replaces the peer ports 8001 to 8003 and the client ports 9001 to 9003 with the six ports that begin at `firstPort`. */
+/**
+ * Replaces the peer ports 8001 to 8003 and the client ports 9001 to 9003 with the six ports that begin at `firstPort`.
+ */
 export function replaceDocumentedPorts(text: string, firstPort: number): string {
   return text.replaceAll(/(?<=127\.0\.0\.1[: ])([89])00(\d)/g, (_, kind, id) => {
     const offset = kind === '8' ? 0 : 3;

@@ -12,7 +12,10 @@ export function createLogCommand(operation: Operation, session?: CommandSession)
   return { kind: 'operation', operation, session };
 }
 
-/** Returns the latin-1 value in the response to {@link createGetRequest}, or `absent`. For other responses, returns their kind or code. */
+/**
+ * Returns the latin-1 value in the response to {@link createGetRequest}, or `absent`. For other responses, returns
+ * their kind or code.
+ */
 export function extractValue(reply: Reply | undefined): string {
   if (reply === undefined) return 'no answer';
   if (reply.kind === 'read' && reply.result.kind === 'get') {

@@ -1,10 +1,10 @@
 /**
- * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` prints the reasons.
- * As root, it treats a skipped test as a failure, except when the probe of `requireKernel()` failed.
- * When a test requires a new program, add that program to `.ci/run` too.
+ * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` prints the
+ * reasons. As root, it treats a skipped test as a failure, except when the probe of `requireKernel()` failed. When a
+ * test requires a new program, add that program to `.ci/run` too.
  *
  * @example
- * test('responds to curl', requirePrograms('curl'), async () => { … });
+ *   test('responds to curl', requirePrograms('curl'), async () => { … });
  */
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';

@@ -8,7 +8,9 @@ import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { parseNodeId } from '../../src/sim/engine/selectors.ts';
 
-/** A block of a script. `input` is its original text, including comments, and `commands` holds only its command lines. */
+/**
+ * A block of a script. `input` is its original text, including comments, and `commands` holds only its command lines.
+ */
 interface Block {
   readonly input: string;
   readonly commands: readonly string[];
@@ -32,15 +34,18 @@ function formatBlock({ input, commands }: Block, outputs: readonly string[]): st
   return `${input}\n---\n${output === '' ? 'ok' : output}`;
 }
 
-/** Runs every block of a script, and puts the output below its commands. A block that has only comments is left unchanged. */
+/**
+ * Runs every block of a script, and puts the output below its commands. A block that has only comments is left
+ * unchanged.
+ */
 export function runScript(script: string, run: (command: string) => string): string {
   const formattedBlocks = parseBlocks(script).map((block) => formatBlock(block, block.commands.map(run)));
   return `${formattedBlocks.join('\n\n')}\n`;
 }
 
 /**
- * Like {@link runScript}, for asynchronous commands, which run in order. Calls `onBlockStart` before each block that has
- * commands.
+ * Like {@link runScript}, for asynchronous commands, which run in order. Calls `onBlockStart` before each block that
+ * has commands.
  */
 export async function runScriptAsync(
   script: string,
@@ -151,7 +156,9 @@ export function getConditionFields(raft: RaftStatus, extraFields: Fields): Reado
   return new Map(Object.entries(fields).map(([name, value]) => [name, String(value)]));
 }
 
-/** Compares fields with `field=value` pairs. Returns the actual values of those that differ, or undefined if all match. */
+/**
+ * Compares fields with `field=value` pairs. Returns the actual values of those that differ, or undefined if all match.
+ */
 export function findFieldMismatch(
   actual: ReadonlyMap<string, string>,
   expected: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * Runs test scripts, which consist of commands, `---`, and the expected output. This file has the common commands. The commands
- * and conditions for Raft cores are in raft-script.ts, and those for whole nodes are in node-script.ts.
+ * Runs test scripts, which consist of commands, `---`, and the expected output. This file has the common commands. The
+ * commands and conditions for Raft cores are in raft-script.ts, and those for whole nodes are in node-script.ts.
  *
  * ```text
  * cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   creates the cluster
@@ -65,7 +65,8 @@ export interface ScriptCluster<M> {
   readonly getStatus: (node: NodeId) => readonly string[];
   readonly elect: (node: NodeId) => void;
   /**
-   * Tests a condition that is specific to this kind of cluster. Returns undefined if it holds, and otherwise the actual state.
+   * Tests a condition that is specific to this kind of cluster. Returns undefined if it holds, and otherwise the actual
+   * state.
    */
   readonly findMismatch: (condition: Words) => string | undefined;
   /** Called after each command, to print its side effects. */

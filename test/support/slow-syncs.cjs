@@ -1,6 +1,7 @@
 /**
- * Loaded with `--require` into every thread of a process, to slow its disk down from outside the product. Each sync first blocks
- * its thread for the number of milliseconds in the file that SLOW_SYNCS_FILE names. Without that file, syncs are not delayed.
+ * Loaded with `--require` into every thread of a process, to slow its disk down from outside the product. Each sync
+ * first blocks its thread for the number of milliseconds in the file that SLOW_SYNCS_FILE names. Without that file,
+ * syncs are not delayed.
  */
 const fs = require('node:fs');
 

@@ -1,5 +1,5 @@
-// Preloaded into a node's process. While the file $SYNC_GATE exists, each sync creates $SYNC_GATE.held and blocks until one of the
-// two files is removed.
+// Preloaded into a node's process. While the file $SYNC_GATE exists, each sync creates $SYNC_GATE.held and blocks until
+// one of the two files is removed.
 const fs = require('node:fs');
 
 const gate = process.env.SYNC_GATE;

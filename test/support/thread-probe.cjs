@@ -1,6 +1,7 @@
 /**
- * Loaded with `--require` into every thread of a process, to observe it from outside the product. It appends one JSON line to the file
- * in THREAD_PROBE_FILE for each frame on a MessagePort, opened file, and start or end of a thread, and for the steps of Raft cores.
+ * Loaded with `--require` into every thread of a process, to observe it from outside the product. It appends one JSON
+ * line to the file in THREAD_PROBE_FILE for each frame on a MessagePort, opened file, and start or end of a thread, and
+ * for the steps of Raft cores.
  */
 const fs = require('node:fs');
 const { Session } = require('node:inspector');

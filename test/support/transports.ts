@@ -1,6 +1,6 @@
 /**
- * Lists the transports over which a client can reach a store. All must behave alike, except for the differences from a real etcd
- * that src/client/README.md lists.
+ * Lists the transports over which a client can reach a store. All must behave alike, except for the differences from a
+ * real etcd that src/client/README.md lists.
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,10 @@ export type NamedTransport = [string, () => Promise<ClusterClient>];
 
 const needsEtcd = requirePrograms('etcd');
 
-/** Lists the transports to a cluster, and to a real etcd if one is on PATH. `getCluster` is called when a client is opened. */
+/**
+ * Lists the transports to a cluster, and to a real etcd if one is on PATH. `getCluster` is called when a client is
+ * opened.
+ */
 export function listTransports(getCluster: () => Cluster): readonly NamedTransport[] {
   const hasEtcd = needsEtcd.skip !== true;
   // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a transport is missing

@@ -1,6 +1,6 @@
 /**
- * An obviously correct versioned engine, and random scenarios that run against two engines at once. Both engines must give the
- * same result for every query.
+ * An obviously correct versioned engine, and random scenarios that run against two engines at once. Both engines must
+ * give the same result for every query.
  */
 import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { expect } from 'vitest';
@@ -22,8 +22,8 @@ export const LATEST_REVISION: number = Number.MAX_SAFE_INTEGER;
 export interface EngineUnderTest {
   readonly engine: VersionEngine;
   /**
-   * Does background work that must not affect any result, such as a flush, one step of a checkpoint, or finishing a compaction
-   * job.
+   * Does background work that must not affect any result, such as a flush, one step of a checkpoint, or finishing a
+   * compaction job.
    */
   readonly doBackgroundWork: () => void;
   readonly close: () => void;
@@ -169,7 +169,10 @@ const FIRST_REVISIONS = [0, 0, 0, 2 ** 31 - 50, 2 ** 32 - 50, 2 ** 53 - 100_000]
 const ALPHABETS = ['\0\xff', '\0a\xff', 'ab', '0123456789', '\x7f\x80'].map((text) => text.split(''));
 const OPEN_ITERATORS_MAX = 6;
 
-/** Two iterators, one from each engine, that must yield the same versions even if a compaction happens while they are open. */
+/**
+ * Two iterators, one from each engine, that must yield the same versions even if a compaction happens while they are
+ * open.
+ */
 interface IteratorPair {
   readonly description: string;
   readonly a: IterableIterator<Version>;
@@ -365,7 +368,8 @@ export class RandomScenario {
   #pickRevision(): number {
     const now = this.#writer.revision;
     if (this.#random.chance(0.4)) return now;
-    // Pick a recent revision. A scenario may start at a huge revision, so a uniform pick would almost always find no data.
+    // Pick a recent revision. A scenario may start at a huge revision, so a uniform pick would almost always find no
+    // data.
     return Math.max(this.#compactedRevision, now - this.#random.int(0, 200));
   }
 

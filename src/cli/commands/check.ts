@@ -152,7 +152,9 @@ function formatKeys(keys: readonly string[]): string {
   return `${keys.length === 1 ? 'key' : 'keys'} ${shownKeys.join(', ')}${omittedText}`;
 }
 
-/** Formats rows such as `#1    0.000 ms to 1.500 ms  process 3  set "k" to "a"`. Times count from the start of the history. */
+/**
+ * Formats rows such as `#1 0.000 ms to 1.500 ms process 3 set "k" to "a"`. Times count from the start of the history.
+ */
 function formatExplanation(lines: readonly ExplanationLine[], history: readonly Operation[]): readonly string[] {
   let historyStart = history[0]?.start ?? 0n;
   for (const { start } of history) if (start < historyStart) historyStart = start;

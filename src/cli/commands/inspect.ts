@@ -17,8 +17,8 @@ import { ProgressLine, formatProgressBar } from '../progress.ts';
 /** The exit code for a path that is not a data directory. */
 const EXIT_NOT_DATA_DIRECTORY = 2;
 /**
- * A running node may replace files while they are being read, which looks like damage. Damage is therefore reported only if this
- * many attempts in a row find some.
+ * A running node may replace files while they are being read, which looks like damage. Damage is therefore reported
+ * only if this many attempts in a row find some.
  */
 const ATTEMPTS_MAX = 3;
 

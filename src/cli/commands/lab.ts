@@ -29,7 +29,10 @@ function getFileHint(directory: string): string {
   return `Give the file of your node, such as ${join(directory, DEFAULT_FILE)}`;
 }
 
-/** A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was interrupted. */
+/**
+ * A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was
+ * interrupted.
+ */
 export const command: CliCommand = {
   name: 'lab',
   positionals: ['[init|run]', '[FILE]'],
@@ -202,7 +205,10 @@ function summarizeStages({ passed, untested, outcome }: LabResult): string {
   return `${passedText}Stage ${outcome.failure.stage} failed.${otherStages.length > 0 ? ` Not run: ${otherStages.join(', ')}.` : ''}`;
 }
 
-/** Checks the student's node once, and prints the report. Returns undefined, and prints nothing, if `signal` aborts the check. */
+/**
+ * Checks the student's node once, and prints the report. Returns undefined, and prints nothing, if `signal` aborts the
+ * check.
+ */
 async function checkAndPrint(
   { path, seed, firstStage, args, context }: CheckOptions,
   signal: AbortSignal,
@@ -244,8 +250,9 @@ async function checkAndPrint(
 }
 
 /**
- * Writes the web page that shows a failed run step by step, and returns its link. If no run has failed, it deletes the old page. An
- * error, such as a read-only directory, is returned as `problem` instead of thrown, because the report is useful without the page.
+ * Writes the web page that shows a failed run step by step, and returns its link. If no run has failed, it deletes the
+ * old page. An error, such as a read-only directory, is returned as `problem` instead of thrown, because the report is
+ * useful without the page.
  */
 async function updateFailurePage({ outcome }: LabResult, path: string): Promise<{ link?: string; problem?: string }> {
   try {

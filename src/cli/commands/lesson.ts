@@ -1,4 +1,6 @@
-/** `oxide-kv lesson`: reads a game level from a file, and serves it to the browser, prints a link to it, or checks it. */
+/**
+ * `oxide-kv lesson`: reads a game level from a file, and serves it to the browser, prints a link to it, or checks it.
+ */
 import type { LevelCheckResult } from '../../demo/lessons/level-check.ts';
 import type { Level } from '../../demo/lessons/level.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
@@ -58,8 +60,8 @@ export const command: CliCommand = {
 };
 
 /**
- * Checks a level, and prints each result as soon as it is known. As in the browser, the cluster runs without threads, directories
- * or ports.
+ * Checks a level, and prints each result as soon as it is known. As in the browser, the cluster runs without threads,
+ * directories or ports.
  */
 async function runLevelCheck(level: Level, fragment: string, args: Args, context: Context): Promise<number> {
   const [isJson, progress] = [args.has('json'), new ProgressLine(context, args)];

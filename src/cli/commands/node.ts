@@ -175,7 +175,8 @@ function readAddresses(args: Args): Addresses {
       'Give --client-addr',
     );
   }
-  // The secret protects only the peer port. Unless the client port has its own protection, it accepts local connections only.
+  // The secret protects only the peer port. Unless the client port has its own protection, it accepts local connections
+  // only.
   const isClientPortLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
   const advertisedClientAddress =
     clientText === undefined
@@ -208,8 +209,8 @@ function readAddresses(args: Args): Addresses {
 }
 
 /**
- * Reads `--cluster`, and requires explicit peer ids with it. In a named cluster, nodes may use different addresses for the same
- * peer, so ids cannot be derived from the order of addresses.
+ * Reads `--cluster`, and requires explicit peer ids with it. In a named cluster, nodes may use different addresses for
+ * the same peer, so ids cannot be derived from the order of addresses.
  */
 function readClusterName(args: Args): string | undefined {
   const name = parseClusterName(args);
@@ -219,7 +220,9 @@ function readClusterName(args: Args): string | undefined {
   return name;
 }
 
-/** Returns the `member` commands that the user must run to add this node to the cluster after starting it with `--join`. */
+/**
+ * Returns the `member` commands that the user must run to add this node to the cluster after starting it with `--join`.
+ */
 function formatAddCommands({ id, addr, wasInitialMember }: StandaloneNodeOptions): string {
   const addCommand = `oxide-kv member add ${id} ${addr}`;
   return wasInitialMember === true
@@ -272,8 +275,8 @@ async function runNode(
       if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
     if (args.has('events')) printJsonEvents(node, out);
-    // Logging starts now. `printEvents` returns the function that stops it, which is called at the stop signal, so that the
-    // events of the shutdown are not logged.
+    // Logging starts now. `printEvents` returns the function that stops it, which is called at the stop signal, so that
+    // the events of the shutdown are not logged.
     else void stopped.then(printEvents(node, startedMs, args, context));
     if (!args.has('json')) void stopped.then(() => out.line('Stopping'));
     const reason = await Promise.race([node.exited, stopped.then(() => undefined)]);

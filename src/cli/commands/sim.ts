@@ -20,8 +20,8 @@ import { appendFileSync } from 'node:fs';
 /** The maximum number of runs that are spent on shrinking a failure. */
 const SHRINK_RUNS_MAX = 300;
 /**
- * The number of seeds in one batch, for each profile. A batch should take only seconds, so that progress is visible and Ctrl-C
- * takes effect soon.
+ * The number of seeds in one batch, for each profile. A batch should take only seconds, so that progress is visible and
+ * Ctrl-C takes effect soon.
  */
 const SEEDS_PER_BATCH = {
   core: 50,
@@ -229,8 +229,8 @@ async function runBatches(
 }
 
 /**
- * Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs; it is 0 after Ctrl-C, and
- * for a single seed.
+ * Shrinks a failure and prints it. Shrinking can take minutes, so `runsMax` limits the number of runs; it is 0 after
+ * Ctrl-C, and for a single seed.
  */
 function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: number, context: Context): void {
   const { profile, mutantName } = fuzzRun;
@@ -239,7 +239,10 @@ function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: numb
   for (const line of describeFailure(seedFailure, shrinkResult, fuzzRun)) context.out.line(line);
 }
 
-/** Returns the settings and totals of a run as a JSON object, and appends that to the file of `--results`, if there is one. */
+/**
+ * Returns the settings and totals of a run as a JSON object, and appends that to the file of `--results`, if there is
+ * one.
+ */
 function recordTotals(fuzzRun: FuzzRun, totals: Totals, seconds: number, args: Args): object {
   const { profile, threadCount: jobs, mutantName: broken = null } = fuzzRun;
   const seeds = args.text('seed') ?? args.text('seeds') ?? '1..1000';

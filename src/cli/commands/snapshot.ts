@@ -1,4 +1,6 @@
-/** `oxide-kv snapshot`: makes nodes save a snapshot, backs up the cluster to a file, and restores a new cluster from it. */
+/**
+ * `oxide-kv snapshot`: makes nodes save a snapshot, backs up the cluster to a file, and restores a new cluster from it.
+ */
 import { OxideError } from '../../lib/errors.ts';
 import { describeConnectFailure } from '../../net/address.ts';
 import { type Args, checkActionArgs } from '../args.ts';
@@ -9,8 +11,8 @@ import { findClusters, readConnectOptions, withNode } from '../store.ts';
 import { startWaitReporter } from '../waiting.ts';
 
 /**
- * Exits with 1 if an endpoint rejected the request or the file is incomplete, and with 69 if no endpoint was reached or sent a
- * backup. An interrupted command exits with 130 and leaves no file.
+ * Exits with 1 if an endpoint rejected the request or the file is incomplete, and with 69 if no endpoint was reached or
+ * sent a backup. An interrupted command exits with 130 and leaves no file.
  */
 export const command: CliCommand = {
   name: 'snapshot',

@@ -30,8 +30,8 @@ const HEALTH_TIMEOUT_MS = 600;
 const RESPONSE_TIMEOUT_MS = 2000;
 
 /**
- * Exits with 69 if no node responded, and with 1 if there is no leader or the nodes belong to different clusters. With `--node`
- * or `--wait`, exits with 1 unless all endpoints are ready.
+ * Exits with 69 if no node responded, and with 1 if there is no leader or the nodes belong to different clusters. With
+ * `--node` or `--wait`, exits with 1 unless all endpoints are ready.
  */
 export const command: CliCommand = {
   name: 'status',
@@ -76,8 +76,8 @@ export const command: CliCommand = {
     } finally {
       stopWaitReporter();
     }
-    // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes had
-    // caught up.
+    // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes
+    // had caught up.
     if (args.has('wait') && unreadyReasons.length === 0) statusesByCluster = await queryAll();
     const hasLeader = statusesByCluster.every((statuses) => findLeaderId(statuses) !== undefined);
     if (args.has('json')) {
@@ -109,7 +109,9 @@ function createStatusJson(statuses: readonly EndpointStatus[]): object {
   return { leader: findLeaderId(statuses) ?? null, nodes };
 }
 
-/** With `--node`, the command checks the health of the given endpoints only, and does not discover the other members. */
+/**
+ * With `--node`, the command checks the health of the given endpoints only, and does not discover the other members.
+ */
 function isHealthCheck(args: Args): boolean {
   return args.has('node');
 }
@@ -126,15 +128,15 @@ interface EndpointStatus {
   readonly status?: StatusDocument;
   readonly errorMessage?: string;
   /**
-   * Set only for a member that cannot be queried, because it runs on another machine and accepts only local clients. The value is
-   * that member's id.
+   * Set only for a member that cannot be queried, because it runs on another machine and accepts only local clients.
+   * The value is that member's id.
    */
   readonly localOnlyMemberId?: number;
 }
 
 /**
- * Queries all endpoints of a cluster in parallel. Without `--node`, it then also queries the other members that those endpoints
- * report.
+ * Queries all endpoints of a cluster in parallel. Without `--node`, it then also queries the other members that those
+ * endpoints report.
  */
 async function queryCluster(
   initialEndpoints: readonly string[],
@@ -160,8 +162,8 @@ async function queryCluster(
 }
 
 /**
- * Whether a member is out of reach because it accepts only local clients (the default with `--secret`) and runs on another
- * machine. "Another machine" is relative to the node that reported `status`.
+ * Whether a member is out of reach because it accepts only local clients (the default with `--secret`) and runs on
+ * another machine. "Another machine" is relative to the node that reported `status`.
  */
 function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
   const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
@@ -171,7 +173,8 @@ function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): 
 }
 
 /**
- * Returns a placeholder status for each member that cannot be queried because it accepts only local clients on another machine.
+ * Returns a placeholder status for each member that cannot be queried because it accepts only local clients on another
+ * machine.
  */
 function listLocalOnlyMembers(statuses: readonly EndpointStatus[]): readonly EndpointStatus[] {
   const statusesById = new Map<number, EndpointStatus>();
@@ -194,8 +197,8 @@ async function queryEndpoint(endpoint: string, options: ConnectOptions): Promise
 }
 
 /**
- * Returns the id of the leader with the highest term. The leader may accept only local clients and so not respond; its id is then
- * taken from the nodes that follow it.
+ * Returns the id of the leader with the highest term. The leader may accept only local clients and so not respond; its
+ * id is then taken from the nodes that follow it.
  */
 function findLeaderId(statuses: readonly EndpointStatus[]): number | undefined {
   const leaders = statuses.filter((node) => getText(node, 'raft', 'role') === 'leader');
@@ -215,7 +218,10 @@ function getNodeId(node: EndpointStatus): number {
 const HEADER: readonly string[] =
   'NODE ENDPOINT ROLE TERM LEADER COMMIT APPLIED LAST WAL FREE ENGINE KEYS REVISION VERSION'.split(' ');
 
-/** Returns a line for each cluster name, because the user needs the name to join a new node. Normally there is only one name. */
+/**
+ * Returns a line for each cluster name, because the user needs the name to join a new node. Normally there is only one
+ * name.
+ */
 function listClusterNames(statuses: readonly EndpointStatus[]): readonly string[] {
   const names = statuses.flatMap(({ status }) => (status === undefined ? [] : [getClusterName(status)]));
   return [...new Set(names)].map((name) => sanitize(`Cluster ${name}`));
@@ -294,8 +300,8 @@ function formatRole(node: EndpointStatus): string {
 }
 
 /**
- * Returns a suffix for the role of a leader: the target of its leadership transfer, or `(lease)` if its read lease outlasts the
- * next heartbeat.
+ * Returns a suffix for the role of a leader: the target of its leadership transfer, or `(lease)` if its read lease
+ * outlasts the next heartbeat.
  */
 function formatLeaderNote(node: EndpointStatus): string {
   const targetId = getNumber(node, 'raft', 'transfer_to');

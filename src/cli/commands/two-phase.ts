@@ -87,7 +87,8 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   }
 
   /**
-   * Runs a transaction as the client `name`, which crashes after `writesBeforeCrash` writes. Returns undefined if it has crashed.
+   * Runs a transaction as the client `name`, which crashes after `writesBeforeCrash` writes. Returns undefined if it
+   * has crashed.
    */
   async #transactAs<T>(
     name: string,
@@ -125,8 +126,8 @@ leader after half a second. Replicating the decision keeps two-phase commit from
   }
 
   /**
-   * Prints the narration of a step, followed by all keys of both shards. Locks and transaction records are ordinary keys, so they
-   * appear too.
+   * Prints the narration of a step, followed by all keys of both shards. Locks and transaction records are ordinary
+   * keys, so they appear too.
    */
   async #printStep(text: string, isLast?: boolean): Promise<void> {
     const columns = await Promise.all(this.#clients.map(async (client) => (await client.scan('')).map(formatKeyValue)));

@@ -1,4 +1,7 @@
-/** The flags of etcd 3.4 to 3.6, and a parser that reads them as etcd does: with Go's flag package, and from `ETCD_*` variables. */
+/**
+ * The flags of etcd 3.4 to 3.6, and a parser that reads them as etcd does: with Go's flag package, and from `ETCD_*`
+ * variables.
+ */
 import { findNearestWord } from '../../lib/nearest.ts';
 import { Args, type Options } from '../args.ts';
 import type { Context } from '../command.ts';
@@ -33,8 +36,8 @@ const IGNORED_BOOLEAN_FLAGS = `
   strict-reconfig-check txn-mode-write-with-shared-buffer unsafe-no-fsync`;
 
 /**
- * The flags that take a value and have no effect. limits.ts rejects some of them, because a user's test could pass wrongly if
- * they were silently ignored.
+ * The flags that take a value and have no effect. limits.ts rejects some of them, because a user's test could pass
+ * wrongly if they were silently ignored.
  */
 const IGNORED_VALUE_FLAGS = `
   auth-token auth-token-ttl auto-compaction-mode auto-compaction-retention backend-batch-interval backend-batch-limit
@@ -55,7 +58,10 @@ const IGNORED_VALUE_FLAGS = `
   warning-unary-request-duration`;
 
 const splitWords = (text: string): string[] => text.trim().split(/\s+/);
-/** The syntax of each honoured flag, split into `[name]` for a boolean flag or `[name, placeholder]` for a flag with a value. */
+/**
+ * The syntax of each honoured flag, split into `[name]` for a boolean flag or `[name, placeholder]` for a flag with a
+ * value.
+ */
 const honouredFlagWords = Object.keys(HONOURED_FLAGS).map((flagSyntax) => splitWords(flagSyntax.slice(2)));
 const BOOLEAN_FLAGS = new Set([
   ...honouredFlagWords.filter(({ length }) => length === 1).flat(),
@@ -77,7 +83,8 @@ export interface EtcdFlags {
 }
 
 /**
- * Parses the command line and the `ETCD_*` variables. As in etcd, the variables are not read if `--help` or `--version` is given.
+ * Parses the command line and the `ETCD_*` variables. As in etcd, the variables are not read if `--help` or `--version`
+ * is given.
  */
 export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFlags {
   const values = parseCommandLine(argv);
@@ -109,7 +116,10 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
   };
 }
 
-/** As in Go's flag package, one dash means the same as two, a value may begin with a dash, and the last value of a flag wins. */
+/**
+ * As in Go's flag package, one dash means the same as two, a value may begin with a dash, and the last value of a flag
+ * wins.
+ */
 function parseCommandLine(argv: readonly string[]): Map<string, string> {
   const values = new Map<string, string>();
   const remainingArgs = argv.at(-1) === '--' ? argv.slice(0, -1) : [...argv];

@@ -1,7 +1,7 @@
 /**
- * Checks the flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a faulty test pass, or
- * would split a cluster into separate stores. Other flags only cause a warning, because a test that depends on them fails visibly
- * anyway.
+ * Checks the flags of etcd that the test server cannot honour. A flag is rejected if ignoring it could let a faulty
+ * test pass, or would split a cluster into separate stores. Other flags only cause a warning, because a test that
+ * depends on them fails visibly anyway.
  */
 import { TXN_OPERATIONS_MAX } from '../../kv/operation.ts';
 import { LIMITS } from '../../net/protocol.ts';

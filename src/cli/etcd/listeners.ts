@@ -41,8 +41,8 @@ export function readListeners(args: Args): TestServerOptions['listen'] {
 }
 
 /**
- * Returns the client URLs to advertise. An empty list means that each client is told the address that it has dialled. That is not
- * possible on a Unix socket, so in that case the listen URLs are advertised.
+ * Returns the client URLs to advertise. An empty list means that each client is told the address that it has dialled.
+ * That is not possible on a Unix socket, so in that case the listen URLs are advertised.
  */
 export function readAdvertisedUrls(args: Args): readonly string[] {
   if (readUrls(args, 'advertise-client-urls').length > 0) return args.list('advertise-client-urls');
@@ -64,8 +64,8 @@ function readUrls(args: Args, flag: string): readonly Url[] {
 }
 
 /**
- * Expands the URLs and removes duplicates, so that there is one URL for each socket. For example, `localhost` and `127.0.0.1` may
- * both be given, and name the same socket.
+ * Expands the URLs and removes duplicates, so that there is one URL for each socket. For example, `localhost` and
+ * `127.0.0.1` may both be given, and name the same socket.
  */
 function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
   const sockets = new Map<string, Url>();
@@ -80,7 +80,10 @@ function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
   return [...sockets.values()];
 }
 
-/** As in etcd, `--trusted-ca-file` alone already requires client certificates, and files take precedence over `--auto-tls`. */
+/**
+ * As in etcd, `--trusted-ca-file` alone already requires client certificates, and files take precedence over
+ * `--auto-tls`.
+ */
 function readTls(args: Args): Certificates {
   const files = {
     ca: args.text('trusted-ca-file'),

@@ -51,7 +51,9 @@ export async function run(argv: readonly string[], context: Context): Promise<nu
   }
 }
 
-/** Formats the output of `--version` as etcd does. Test fixtures parse the first line, and some expect all four lines. */
+/**
+ * Formats the output of `--version` as etcd does. Test fixtures parse the first line, and some expect all four lines.
+ */
 function formatVersion(): string {
   const platform = `${process.platform}/${process.arch === 'x64' ? 'amd64' : process.arch}`;
   return `etcd Version: ${ETCD_VERSION}\nGit SHA: oxide-kv-${VERSION}\nGo Version: none\nGo OS/Arch: ${platform}\n`;

@@ -1,6 +1,6 @@
 /**
- * Generates a self-signed certificate for `--auto-tls`. Node.js can sign but has no X.509 encoder, so this file writes the DER
- * encoding of RFC 5280, §4.1.
+ * Generates a self-signed certificate for `--auto-tls`. Node.js can sign but has no X.509 encoder, so this file writes
+ * the DER encoding of RFC 5280, §4.1.
  */
 import { X509Certificate, generateKeyPairSync, sign } from 'node:crypto';
 import type { Certificates } from '../../net/tls.ts';
@@ -16,7 +16,10 @@ const DER_TAG = {
 };
 const OID = { commonName: '550403', ecdsaWithSha256: '2a8648ce3d040302' };
 
-/** Returns a new key and its certificate. No authority has signed the certificate, so clients must skip verification, as with etcd. */
+/**
+ * Returns a new key and its certificate. No authority has signed the certificate, so clients must skip verification, as
+ * with etcd.
+ */
 export function generateCertificate(): Certificates {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const algorithm = encodeDer(DER_TAG.sequence, encodeDer(DER_TAG.oid, Buffer.from(OID.ecdsaWithSha256, 'hex')));

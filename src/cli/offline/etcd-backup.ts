@@ -1,7 +1,7 @@
 /**
  * Reads a backup that `snapshot save` has written, either from this store or from etcd. The file is a bbolt database
- * (storage/bolt-file.ts), followed by its SHA-256 checksum. etcd's own database file, `member/snap/db`, has the same format but
- * no checksum. A restore needs only the newest version of each key.
+ * (storage/bolt-file.ts), followed by its SHA-256 checksum. etcd's own database file, `member/snap/db`, has the same
+ * format but no checksum. A restore needs only the newest version of each key.
  */
 // oxlint-disable-next-line no-restricted-imports -- only SHA-256 is used, which is deterministic
 import { createHash } from 'node:crypto';
@@ -18,8 +18,8 @@ const CHUNK_BYTES = 1_048_576;
 const SHA256_BYTES = 32;
 const RECORDS_PER_PROGRESS_REPORT = 2000;
 /**
- * A bbolt database always has a multiple of this size, so a file of any other size has a SHA-256 checksum appended. etcd detects
- * the checksum in the same way.
+ * A bbolt database always has a multiple of this size, so a file of any other size has a SHA-256 checksum appended.
+ * etcd detects the checksum in the same way.
  */
 const SECTOR_BYTES = 512;
 /** With a higher revision, a restored store could soon exceed `Number.MAX_SAFE_INTEGER`. */
@@ -61,7 +61,9 @@ export interface VerifiedBackup {
   readonly leases: ReadonlyMap<bigint, SavedLease>;
   /** Set if the file is from an etcd with authentication enabled. This store has no users or roles. */
   readonly hadUsers?: true;
-  /** Set if the file is the raw database of an etcd, which has no SHA-256, so that only its structure could be checked. */
+  /**
+   * Set if the file is the raw database of an etcd, which has no SHA-256, so that only its structure could be checked.
+   */
   readonly lacksChecksum?: true;
   /** Reads the version of a key from the file. */
   readVersion(location: KeyLocation): Version;
@@ -101,15 +103,15 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
     if (version > 0) keys.set(key, { revision, offset: record.offset, bytes: record.value.length, lease });
     if (recordCount % RECORDS_PER_PROGRESS_REPORT === 0) yield { file: path, bytes: 0 };
   }
-  // A key whose lease is missing is tolerated if the checksum is valid: the key then expires right after the restore. In a file
-  // without a checksum, a missing lease more likely means damage, so the file is rejected.
+  // A key whose lease is missing is tolerated if the checksum is valid: the key then expires right after the restore.
+  // In a file without a checksum, a missing lease more likely means damage, so the file is rejected.
   for (const { lease, offset } of lacksChecksum ? keys.values() : []) {
     if (lease !== 0n && !leases.has(lease)) {
       throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
     }
   }
-  // If the newest changes were deletions, a compaction may have removed their records. The store's revision is then the compacted
-  // revision.
+  // If the newest changes were deletions, a compaction may have removed their records. The store's revision is then the
+  // compacted revision.
   for (const record of reader.readBucket('meta')) {
     if (toLatin1(record.key) === 'finishedCompactRev') {
       revision = Math.max(revision, parseRecord(parseCompactedRevision, record, path));
@@ -171,7 +173,10 @@ function readVersion(file: ReadableFile, { revision, offset, bytes }: KeyLocatio
   return decodeVersionRow({ key: encodeRevisionKey(revision, 0), value: file.read(offset, bytes) });
 }
 
-/** Parses a record of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints leases. */
+/**
+ * Parses a record of the bucket `lease`. etcd stores the remaining time of a lease only if its leader checkpoints
+ * leases.
+ */
 function parseLease(record: LocatedKeyValue): SavedLease {
   const { id, ttlSeconds, remainingSeconds } = decodeLeaseRow(record);
   if (id === 0n || !equalBytes(record.key, encodeBigEndian(id))) {

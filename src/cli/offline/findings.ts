@@ -1,5 +1,6 @@
 /**
- * Collects the problems found in a data directory, so that the inspection can continue after the first one and report them all.
+ * Collects the problems found in a data directory, so that the inspection can continue after the first one and report
+ * them all.
  */
 import { CorruptionError, StorageError } from '../../lib/errors.ts';
 import type { Finding } from './report.ts';
@@ -13,8 +14,8 @@ export class Findings {
   }
 
   /**
-   * Returns the result of `read`. If the data are damaged or unreadable, adds a finding and returns undefined. Rethrows other
-   * errors.
+   * Returns the result of `read`. If the data are damaged or unreadable, adds a finding and returns undefined. Rethrows
+   * other errors.
    */
   tryRead<T>(file: string, read: () => T): T | undefined {
     try {

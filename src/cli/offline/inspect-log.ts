@@ -1,6 +1,6 @@
 /**
- * Reads the write-ahead log of a data directory without changing it. Unlike recovery it continues after damage, so that all damage is
- * reported.
+ * Reads the write-ahead log of a data directory without changing it. Unlike recovery it continues after damage, so that
+ * all damage is reported.
  */
 import { at } from '../../lib/assert.ts';
 import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } from '../../node/log-replay.ts';
@@ -21,8 +21,8 @@ interface ReadState {
   readonly segments: SegmentReport[];
   readonly replay: ReplayedLog;
   /**
-   * Whether the replay has stopped at an invalid record. Only the first such record is reported, because later records cannot be
-   * replayed without it.
+   * Whether the replay has stopped at an invalid record. Only the first such record is reported, because later records
+   * cannot be replayed without it.
    */
   isReplayStopped: boolean;
   hasRecords: boolean;
@@ -97,8 +97,8 @@ function decodeEntries({ type, payload }: WalRecord): readonly Entry[] {
 }
 
 /**
- * Returns the range of indexes and terms. The indexes need not be ascending, because a new leader may replace uncommitted
- * entries.
+ * Returns the range of indexes and terms. The indexes need not be ascending, because a new leader may replace
+ * uncommitted entries.
  */
 function computeEntryRange(entries: readonly Entry[]): EntryRange {
   const [first] = entries;

@@ -64,7 +64,8 @@ export function* inspectSnapshots(
 }
 
 /**
- * Reads a file in the format of snapshot-file.ts. If the file cannot be read at all, adds a finding and returns undefined.
+ * Reads a file in the format of snapshot-file.ts. If the file cannot be read at all, adds a finding and returns
+ * undefined.
  *
  * @param options.index the index in the file's name, if the name has one
  */

@@ -32,7 +32,8 @@ export function* inspectTree(
 ): Generator<ReadProgress, TreeContents | undefined> {
   const { findings } = options;
   const root = `${directory}/lsm`;
-  // `readManifest` deletes the files that an interrupted first start left behind. The overlay keeps those deletions off the disk.
+  // `readManifest` deletes the files that an interrupted first start left behind. The overlay keeps those deletions off
+  // the disk.
   const overlay = new OverlayFileSystem(fs);
   const foundManifest = findings.tryRead('lsm', () => readManifest({ fs: overlay, directory: root }));
   if (foundManifest === undefined) return undefined;
@@ -126,8 +127,8 @@ function describeLevel(level: number, tables: readonly LevelTable[]): LevelRepor
 }
 
 /**
- * Lists the files that the manifest does not refer to. The next start removes them, unless they belong to a partly received
- * checkpoint whose transfer can be resumed.
+ * Lists the files that the manifest does not refer to. The next start removes them, unless they belong to a partly
+ * received checkpoint whose transfer can be resumed.
  */
 function listLeftovers(
   fs: FileSystem,

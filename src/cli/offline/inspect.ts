@@ -1,6 +1,7 @@
 /**
- * Reports the contents of a node's data directory, file by file, without taking a lock or changing a byte. It also works while a
- * node runs on the directory. In that case, only data that were already durable are certain to be in the report.
+ * Reports the contents of a node's data directory, file by file, without taking a lock or changing a byte. It also
+ * works while a node runs on the directory. In that case, only data that were already durable are certain to be in the
+ * report.
  */
 import { type Config, decodeConfig, describeConfig } from '../../raft/membership.ts';
 import { readIdentity } from '../../storage/data-directory.ts';
@@ -21,15 +22,15 @@ interface InspectOptions {
   readonly fs?: FileSystem;
   readonly path: string;
   /**
-   * Whether to read and check every byte. Otherwise only the log, the small files and the metadata of the other files are
-   * checked.
+   * Whether to read and check every byte. Otherwise only the log, the small files and the metadata of the other files
+   * are checked.
    */
   readonly verify: boolean;
 }
 
 /**
- * Lists the data directories at `path`: either `path` itself if it is a node's directory, or the directory of each node if it is
- * a cluster's.
+ * Lists the data directories at `path`: either `path` itself if it is a node's directory, or the directory of each node
+ * if it is a cluster's.
  */
 export function listNodeDirectories(path: string, fs: FileSystem = new NodeFileSystem()): readonly string[] {
   if (fs.exists(`${path}/node.json`)) return [path];
@@ -53,8 +54,8 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const { fs = new NodeFileSystem(), path, verify } = options;
   const findings = new Findings();
   const identity = findings.tryRead('node.json', () => readIdentity(fs, path));
-  // An unreadable `node.json` may belong to another format. Findings in the log are then ignored, because unknown records
-  // would look like damage.
+  // An unreadable `node.json` may belong to another format. Findings in the log are then ignored, because unknown
+  // records would look like damage.
   const isUnsupported = findings.list.some(({ kind }) => kind === 'unreadable');
   const peers = findings.tryRead('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readChecksummedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
@@ -123,8 +124,8 @@ function findMembers(
 }
 
 /**
- * Counts the files and bytes in a directory. Files that cannot be opened are skipped, because they are reported when they are
- * inspected.
+ * Counts the files and bytes in a directory. Files that cannot be opened are skipped, because they are reported when
+ * they are inspected.
  */
 function measureDirectory(fs: FileSystem, directory: string): { readonly files: number; readonly bytes: number } {
   const ignoredFindings = new Findings();

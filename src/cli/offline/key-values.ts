@@ -1,7 +1,7 @@
 /**
- * Reads the keys in a data directory without starting a node, by applying all log entries to the newest checkpoint. The last
- * entries are applied even if they are not known to be committed, because a client may have received an acknowledgement for them.
- * An overlay file system ensures that nothing is written.
+ * Reads the keys in a data directory without starting a node, by applying all log entries to the newest checkpoint. The
+ * last entries are applied even if they are not known to be committed, because a client may have received an
+ * acknowledgement for them. An overlay file system ensures that nothing is written.
  */
 import { getPrefixEnd } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
@@ -19,7 +19,8 @@ interface StoredKeyValues {
   /** The index of the last applied entry. A running cluster may have committed more. */
   readonly index: number;
   /**
-   * The highest index that is known to be committed. Later entries were applied, too, but the cluster may have discarded them.
+   * The highest index that is known to be committed. Later entries were applied, too, but the cluster may have
+   * discarded them.
    */
   readonly commitIndex: number;
   readonly revision: number;

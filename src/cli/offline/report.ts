@@ -6,7 +6,10 @@ import type { EngineKind } from '../../storage/version-engine.ts';
 export interface Finding {
   /** The file or directory, relative to the data directory. */
   readonly file: string;
-  /** `damaged` means that the contents are corrupt. `unreadable` means a newer format, an unexpected file, or a system error. */
+  /**
+   * `damaged` means that the contents are corrupt. `unreadable` means a newer format, an unexpected file, or a system
+   * error.
+   */
   readonly kind: 'damaged' | 'unreadable';
   readonly message: string;
 }
@@ -98,7 +101,10 @@ export interface NodeReport {
   readonly findings: readonly Finding[];
 }
 
-/** A progress report. `file` is the file that is being read, and `bytes` is the number of bytes read since the last report. */
+/**
+ * A progress report. `file` is the file that is being read, and `bytes` is the number of bytes read since the last
+ * report.
+ */
 export interface ReadProgress {
   readonly file: string;
   readonly bytes: number;

@@ -1,7 +1,7 @@
 /**
- * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position, with no log
- * before it. The nodes therefore agree as if a leader had sent them the checkpoint, and they elect a leader that continues from
- * there.
+ * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position,
+ * with no log before it. The nodes therefore agree as if a leader had sent them the checkpoint, and they elect a leader
+ * that continues from there.
  */
 import { assert } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
@@ -25,21 +25,21 @@ const KEYS_PER_PROGRESS_REPORT = 500;
 /** The time from which {@link computeRestoreRevision} counts revisions: 2025-01-01T00:00:00Z. */
 const REVISION_EPOCH_MS = 1_735_689_600_000;
 /**
- * The first revision of a restored store is computed from the time of the restore, at a rate of 100,000 revisions a second. No
- * store sustains that many writes. At this rate, the revisions reach 10^14 in the year 2056.
+ * The first revision of a restored store is computed from the time of the restore, at a rate of 100,000 revisions a
+ * second. No store sustains that many writes. At this rate, the revisions reach 10^14 in the year 2056.
  */
 const REVISIONS_PER_MS = 100;
 /**
- * The number of revisions to skip if the backup's revision is higher than the one computed from the time. It normally exceeds the
- * number of writes that the old store has made since the backup.
+ * The number of revisions to skip if the backup's revision is higher than the one computed from the time. It normally
+ * exceeds the number of writes that the old store has made since the backup.
  */
 const REVISION_BUMP = 1_000_000_000;
 
 /**
- * Derives the first revision of a restored store from the time of the restore. The result grows faster with time than the
- * revision of any running store, so it is above all earlier revisions, including those of earlier restores. As a result, the
- * fencing tokens of locks keep increasing, and a watch that resumes from a revision of the old store is rejected. The revision
- * has at most 14 digits, because Lua clients round longer numbers.
+ * Derives the first revision of a restored store from the time of the restore. The result grows faster with time than
+ * the revision of any running store, so it is above all earlier revisions, including those of earlier restores. As a
+ * result, the fencing tokens of locks keep increasing, and a watch that resumes from a revision of the old store is
+ * rejected. The revision has at most 14 digits, because Lua clients round longer numbers.
  *
  * @param backupRevision the revision of the backup
  * @param epochMs the time of the restore
@@ -47,8 +47,9 @@ const REVISION_BUMP = 1_000_000_000;
 export function computeRestoreRevision(backupRevision: number, epochMs: number): number {
   const elapsedMs = Math.max(0, epochMs - REVISION_EPOCH_MS);
   const clockRevision = elapsedMs * REVISIONS_PER_MS;
-  // The backup's revision is higher than `clockRevision` if the clock is wrong, or if the backup comes from an etcd whose
-  // revision was bumped. `elapsedMs` is added even then, so that a later restore of the same file begins at a higher revision.
+  // The backup's revision is higher than `clockRevision` if the clock is wrong, or if the backup comes from an etcd
+  // whose revision was bumped. `elapsedMs` is added even then, so that a later restore of the same file begins at a
+  // higher revision.
   return clockRevision > backupRevision ? clockRevision : backupRevision + REVISION_BUMP + elapsedMs;
 }
 
@@ -76,8 +77,8 @@ export class BackupRestorer {
   #backup: VerifiedBackup | undefined;
 
   /**
-   * @param bytes the contents of the backup, if the caller has already read them because `path` can be read only once, like a
-   * pipe
+   * @param bytes the contents of the backup, if the caller has already read them because `path` can be read only once,
+   *   like a pipe
    * @throws StorageError if the file cannot be opened
    */
   constructor(path: string, fs: FileSystem = new NodeFileSystem(), bytes?: Uint8Array) {
@@ -202,8 +203,8 @@ class RestoredStateBuilder {
   }
 
   /**
-   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time to live. A lease that is missing from
-   * the backup was revoked while the backup was being saved, so it expires at once.
+   * Builds the lines of the state machine's checkpoint. Leases keep their remaining time to live. A lease that is
+   * missing from the backup was revoked while the backup was being saved, so it expires at once.
    */
   buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#backup;

@@ -127,9 +127,9 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
 /**
  * Builds the call for a query.
  *
- * A query for the current revision is sent as an empty transaction, which needs no permission on any key. A member that lags
- * behind may return a slightly old revision for it. A watch that starts at that revision may therefore report a few changes that
- * were made just before the watch began.
+ * A query for the current revision is sent as an empty transaction, which needs no permission on any key. A member that
+ * lags behind may return a slightly old revision for it. A watch that starts at that revision may therefore report a
+ * few changes that were made just before the watch began.
  *
  * @param keysMax limits the keys in a page, since etcd cannot limit a page by bytes
  * @throws OxideError `bad_request` if the query cannot be sent to etcd

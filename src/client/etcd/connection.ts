@@ -85,8 +85,8 @@ export class EtcdConnection implements NodeConnection {
   }
 
   /**
-   * Adds a hint to a timeout error that occurs during the handshake. etcd does not respond until it has elected its first leader,
-   * so the likely cause is that it has no quorum.
+   * Adds a hint to a timeout error that occurs during the handshake. etcd does not respond until it has elected its
+   * first leader, so the likely cause is that it has no quorum.
    */
   #addQuorumHint(reason: Error): Error {
     if (!(reason instanceof ResponseTimeoutError) || this.#requests !== undefined) return reason;
@@ -104,7 +104,9 @@ export class EtcdConnection implements NodeConnection {
     this.#watches.endAll(this.#watchError);
   }
 
-  /** Authenticates, and checks that the member belongs to the expected cluster. No other request is sent before that. */
+  /**
+   * Authenticates, and checks that the member belongs to the expected cluster. No other request is sent before that.
+   */
   async #performHandshake(calls: EtcdCalls): Promise<void> {
     const tokenResult = await calls.renewToken();
     if (tokenResult.kind === 'failed' && isLoginRejected(tokenResult)) {

@@ -16,8 +16,8 @@ interface KnownError {
 }
 
 /**
- * The errors that are recognized by their message, because their gRPC code is too general. A call that fails with one of them had
- * no effect.
+ * The errors that are recognized by their message, because their gRPC code is too general. A call that fails with one
+ * of them had no effect.
  */
 const KNOWN_ERRORS: ReadonlyMap<string, KnownError> = new Map([
   [
@@ -65,7 +65,11 @@ const PERMANENT_CODES: ReadonlySet<number> = new Set(
   ].map(({ grpc }) => grpc),
 );
 
-/** Translates the error of a call. @param isRead whether the call has no side effects, so that it can always be retried */
+/**
+ * Translates the error of a call.
+ *
+ * @param isRead whether the call has no side effects, so that it can always be retried
+ */
 export function translateFailure({ code, message }: CallFailure, isRead: boolean): RejectionReason | ErrorReply {
   const reason = REASONS_BY_MESSAGE.get(message);
   if (reason !== undefined) return reason;

@@ -1,7 +1,7 @@
 /**
- * Implements keys with a time to live on etcd, where a lease must be granted before a key can be attached to it. Each key gets
- * its own lease. When a key gets a new lease, its old lease is revoked. Otherwise the old lease would remain until it expires,
- * and a key that is set often would leave thousands of leases behind.
+ * Implements keys with a time to live on etcd, where a lease must be granted before a key can be attached to it. Each
+ * key gets its own lease. When a key gets a new lease, its old lease is revoked. Otherwise the old lease would remain
+ * until it expires, and a key that is set often would leave thousands of leases behind.
  */
 import {
   type LeaseGrant,
@@ -13,8 +13,8 @@ import {
 } from '../../kv/operation.ts';
 
 /**
- * The upper 32 bits of the lease ids that this client chooses. The client never revokes a lease without this prefix, because the
- * program that granted that lease may still need it.
+ * The upper 32 bits of the lease ids that this client chooses. The client never revokes a lease without this prefix,
+ * because the program that granted that lease may still need it.
  */
 const OWN_LEASE_PREFIX = 0x4f78_4b56n;
 
@@ -29,7 +29,10 @@ interface LeasedWrite<O> {
   readonly operation: O;
 }
 
-/** Assigns a new lease to each key that has a time to live. The time is rounded up, because etcd's TTLs are whole seconds. */
+/**
+ * Assigns a new lease to each key that has a time to live. The time is rounded up, because etcd's TTLs are whole
+ * seconds.
+ */
 export function assignLeases<O extends Operation | TxnStep>(operation: O): LeasedWrite<O> {
   if (operation.kind === 'txn') {
     const [success, failure] = [operation.success.map(assignLeases), operation.failure.map(assignLeases)];
@@ -50,7 +53,10 @@ export function assignLeases<O extends Operation | TxnStep>(operation: O): Lease
   return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
 }
 
-/** Lists the leases that a write leaves unused: those granted for branches that did not run, and the keys' previous leases. */
+/**
+ * Lists the leases that a write leaves unused: those granted for branches that did not run, and the keys' previous
+ * leases.
+ */
 export function findUnusedLeases(
   { grants, operation }: LeasedWrite<Operation>,
   result: OperationResult,

@@ -12,7 +12,8 @@ import type { NodeResponse, AttemptOutcome } from '../transport.ts';
 import type { StatusDocument } from '../status-document.ts';
 
 /**
- * The largest page, in keys. etcd does not limit the bytes of a page, so the client asks for fewer keys when values are large.
+ * The largest page, in keys. etcd does not limit the bytes of a page, so the client asks for fewer keys when values are
+ * large.
  */
 const PAGE_KEYS_MAX = 1024;
 

@@ -4,8 +4,8 @@ import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts
 import type { StatusDocument } from '../status-document.ts';
 
 /**
- * Converts the responses of the MemberList and Status calls. etcd's 64-bit member ids do not fit into a JavaScript number, so the
- * members are numbered from 1 in the order of `etcdctl member list`.
+ * Converts the responses of the MemberList and Status calls. etcd's 64-bit member ids do not fit into a JavaScript
+ * number, so the members are numbered from 1 in the order of `etcdctl member list`.
  */
 export function convertEtcdStatus(
   { members }: TypeOf<typeof MembersResponse>,

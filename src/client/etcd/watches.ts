@@ -1,7 +1,7 @@
 /**
- * Multiplexes all watches on one etcd member over a single stream. A slow listener does not delay the others, because its changes
- * are buffered here. When the buffer is full, the watch is cancelled at the member, and reopened once the listener has drained
- * the buffer.
+ * Multiplexes all watches on one etcd member over a single stream. A slow listener does not delay the others, because
+ * its changes are buffered here. When the buffer is full, the watch is cancelled at the member, and reopened once the
+ * listener has drained the buffer.
  */
 import { type Change, type HistoryPosition, NEWEST_REVISION_QUERY } from '../../kv/operation.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -22,8 +22,8 @@ const PERMISSION_DENIED_TEXT = 'permission denied';
 /** The size of the buffer for one listener. */
 const BUFFER_BYTES_MAX = 1_048_576;
 /**
- * The size limit of a response. etcd splits long responses into fragments of 1.5 MB plus one change, unless its limits were
- * raised.
+ * The size limit of a response. etcd splits long responses into fragments of 1.5 MB plus one change, unless its limits
+ * were raised.
  */
 const RESPONSE_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
 
@@ -36,14 +36,14 @@ class WatchState {
   /** The watch id on the stream, or 0 while the watch is not open at the member. */
   id = 0;
   /**
-   * The position from which the watch resumes when it is reopened. All revisions up to `after` have been received, plus the first
-   * `skip` changes of the next revision. It is undefined until the member has reported the start revision.
+   * The position from which the watch resumes when it is reopened. All revisions up to `after` have been received, plus
+   * the first `skip` changes of the next revision. It is undefined until the member has reported the start revision.
    */
   resumePosition: WatchPosition | undefined;
   /**
-   * The position up to which the member has sent changes since the watch was last opened. A watch can only be opened at the start
-   * of a revision, so this may lag behind {@link resumePosition}. Changes between the two positions are duplicates, and are
-   * skipped.
+   * The position up to which the member has sent changes since the watch was last opened. A watch can only be opened at
+   * the start of a revision, so this may lag behind {@link resumePosition}. Changes between the two positions are
+   * duplicates, and are skipped.
    */
   streamPosition: WatchPosition = { after: 0, skip: 0 };
   /** Whether the listener has received the event that reports the start of the watch. */
@@ -197,8 +197,9 @@ export class EtcdWatches {
   }
 
   /**
-   * Handles a "permission denied" error. The member checks a new watch against the token with which the stream was opened, so the
-   * real cause may be that this token has expired. A unary call is made to find out, because such a call renews an expired token.
+   * Handles a "permission denied" error. The member checks a new watch against the token with which the stream was
+   * opened, so the real cause may be that this token has expired. A unary call is made to find out, because such a call
+   * renews an expired token.
    */
   async #handlePermissionDenied(watch: WatchState, cancelEvent: WatchEvent): Promise<void> {
     const calls = this.#getCalls();
@@ -218,8 +219,8 @@ export class EtcdWatches {
       );
       watch.bufferedBytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
-    // Unless the response is a fragment, it completes the revision of its last event. A response without events is a progress
-    // notification, and only then does the revision in the header say how far the watch has come.
+    // Unless the response is a fragment, it completes the revision of its last event. A response without events is a
+    // progress notification, and only then does the revision in the header say how far the watch has come.
     const { after } = watch.streamPosition;
     if (!fragment) watch.streamPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
     if (isBefore(watch.resumePosition, watch.streamPosition)) watch.resumePosition = watch.streamPosition;

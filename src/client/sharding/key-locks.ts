@@ -1,10 +1,10 @@
 /**
- * The key locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same shard. The
- * value of the lock is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
+ * The key locks of two-phase commit (two-phase.ts). The lock on the key `bob` is the key `\0lock\0bob` on the same
+ * shard. The value of the lock is a readable line of JSON, followed by the new value of `bob`, which may be any bytes.
  *
- * The time to live of a new value starts when the key is locked, not when a client applies the write. Until then, the lease is
- * attached to a "lease holder", the key `\0time\0bob`. Applying the write attaches the lease to `bob`. If the lease has expired
- * by then, `bob` is deleted.
+ * The time to live of a new value starts when the key is locked, not when a client applies the write. Until then, the
+ * lease is attached to a "lease holder", the key `\0time\0bob`. Applying the write attaches the lease to `bob`. If the
+ * lease has expired by then, `bob` is deleted.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { toLatin1, getPrefixEnd } from '../../lib/bytes.ts';
@@ -36,16 +36,24 @@ import {
 import { LOCK_PREFIX, LEASE_HOLDER_PREFIX } from './reserved-keys.ts';
 import type { ReadWriteSet } from '../transaction.ts';
 
-/** Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators. */
+/**
+ * Identifies a transaction. A coordinator runs one transaction at a time, so a busy client has several coordinators.
+ */
 export interface TransactionId {
   readonly coordinator: string;
   /** The sequence number among the coordinator's transactions. Numbers start at 1, and are never reused. */
   readonly number: number;
-  /** The coordinator's home shard, which stores the record that says whether the transaction has committed (see two-phase.ts). */
+  /**
+   * The coordinator's home shard, which stores the record that says whether the transaction has committed (see
+   * two-phase.ts).
+   */
   readonly home: number;
 }
 
-/** Validates the JSON header in the first line of a lock. The field names are stored on the shards, so they must not change. */
+/**
+ * Validates the JSON header in the first line of a lock. The field names are stored on the shards, so they must not
+ * change.
+ */
 const validateLockHeader = expectFields({
   coordinator: expectText(),
   number: expectNatural(1),
@@ -118,8 +126,8 @@ export function parseLocks(shard: number, keyValues: readonly KeyValue[]): reado
 /**
  * Builds the transaction that releases a lock, unless the lock is already gone.
  *
- * @param leaseHolders undefined to roll back the lock's write. To apply the write, pass the lease holders that have not expired
- * (see {@link buildLeaseHolderPuts})
+ * @param leaseHolders undefined to roll back the lock's write. To apply the write, pass the lease holders that have not
+ *   expired (see {@link buildLeaseHolderPuts})
  */
 export function buildReleaseTxn(lock: Lock, leaseHolders: readonly KeyValue[] | undefined): Txn {
   const leaseHolderDeletes = lock.hasTtl ? [createDelete(LEASE_HOLDER_PREFIX + lock.key)] : [];

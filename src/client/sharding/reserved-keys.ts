@@ -1,17 +1,21 @@
 /**
- * The reserved keys with which clients combine several clusters into one sharded store. Reserved keys begin with a zero byte. In
- * a sharded store, user keys must therefore not begin with one; in a cluster that is not a shard, they may.
+ * The reserved keys with which clients combine several clusters into one sharded store. Reserved keys begin with a zero
+ * byte. In a sharded store, user keys must therefore not begin with one; in a cluster that is not a shard, they may.
  */
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LIMITS } from '../../net/protocol.ts';
 
 /**
- * The prefix of the shard marker, which is the key that identifies a cluster as a shard and holds its number (see shard-ids.ts).
+ * The prefix of the shard marker, which is the key that identifies a cluster as a shard and holds its number (see
+ * shard-ids.ts).
  */
 export const SHARD_MARKER_PREFIX = '\0shard\0';
 /** The prefix of a lock (see key-locks.ts). */
 export const LOCK_PREFIX = '\0lock\0';
-/** The prefix of a lease holder, which keeps the lease of a locked key until the key's write is applied (see key-locks.ts). */
+/**
+ * The prefix of a lease holder, which keeps the lease of a locked key until the key's write is applied (see
+ * key-locks.ts).
+ */
 export const LEASE_HOLDER_PREFIX = '\0time\0';
 /** The prefix of a coordinator's record (see two-phase.ts). */
 export const COORDINATOR_RECORD_PREFIX = '\0coordinator\0';

@@ -1,13 +1,14 @@
 /**
- * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients may list
- * the clusters in any order, and a wrong cluster is rejected. The key and its value are called the shard marker. For shard 417:
+ * Marks a cluster as a shard. Each cluster stores its own shard number and the numbers of all shards, so that clients
+ * may list the clusters in any order, and a wrong cluster is rejected. The key and its value are called the shard
+ * marker. For shard 417:
  *
  * ```text
  * \0shard\0417   417 2903 8871
  * ```
  *
- * The first transaction across the clusters (two-phase.ts) writes the list of numbers atomically. The list never changes
- * afterwards, so while some clusters are down, the others know which shards are missing.
+ * The first transaction across the clusters (two-phase.ts) writes the list of numbers atomically. The list never
+ * changes afterwards, so while some clusters are down, the others know which shards are missing.
  */
 import { at } from '../../lib/assert.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
@@ -41,11 +42,11 @@ interface ShardMarker {
 const MARKER_QUERY = createRangeQuery(createPrefixRange(SHARD_MARKER_PREFIX));
 
 /**
- * Returns a map from shard number to cluster, in ascending order of the numbers. An unreachable cluster is represented by its
- * error. New clusters are marked as shards.
+ * Returns a map from shard number to cluster, in ascending order of the numbers. An unreachable cluster is represented
+ * by its error. New clusters are marked as shards.
  *
- * @throws OxideError `bad_request` if the clusters are not the shards of one store. If a cluster is unreachable and the markers of
- * the other clusters do not match `clusters`, the unreachable cluster's error is thrown instead
+ * @throws OxideError `bad_request` if the clusters are not the shards of one store. If a cluster is unreachable and the
+ *   markers of the other clusters do not match `clusters`, the unreachable cluster's error is thrown instead
  */
 export async function discoverShards<T extends ShardConnection>(
   clusters: readonly T[],
@@ -66,8 +67,8 @@ export async function discoverShards<T extends ShardConnection>(
     await twoPhaseCommit.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));
     return shards;
   } catch (error) {
-    // The list of clusters may be wrong. If a client crashed while it used the same wrong list, it may have left locks behind.
-    // They are cleaned up now, because a client with the right list could not resolve them.
+    // The list of clusters may be wrong. If a client crashed while it used the same wrong list, it may have left locks
+    // behind. They are cleaned up now, because a client with the right list could not resolve them.
     await twoPhaseCommit.sweep().catch(ignoreExpectedError);
     throw error;
   } finally {
@@ -76,8 +77,8 @@ export async function discoverShards<T extends ShardConnection>(
 }
 
 /**
- * Maps shard numbers to clusters, using only the markers of the reachable clusters. If the markers do not match `clusters`, this
- * throws the first failure, because the mismatch cannot be diagnosed without all clusters.
+ * Maps shard numbers to clusters, using only the markers of the reachable clusters. If the markers do not match
+ * `clusters`, this throws the first failure, because the mismatch cannot be diagnosed without all clusters.
  */
 function inferShardsFromMarkers<T>(
   clusters: readonly T[],
@@ -119,7 +120,11 @@ async function readMarker(cluster: ShardConnection): Promise<ShardMarker | Oxide
   }
 }
 
-/** Assigns a shard number to an empty cluster. @param clusterIndex the cluster's index in the user's list, for error messages */
+/**
+ * Assigns a shard number to an empty cluster.
+ *
+ * @param clusterIndex the cluster's index in the user's list, for error messages
+ */
 async function assignShardNumber(cluster: ShardConnection, clusterIndex: number): Promise<number> {
   const marker = createPut(`${SHARD_MARKER_PREFIX}${String(crypto.getRandomValues(new Uint32Array(1))[0])}`, '');
   const txn = {

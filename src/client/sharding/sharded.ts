@@ -1,4 +1,7 @@
-/** A client for several clusters, called shards. Each key is on one shard, and transactions may span shards (two-phase.ts). */
+/**
+ * A client for several clusters, called shards. Each key is on one shard, and transactions may span shards
+ * (two-phase.ts).
+ */
 import type {
   KeyChange,
   ClusterClient,
@@ -40,24 +43,29 @@ import { checkWatchOptions } from '../watch.ts';
 
 /** How often each client cleans up the key locks and coordinator records that dead clients have left behind. */
 const SWEEP_INTERVAL_MS = 300_000;
-/** How often a client with a watch looks for transactions that were committed, but whose writes have not been applied yet. */
+/**
+ * How often a client with a watch looks for transactions that were committed, but whose writes have not been applied
+ * yet.
+ */
 const APPLY_INTERVAL_MS = 1000;
 const CLOSE_TIMEOUT_MS = 1000;
 /** The text in the first pair of braces in a key determines its shard, like a hash tag in Redis Cluster. */
 const HASH_TAG_PATTERN = /^[^{]*\{([^}]+)\}/;
 
 /**
- * Combines the clients of several clusters into one sharded client. Closing the sharded client closes those clients too. While some clusters are down, the
- * keys on the remaining clusters stay available. Keys that contain the same `{tag}` are on the same shard.
+ * Combines the clients of several clusters into one sharded client. Closing the sharded client closes those clients
+ * too. While some clusters are down, the keys on the remaining clusters stay available. Keys that contain the same
+ * `{tag}` are on the same shard.
+ *
+ * @example
+ *   import { connect, sharded } from 'oxide-kv/client';
+ *
+ *   const client = sharded([await connect('10.0.0.1:9001'), await connect('10.0.0.2:9001')]);
+ *   await client.set('user/{42}/name', 'Ada');
  *
  * @param clients one for each cluster, in any order, from `cluster.client()` or `connect()`
- * @throws OxideError `bad_request` for fewer than two clients. The first request also fails with `bad_request` if the clusters
- * are neither empty nor the shards of one store
- * @example
- * import { connect, sharded } from 'oxide-kv/client';
- *
- * const client = sharded([await connect('10.0.0.1:9001'), await connect('10.0.0.2:9001')]);
- * await client.set('user/{42}/name', 'Ada');
+ * @throws OxideError `bad_request` for fewer than two clients. The first request also fails with `bad_request` if the
+ *   clusters are neither empty nor the shards of one store
  */
 export function sharded(clients: readonly ClusterClient[]): ClusterClient {
   const stores = checkStoreClients(clients);
@@ -80,8 +88,8 @@ class Shards {
   readonly clock: Clock;
   readonly twoPhaseCommit: TwoPhaseCommit;
   /**
-   * The client of each shard, in order of the shard numbers. The map is empty before `open()`. A shard that has not responded yet
-   * has a placeholder.
+   * The client of each shard, in order of the shard numbers. The map is empty before `open()`. A shard that has not
+   * responded yet has a placeholder.
    */
   readonly #clientsByShard: Map<number, StoreConnection> = new Map();
   /** The discovery of the shards that is in progress. All concurrent calls share it. */
@@ -106,8 +114,8 @@ class Shards {
   }
 
   /**
-   * Checks, before the first request, that the clusters are the shards of one store. Throws if a shard that holds keys of `range`
-   * is unreachable.
+   * Checks, before the first request, that the clusters are the shards of one store. Throws if a shard that holds keys
+   * of `range` is unreachable.
    */
   async open(range?: KeyRange): Promise<this> {
     if (this.#clientsByShard.size === 0) await this.#discover();
@@ -131,8 +139,8 @@ class Shards {
   }
 
   /**
-   * Creates the placeholder for an unreachable shard. A different cluster may later come up at that shard's address, so each
-   * request to the placeholder runs the discovery again.
+   * Creates the placeholder for an unreachable shard. A different cluster may later come up at that shard's address, so
+   * each request to the placeholder runs the discovery again.
    */
   #createPlaceholder(shard: number): StoreConnection {
     return {
@@ -148,9 +156,9 @@ class Shards {
   }
 
   /**
-   * Until `nextChange` settles, periodically rolls committed transactions forward, that is, applies their writes. A client that
-   * crashes after its commit decision leaves its new values stored in the key locks, where a watch does not see them until another
-   * client applies them. All watches share one timer.
+   * Until `nextChange` settles, periodically rolls committed transactions forward, that is, applies their writes. A
+   * client that crashes after its commit decision leaves its new values stored in the key locks, where a watch does not
+   * see them until another client applies them. All watches share one timer.
    */
   rollForwardWhileWaiting<T>(nextChange: Promise<T>): Promise<T> {
     this.#waitingWatchCount += 1;
@@ -203,8 +211,8 @@ class Shards {
 }
 
 /**
- * The lock (see `lock()`) that guards the writes of a fenced client. `token` is the fencing token, which is the mod revision of
- * the lock's key.
+ * The lock (see `lock()`) that guards the writes of a fenced client. `token` is the fencing token, which is the mod
+ * revision of the lock's key.
  */
 interface Fence {
   readonly key: string;
@@ -213,9 +221,11 @@ interface Fence {
 }
 
 /**
- * The methods of a sharded client that read and write keys. With a fence, writes take effect only while the lock is held.
+ * The methods of a sharded client that read and write keys. With a fence, writes take effect only while the lock is
+ * held.
  *
- * Arguments are validated and copied at the time of the call, so that a retry does not see later changes to the caller's buffers.
+ * Arguments are validated and copied at the time of the call, so that a retry does not see later changes to the
+ * caller's buffers.
  */
 class ShardedKeyClient implements FencedClient {
   readonly #shards: Shards;
@@ -326,8 +336,8 @@ class ShardedKeyClient implements FencedClient {
   }
 
   /**
-   * Starts one scan per shard (see {@link StoreClient.startScans}). First it applies the writes of committed transactions that
-   * still hold locks in the range.
+   * Starts one scan per shard (see {@link StoreClient.startScans}). First it applies the writes of committed
+   * transactions that still hold locks in the range.
    */
   async startScans(requestedRange: KeyRange, limit?: number): Promise<readonly StoreScan[]> {
     const range = excludeReservedKeys(requestedRange);

@@ -1,6 +1,7 @@
 /**
- * Two-phase commit over several clusters, called shards, which only need local transactions. The coordinator runs in a client. It
- * stores its decision in a key (the "record") on one shard (the "home shard"), so other clients can finish after a crash.
+ * Two-phase commit over several clusters, called shards, which only need local transactions. The coordinator runs in a
+ * client. It stores its decision in a key (the "record") on one shard (the "home shard"), so other clients can finish
+ * after a crash.
  *
  * ```text
  * \0coordinator\0carl   7 committed                                     the last decision of the coordinator "carl"
@@ -11,14 +12,15 @@
  * finish    on the locked shards, after the caller has its response: apply the new values and release the locks
  * ```
  *
- * While the record says 7, transaction 8 is undecided, and the old values are valid. Once it says "8 committed", the new
- * values are valid, and must be applied. If it says anything else or is missing, the locks must be rolled back. A client that
- * is blocked by a lock for too long may write "8 aborted" while the record says 7. Of the two competing writes, "8 aborted" and
- * "8 committed", only the one that reaches the home shard's log first takes effect.
+ * While the record says 7, transaction 8 is undecided, and the old values are valid. Once it says "8 committed", the
+ * new values are valid, and must be applied. If it says anything else or is missing, the locks must be rolled back. A
+ * client that is blocked by a lock for too long may write "8 aborted" while the record says 7. Of the two competing
+ * writes, "8 aborted" and "8 committed", only the one that reaches the home shard's log first takes effect.
  *
- * Why this is strictly serializable: at the moment of the decision every key that was read is unchanged, and every key that is
- * written is either written by the deciding log entry (on the home shard) or locked. A read before that moment sees the
- * old value, and a later read sees the new one, because a reader that finds a lock checks the record. No clocks are involved.
+ * Why this is strictly serializable: at the moment of the decision every key that was read is unchanged, and every key
+ * that is written is either written by the deciding log entry (on the home shard) or locked. A read before that moment
+ * sees the old value, and a later read sees the new one, because a reader that finds a lock checks the record. No
+ * clocks are involved.
  */
 import { at } from '../../lib/assert.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
@@ -71,7 +73,9 @@ import { KeyQueues } from '../key-queue.ts';
 /** If the lock of an undecided transaction blocks a client for this long, the client aborts that transaction. */
 const ABORT_AFTER_MS = 3000;
 const BACKOFF_MS_MAX = 64;
-/** The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction. */
+/**
+ * The limit on a transaction's keys per shard. Each key needs two compares, and a store accepts 128 in one transaction.
+ */
 const KEYS_PER_SHARD_MAX = 60;
 
 interface TwoPhaseOptions extends Omit<TransactOptions, 'queues'> {
@@ -96,8 +100,8 @@ interface ShardPart {
 }
 
 /**
- * `obsolete` means that the coordinator's record was deleted or describes a later transaction. If the transaction had committed,
- * all its locks would have been released before that. So any lock that still exists must be rolled back.
+ * `obsolete` means that the coordinator's record was deleted or describes a later transaction. If the transaction had
+ * committed, all its locks would have been released before that. So any lock that still exists must be rolled back.
  */
 type CommitState = 'undecided' | 'committed' | 'aborted' | 'obsolete';
 
@@ -132,8 +136,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Runs {@link runTransaction} across the shards. Each shard has its own revisions; the returned revision is from the shard of
-   * the first key that the transaction writes.
+   * Runs {@link runTransaction} across the shards. Each shard has its own revisions; the returned revision is from the
+   * shard of the first key that the transaction writes.
    */
   transact<T>(run: (transaction: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
     return runTransaction((attempt) => this.#createView(attempt), run, {
@@ -187,16 +191,16 @@ export class TwoPhaseCommit {
     const id = { ...coordinator, number: coordinator.number + 1 };
     const locks = await this.#prepare(parts.slice(0, -1), id, readWriteSet, attempt);
     const revision = await this.#decide(homePart, id, locks);
-    // The result is the revision of the transaction's first write. If that key is not on the home shard, the write is applied
-    // later, at a revision that is not known yet. In that case the revision of the key's lock is returned, which is a lower
-    // bound.
+    // The result is the revision of the transaction's first write. If that key is not on the home shard, the write is
+    // applied later, at a revision that is not known yet. In that case the revision of the key's lock is returned,
+    // which is a lower bound.
     const [firstKey] = readWriteSet.writes.keys();
     return locks.find(({ key }) => key === firstKey)?.lockRevision ?? revision;
   }
 
   /**
-   * The first phase locks the keys of these parts. If one shard fails to lock its keys, the locks on the other shards are rolled
-   * back and that shard's error is thrown.
+   * The first phase locks the keys of these parts. If one shard fails to lock its keys, the locks on the other shards
+   * are rolled back and that shard's error is thrown.
    */
   async #prepare(
     parts: readonly ShardPart[],
@@ -217,8 +221,8 @@ export class TwoPhaseCommit {
       const votes = await Promise.allSettled(group.map(lockPart));
       const rejectedVote = votes.find((vote) => vote.status === 'rejected');
       if (rejectedVote === undefined) continue;
-      // The coordinator's next transaction gets a new number, so that a delayed lock of this transaction is not mistaken for a
-      // lock of the next.
+      // The coordinator's next transaction gets a new number, so that a delayed lock of this transaction is not
+      // mistaken for a lock of the next.
       this.#idleCoordinators.push(id);
       await this.#rollBack(locks);
       rethrowAsUncommitted(rejectedVote.reason);
@@ -241,12 +245,13 @@ export class TwoPhaseCommit {
       const isResponseLost = error instanceof OxideError && error.code === 'unknown';
       if (isResponseLost && (await this.#isCommitted(id))) {
         this.#finish(locks);
-        // The revision of the decision was lost with the response, so the record's previous revision serves as a lower bound.
+        // The revision of the decision was lost with the response, so the record's previous revision serves as a lower
+        // bound.
         return id.recordRevision;
       }
       await this.#rollBack(locks);
-      // Another client may have written "aborted" to the record, or deleted the record in a sweep. The coordinator is reused only
-      // if its record still exists.
+      // Another client may have written "aborted" to the record, or deleted the record in a sweep. The coordinator is
+      // reused only if its record still exists.
       const record =
         error instanceof ShardConflictError ? error.keyValues.find(({ key }) => key === recordKey) : undefined;
       if (record !== undefined) this.#idleCoordinators.push({ ...id, recordRevision: record.modRevision });
@@ -255,8 +260,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * The third phase applies the locked writes and releases the locks, in the background. If this phase fails, any client that
-   * finds one of the locks applies and releases it, and a sweep deletes the coordinator's record.
+   * The third phase applies the locked writes and releases the locks, in the background. If this phase fails, any
+   * client that finds one of the locks applies and releases it, and a sweep deletes the coordinator's record.
    */
   #finish(locks: readonly Lock[], coordinator?: CoordinatorState): void {
     const finish = async (): Promise<void> => {
@@ -289,7 +294,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Reads ranges of one shard at one revision. It never waits, because the old values are valid while a transaction is undecided.
+   * Reads ranges of one shard at one revision. It never waits, because the old values are valid while a transaction is
+   * undecided.
    */
   async #readCommitted(shard: number, ranges: readonly KeyRange[]): Promise<RangeRead> {
     for (;;) {
@@ -299,13 +305,14 @@ export class TwoPhaseCommit {
       ]);
       const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
       const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
-        // A key can expire while it is locked. The locking transaction read the key before it expired, so it must be ordered
-        // before any reader that sees the expiry. Such a reader therefore aborts the transaction if it is still undecided.
+        // A key can expire while it is locked. The locking transaction read the key before it expired, so it must be
+        // ordered before any reader that sees the expiry. Such a reader therefore aborts the transaction if it is still
+        // undecided.
         const isExpired = lock.revision !== undefined && lock.revision !== findModRevision(keyValues, lock.key);
         return (lock.action !== 'read' || isExpired) && this.#releaseIfDecided(lock, isExpired);
       });
-      // If no lock was released, the values are valid, because a transaction that is undecided now was also undecided at the time
-      // of the read. Otherwise the keys are read again.
+      // If no lock was released, the values are valid, because a transaction that is undecided now was also undecided
+      // at the time of the read. Otherwise the keys are read again.
       if (!(await Promise.all(lockReleases)).includes(true)) return { revision, keyValues };
     }
   }
@@ -323,9 +330,10 @@ export class TwoPhaseCommit {
       const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(keyValues, key));
       if (!isUnchanged) throw new ConflictError();
     };
-    // All keys are read a second time. A key that still has the same revision did not change between the two reads. That does not
-    // hold for an absent key, which may have been created and deleted in between. So the absent keys are reread first, in a
-    // single request, whose revision serves as the time of the snapshot. This works only if all absent keys are on one shard.
+    // All keys are read a second time. A key that still has the same revision did not change between the two reads.
+    // That does not hold for an absent key, which may have been created and deleted in between. So the absent keys are
+    // reread first, in a single request, whose revision serves as the time of the snapshot. This works only if all
+    // absent keys are on one shard.
     const [partWithAbsentKeys, otherPartWithAbsentKeys] = parts.filter(({ ranges }) =>
       ranges.some(({ start }) => reads.get(start) === 0),
     );
@@ -341,8 +349,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Waits until the lock's transaction is decided, and then releases the lock. Aborts a transaction that stays undecided for too
-   * long.
+   * Waits until the lock's transaction is decided, and then releases the lock. Aborts a transaction that stays
+   * undecided for too long.
    */
   async #resolveLock(lock: Lock): Promise<void> {
     const { clock } = this.#options;
@@ -355,7 +363,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * If the lock's transaction is decided, applies or discards its write and releases the lock. Returns whether it did so.
+   * If the lock's transaction is decided, applies or discards its write and releases the lock. Returns whether it did
+   * so.
    *
    * @param shouldAbort whether to abort an undecided transaction
    */
@@ -403,8 +412,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Takes an idle coordinator or creates a new one. A new coordinator's record is written now, because the record must exist
-   * before any lock refers to it.
+   * Takes an idle coordinator or creates a new one. A new coordinator's record is written now, because the record must
+   * exist before any lock refers to it.
    */
   async #acquireCoordinator(home: number): Promise<CoordinatorState> {
     const idleIndex = this.#idleCoordinators.findIndex((each) => each.home === home);
@@ -416,8 +425,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Splits a transaction by shard. The shard of the last part becomes the home shard. All clients sort the shards in the same
-   * order, so that two conflicting transactions cannot keep blocking each other.
+   * Splits a transaction by shard. The shard of the last part becomes the home shard. All clients sort the shards in
+   * the same order, so that two conflicting transactions cannot keep blocking each other.
    */
   #splitByShard({ reads, prefixes, writes }: ReadWriteSet): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
@@ -453,8 +462,8 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Applies the writes of committed transactions in a range of one shard. Scans and watches need this, because they do not look
-   * at locks.
+   * Applies the writes of committed transactions in a range of one shard. Scans and watches need this, because they do
+   * not look at locks.
    */
   async applyCommitted(shard: number, range: KeyRange): Promise<void> {
     const { keyValues } = await this.#read(shard, [getLockRange(range)], true);
@@ -464,9 +473,9 @@ export class TwoPhaseCommit {
   }
 
   /**
-   * Releases the locks of dead clients, and deletes the coordinator records that were not used since the last sweep. Any client
-   * may do this every few minutes. If a client is paused for two sweeps, its coordinator's record is deleted, so its transaction
-   * can no longer commit.
+   * Releases the locks of dead clients, and deletes the coordinator records that were not used since the last sweep.
+   * Any client may do this every few minutes. If a client is paused for two sweeps, its coordinator's record is
+   * deleted, so its transaction can no longer commit.
    */
   async sweep(): Promise<void> {
     const readFromAllShards = async (prefix: string) => {
@@ -552,8 +561,8 @@ function findModRevision(keyValues: readonly KeyValue[], key: string): number {
 }
 
 /**
- * Rethrows the error of a request that cannot have committed the transaction. Since the outcome is known, the code `unknown` is
- * changed to `unavailable`.
+ * Rethrows the error of a request that cannot have committed the transaction. Since the outcome is known, the code
+ * `unknown` is changed to `unavailable`.
  */
 function rethrowAsUncommitted(error: unknown): never {
   const isUnknown = error instanceof OxideError && error.code === 'unknown';

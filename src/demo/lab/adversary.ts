@@ -1,8 +1,8 @@
 /**
- * Chooses the steps of one run of the student's nodes. Random steps almost never reach a bug such as Figure 8 of the paper, so the
- * adversary pursues goals. For example, it lets a node win an election and then isolates it, or lets a leader replicate until it
- * commits. The adversary does not know the names of messages and timers, and uses only the role, term, log and commitIndex of the
- * nodes.
+ * Chooses the steps of one run of the student's nodes. Random steps almost never reach a bug such as Figure 8 of the
+ * paper, so the adversary pursues goals. For example, it lets a node win an election and then isolates it, or lets a
+ * leader replicate until it commits. The adversary does not know the names of messages and timers, and uses only the
+ * role, term, log and commitIndex of the nodes.
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -12,16 +12,22 @@ import { countCommonEntries, isSameEntry } from './safety.ts';
 import type { FaultFreePlan, Message, Trigger, Step, LabSimulation, LabNode } from './simulation.ts';
 
 /**
- * Each run picks its probabilities from these values, so that some kinds of step are frequent in that run and others never occur.
- * This technique is called swarm testing.
+ * Each run picks its probabilities from these values, so that some kinds of step are frequent in that run and others
+ * never occur. This technique is called swarm testing.
  */
 const PROBABILITIES = [0, 0.1, 0.3, 0.6];
-/** An exchange ends after this many messages, and a few more for each entry, because a leader may send one entry at a time. */
+/**
+ * An exchange ends after this many messages, and a few more for each entry, because a leader may send one entry at a
+ * time.
+ */
 const MESSAGES_PER_EXCHANGE_MAX = 30;
 const MESSAGES_PER_ENTRY = 4;
 /** Some mistakes do no harm in a short log. In this share of each stage's runs, clients send bursts of commands. */
 const LONG_RUN_PROBABILITIES = { 1: 0, 2: 0.1, 3: 0.2, 4: 0.05 } as const;
-/** Each such run picks the size of its largest burst from these values. Small bursts are frequent, because they cost less. */
+/**
+ * Each such run picks the size of its largest burst from these values. Small bursts are frequent, because they cost
+ * less.
+ */
 const BURST_SIZES = [8, 12, 12, 24, 24, 48, 48, 96];
 const LOG_ENTRIES_MAX = 100;
 /** A leader that checks its quorum is assumed to step down after at most this many heartbeats without a response. */
@@ -35,7 +41,8 @@ function isLeader(node: LabNode): boolean {
 }
 
 /**
- * Returns a positive number if the log of `a` is more up-to-date than that of `b` (§5.4.1), and 0 if they are equally up-to-date.
+ * Returns a positive number if the log of `a` is more up-to-date than that of `b` (§5.4.1), and 0 if they are equally
+ * up-to-date.
  */
 function compareLogs({ state: a }: LabNode, { state: b }: LabNode): number {
   return (a.log.at(-1)?.term ?? 0) - (b.log.at(-1)?.term ?? 0) || a.log.length - b.log.length;
@@ -45,25 +52,35 @@ export class Adversary {
   readonly #simulation: LabSimulation;
   readonly #random: Random;
   /**
-   * The probabilities of a restart, of redelivering old messages, and of losing the remaining messages of a replication round.
+   * The probabilities of a restart, of redelivering old messages, and of losing the remaining messages of a replication
+   * round.
    */
   readonly #probabilities: { readonly restart: number; readonly redelivery: number; readonly messageLoss: number };
   /**
-   * Some steps send a message before the node has persisted its state. This maps each kind of such a step to the probability that
-   * the node is crashed afterwards. The probabilities are separate, so that crashes after a harmless kind of step cannot hide a
-   * harmful kind.
+   * Some steps send a message before the node has persisted its state. This maps each kind of such a step to the
+   * probability that the node is crashed afterwards. The probabilities are separate, so that crashes after a harmless
+   * kind of step cannot hide a harmful kind.
    */
   readonly #crashProbabilities = new Map<string, number>();
   #persistenceChecker: PersistenceChecker | undefined;
   /** The probability that a client repeats the previous command. */
   readonly #repeatProbability: number;
-  /** In a punctual run, followers answer a request before the leader's next heartbeat. A strict check-quorum depends on that. */
+  /**
+   * In a punctual run, followers answer a request before the leader's next heartbeat. A strict check-quorum depends on
+   * that.
+   */
   readonly #isPunctual: boolean;
   /** The size of the largest burst of commands, which is 0 in a run with short logs. */
   readonly #burstSize: number;
-  /** How long a node is given to respond. This is well below its election timeout, so that waiting rarely starts an election. */
+  /**
+   * How long a node is given to respond. This is well below its election timeout, so that waiting rarely starts an
+   * election.
+   */
   readonly #responseTimeMs: number;
-  /** Whether the nodes have a short timer from the start. Waiting for such nodes always brings their election timeout closer. */
+  /**
+   * Whether the nodes have a short timer from the start. Waiting for such nodes always brings their election timeout
+   * closer.
+   */
   readonly #isTicking: boolean;
   /** The nodes that may have put off work until a timer fires, such as emptying an outbox or persisting a batch. */
   readonly #busyNodes = new Set<LabNode>();
@@ -72,7 +89,10 @@ export class Adversary {
   /** In a run that aims at partial writes, this is the probability of a crash after one that is no regression. */
   #partialWriteCrashProbability: number | undefined;
 
-  /** @param persistenceChecker if it is given, the adversary crashes nodes that send a message before persisting their state */
+  /**
+   * @param persistenceChecker if it is given, the adversary crashes nodes that send a message before persisting their
+   *   state
+   */
   constructor(simulation: LabSimulation, random: Random, persistenceChecker?: PersistenceChecker) {
     this.#simulation = simulation;
     this.#random = random;
@@ -90,8 +110,9 @@ export class Adversary {
   }
 
   /**
-   * Lets competing nodes take the leadership from each other. The first leaders receive commands but cannot replicate them to a
-   * majority, so the logs diverge. After that come `periodCount` more periods, in each of which a leader may reach a majority.
+   * Lets competing nodes take the leadership from each other. The first leaders receive commands but cannot replicate
+   * them to a majority, so the logs diverge. After that come `periodCount` more periods, in each of which a leader may
+   * reach a majority.
    */
   runLeadershipPeriods(periodCount: number): void {
     const random = this.#random;
@@ -108,7 +129,8 @@ export class Adversary {
       if (mustChangeLeader || !isLeader(leader) || random.chance(0.6)) {
         const previousLeader = leader;
         leader = random.pick(rivals.filter((rival) => rival !== previousLeader));
-        // Sometimes the election is skipped, so that a deposed leader that has not heard of its successor keeps acting as leader.
+        // Sometimes the election is skipped, so that a deposed leader that has not heard of its successor keeps acting
+        // as leader.
         if (mustChangeLeader || !isLeader(leader) || random.chance(0.7)) {
           this.#elect(leader, this.#chooseVoters(leader, lacksMajority));
         }
@@ -133,7 +155,10 @@ export class Adversary {
     for (const node of this.#simulation.nodes) this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
   }
 
-  /** Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that phase. */
+  /**
+   * Plans the fault-free phase that ends the run. Often the nodes with the most up-to-date logs stay down in that
+   * phase.
+   */
   planFaultFreePhase(): FaultFreePlan {
     const { nodes, majority } = this.#simulation;
     const shouldStopMostUpToDateNodes = this.#random.chance(0.5);
@@ -147,9 +172,9 @@ export class Adversary {
   }
 
   /**
-   * Plans a fault-free phase in which only two nodes run: one has the higher last log term, and the other has the longer log.
-   * Such a pair elects a leader only if the nodes compare logs as in §5.4.1. A random plan rarely selects such a pair. Returns
-   * undefined if there is none.
+   * Plans a fault-free phase in which only two nodes run: one has the higher last log term, and the other has the
+   * longer log. Such a pair elects a leader only if the nodes compare logs as in §5.4.1. A random plan rarely selects
+   * such a pair. Returns undefined if there is none.
    */
   planPhaseWithDivergedLogs(): FaultFreePlan | undefined {
     const { nodes, majority, stage } = this.#simulation;
@@ -185,7 +210,8 @@ export class Adversary {
       );
     }
     if (this.#burstSize > 0) {
-      // Followers that are far behind now meet a high commitIndex. The next leader finds a conflict after a long common prefix.
+      // Followers that are far behind now meet a high commitIndex. The next leader finds a conflict after a long common
+      // prefix.
       if (!lacksMajority && random.chance(0.5)) this.#replicate(leader, peers);
       if (random.chance(0.5)) this.#sendCommands(leader, 1);
     }
@@ -195,7 +221,9 @@ export class Adversary {
     }
   }
 
-  /** In a run with long logs, returns the size of a burst of commands with the given probability. Otherwise returns 0. */
+  /**
+   * In a run with long logs, returns the size of a burst of commands with the given probability. Otherwise returns 0.
+   */
   #chooseBurstSize(leader: LabNode, probability: number): number {
     if (this.#burstSize === 0 || !this.#random.chance(probability)) return 0;
     const size = this.#random.int(this.#burstSize / 2, this.#burstSize);
@@ -212,8 +240,9 @@ export class Adversary {
   }
 
   /**
-   * Chooses the nodes that receive the candidate's vote requests. Usually it chooses just enough eligible voters for a majority.
-   * If `mustWin` is false, it sometimes includes nodes that must reject the candidate, or chooses one node too few.
+   * Chooses the nodes that receive the candidate's vote requests. Usually it chooses just enough eligible voters for a
+   * majority. If `mustWin` is false, it sometimes includes nodes that must reject the candidate, or chooses one node
+   * too few.
    */
   #chooseVoters(candidate: LabNode, mustWin: boolean): Nodes {
     const { majority } = this.#simulation;
@@ -223,7 +252,10 @@ export class Adversary {
     return this.#chooseRandomly(canWin ? eligibleVoters : this.#listPeers(candidate), count);
   }
 
-  /** Tries to elect `candidate` with the votes of `voters`. By default, it stops before any other node has learned the result. */
+  /**
+   * Tries to elect `candidate` with the votes of `voters`. By default, it stops before any other node has learned the
+   * result.
+   */
   #elect(
     candidate: LabNode,
     voters: Nodes,
@@ -231,8 +263,9 @@ export class Adversary {
       isLeader(candidate) && voters.every(({ state }) => state.currentTerm <= candidate.state.currentTerm),
   ): void {
     for (let attempt = 0; attempt < 4 && !isDone(); attempt++) {
-      // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader rejects them until it
-      // notices that it has lost its quorum. After two failed attempts, the adversary therefore fires the voters' timers.
+      // With pre-vote, a follower rejects candidates until its own election timeout elapses, and a leader rejects them
+      // until it notices that it has lost its quorum. After two failed attempts, the adversary therefore fires the
+      // voters' timers.
       for (const voter of attempt === 2 ? voters : []) this.#timeOut(voter);
       const firstMessageId = this.#simulation.sentMessages.length;
       this.#fireTimer(candidate);
@@ -241,8 +274,8 @@ export class Adversary {
   }
 
   /**
-   * Elects each node that lacks a committed entry but could win under §5.4.1. If there is such a node, the commit was wrong, and
-   * the election exposes that.
+   * Elects each node that lacks a committed entry but could win under §5.4.1. If there is such a node, the commit was
+   * wrong, and the election exposes that.
    */
   #electNodesMissingCommittedEntry(): void {
     const { nodes, majority, safety } = this.#simulation;
@@ -256,9 +289,9 @@ export class Adversary {
   }
 
   /**
-   * Tries to make a leader count a stale acknowledgement. It re-elects a former leader whose entries were overwritten, and
-   * redelivers the acknowledgements of those entries. It then replicates the leader's new entries to one node fewer than a
-   * majority. A leader that counts a stale acknowledgement now commits too early.
+   * Tries to make a leader count a stale acknowledgement. It re-elects a former leader whose entries were overwritten,
+   * and redelivers the acknowledgements of those entries. It then replicates the leader's new entries to one node fewer
+   * than a majority. A leader that counts a stale acknowledgement now commits too early.
    */
   #reelectLeaderWithOverwrittenLog(): void {
     const { nodes, steps, majority } = this.#simulation;
@@ -277,8 +310,9 @@ export class Adversary {
   }
 
   /**
-   * Leaves a leader with a wrong entry after many correct ones, while two successors commit. The second successor then has to
-   * back up. If it backs up too far, its request ends before the wrong entry, although its commitIndex lies beyond that entry.
+   * Leaves a leader with a wrong entry after many correct ones, while two successors commit. The second successor then
+   * has to back up. If it backs up too far, its request ends before the wrong entry, although its commitIndex lies
+   * beyond that entry.
    */
   #repairAfterLongPrefix(formerLeader: LabNode): void {
     const others = this.#random.toShuffled(this.#listPeers(formerLeader));
@@ -295,7 +329,8 @@ export class Adversary {
   }
 
   /**
-   * Lets a leader replicate to these followers, one after the other. Usually the replication stops as soon as the leader commits.
+   * Lets a leader replicate to these followers, one after the other. Usually the replication stops as soon as the
+   * leader commits.
    */
   #replicate(leader: LabNode, followers: Nodes): void {
     const { sentMessages, nodes } = this.#simulation;
@@ -309,7 +344,8 @@ export class Adversary {
       for (let round = 0; round < (this.#isPunctual ? 1 : roundCount) && !isDone(); round++) {
         const request = sentMessages.findLast(({ from, to }) => from === leader.id && to === follower.id);
         const firstMessageId = this.#isPunctual && request?.deliveryCount === 0 ? request.id : sentMessages.length;
-        // A leader may have a separate timer for each peer, so timers are fired until it sends a message to this follower.
+        // A leader may have a separate timer for each peer, so timers are fired until it sends a message to this
+        // follower.
         for (
           let remaining = nodes.length;
           remaining > 0 && !sentMessages.slice(firstMessageId).some(({ to }) => to === follower.id);
@@ -372,8 +408,8 @@ export class Adversary {
   }
 
   /**
-   * Simulates one of two cases. Either one node times out and its messages are not delivered, or two nodes time out at once and
-   * their messages are delivered in random order.
+   * Simulates one of two cases. Either one node times out and its messages are not delivered, or two nodes time out at
+   * once and their messages are delivered in random order.
    */
   #raceTimeouts(): void {
     const random = this.#random;
@@ -396,8 +432,8 @@ export class Adversary {
   }
 
   /**
-   * Makes two nodes candidates in the same term, and lets them compete for the same voters. If a candidate does not win, old
-   * messages to it are delivered again.
+   * Makes two nodes candidates in the same term, and lets them compete for the same voters. If a candidate does not
+   * win, old messages to it are delivered again.
    */
   #startRivalCandidates(): void {
     const { sentMessages, nodes, majority } = this.#simulation;
@@ -411,7 +447,8 @@ export class Adversary {
     const others = nodes.filter((node) => !rivals.includes(node));
     const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
     for (const rival of rivals) {
-      // With pre-vote, a node needs the consent of a majority to raise its term. Without it, no message is delivered here.
+      // With pre-vote, a node needs the consent of a majority to raise its term. Without it, no message is delivered
+      // here.
       for (let remaining = 3; remaining > 0 && rival.state.currentTerm < term; remaining--) {
         const { currentTerm } = rival.state;
         this.#elect(rival, others, () => rival.state.currentTerm > currentTerm);
@@ -444,13 +481,14 @@ export class Adversary {
   }
 
   /**
-   * Delivers, in order, the messages between the nodes of a group, starting with `firstMessageId`. All other messages stay in
-   * flight. Whenever no message is left, the nodes get time to respond from a timer.
+   * Delivers, in order, the messages between the nodes of a group, starting with `firstMessageId`. All other messages
+   * stay in flight. Whenever no message is left, the nodes get time to respond from a timer.
    */
   #exchangeMessages(group: Nodes, firstMessageId: number, isDone = (): boolean => false): void {
     const { sentMessages, longestLogLength } = this.#simulation;
     const ids = group.map(({ id }) => id);
-    // A leader always has a heartbeat to send, so the exchange waits for it only while another log differs from its own.
+    // A leader always has a heartbeat to send, so the exchange waits for it only while another log differs from its
+    // own.
     const isAwaited = (node: LabNode): boolean =>
       this.#busyNodes.has(node) && (!isLeader(node) || group.some((other) => compareLogs(other, node) !== 0));
     let remaining = MESSAGES_PER_EXCHANGE_MAX + MESSAGES_PER_ENTRY * longestLogLength;
@@ -469,7 +507,10 @@ export class Adversary {
     }
   }
 
-  /** Fires the short timers of a node that may have put off work, until it sends a message. Returns whether a timer fired. */
+  /**
+   * Fires the short timers of a node that may have put off work, until it sends a message. Returns whether a timer
+   * fired.
+   */
   #awaitResponse(node: LabNode): boolean {
     const { steps } = this.#simulation;
     const stepCount = steps.length;
@@ -477,7 +518,10 @@ export class Adversary {
     return steps.length > stepCount;
   }
 
-  /** Fires a node's election or heartbeat timer. Work that the node has put off comes first, because its timer is due earlier. */
+  /**
+   * Fires a node's election or heartbeat timer. Work that the node has put off comes first, because its timer is due
+   * earlier.
+   */
   #fireTimer(node: LabNode): void {
     if (!isLeader(node)) this.#awaitResponse(node);
     this.#takeStep(node, { kind: 'timer' });
@@ -512,7 +556,8 @@ export class Adversary {
     else this.#busyNodes.add(node);
     if (this.#partialWriteCrashProbability === undefined) this.#crashIfUnpersisted(node, step);
     else this.#crashBetweenWrites(node, step, this.#partialWriteCrashProbability);
-    // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a mistake.
+    // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a
+    // mistake.
     const hasWithdrawnVote =
       state.currentTerm === previousState.currentTerm && previousState.votedFor !== null && state.votedFor === null;
     if (hasWithdrawnVote) this.#offerVote(node);
@@ -532,7 +577,10 @@ export class Adversary {
     this.#exchangeMessages([candidate, voter], request.id, () => isLeader(candidate));
   }
 
-  /** Sometimes crashes a node that has just sent a message without having persisted its state, or has written only a part of it. */
+  /**
+   * Sometimes crashes a node that has just sent a message without having persisted its state, or has written only a
+   * part of it.
+   */
   #crashIfUnpersisted(node: LabNode, step: Step): void {
     const stateLoss = this.#persistenceChecker?.findStateLoss(this.#simulation, step);
     if (stateLoss === undefined) return;
@@ -565,8 +613,8 @@ export class Adversary {
   }
 
   /**
-   * Tries to make a node contradict itself after it has lost state, in a crash or by taking back its vote. The messages of its
-   * last step are delivered first, so that the other nodes rely on them.
+   * Tries to make a node contradict itself after it has lost state, in a crash or by taking back its vote. The messages
+   * of its last step are delivered first, so that the other nodes rely on them.
    */
   #exploitStateLoss(forgetfulNode: LabNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#simulation;
@@ -579,8 +627,8 @@ export class Adversary {
     ) {
       return;
     }
-    // The rival is either a deposed leader that the node would follow again, or a candidate in the term whose vote the node has
-    // forgotten.
+    // The rival is either a deposed leader that the node would follow again, or a candidate in the term whose vote the
+    // node has forgotten.
     const rival = this.#random.pick(earlierTermNodes);
     for (let remaining = 12; remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; remaining--) {
       this.#fireTimer(rival);

@@ -1,6 +1,6 @@
 /**
- * Reports programming errors in the student's code, as opposed to violations of Raft's rules. It also formats the student's
- * values as text of limited length.
+ * Reports programming errors in the student's code, as opposed to violations of Raft's rules. It also formats the
+ * student's values as text of limited length.
  */
 import { inspect } from 'node:util';
 import { sanitize } from '../../lib/text.ts';
@@ -19,8 +19,8 @@ export const INSPECT_OPTIONS = {
 } as const;
 
 /**
- * An exception that carries a {@link CodeError} out of the student's code. If the `CodeError` has no location, the location is
- * taken from the exception's stack.
+ * An exception that carries a {@link CodeError} out of the student's code. If the `CodeError` has no location, the
+ * location is taken from the exception's stack.
  */
 export class CodeErrorException extends Error {
   readonly details: CodeError;

@@ -1,6 +1,6 @@
 /**
- * Finds the cause of a violation, and the rules of Figure 2 that the student should read again. A diagnosis is only a hint, and
- * never changes whether a run passes.
+ * Finds the cause of a violation, and the rules of Figure 2 that the student should read again. A diagnosis is only a
+ * hint, and never changes whether a run passes.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
@@ -43,9 +43,9 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
   'No exception': [],
 };
 
-// One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. A list contains
-// only the detectors that are relevant to the violated property. Other detectors could report rules of later stages, which the
-// student has not implemented yet.
+// One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. A list
+// contains only the detectors that are relevant to the violated property. Other detectors could report rules of later
+// stages, which the student has not implemented yet.
 const ELECTION_DETECTORS = [detectLostState, detectMissedStepDown, detectSecondVote, detectWinWithoutMajority];
 const LOG_DETECTORS = [
   detectLostState,

@@ -1,6 +1,6 @@
 /**
- * Draws the steps of a failing run as a space-time diagram in text, with a lane for each node and a row for each step. In this
- * file, the position of a step is its index in `Failure.steps`.
+ * Draws the steps of a failing run as a space-time diagram in text, with a lane for each node and a row for each step.
+ * In this file, the position of a step is its index in `Failure.steps`.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
@@ -12,8 +12,8 @@ const FULL_RUN_STEPS_MAX = 12;
 /** In a run of more steps than this, routine replication is summarized. */
 const DETAILED_RUN_STEPS_MAX = 50;
 /**
- * Limits an excerpt of a long run. Until the excerpt has this many steps, it includes every step that is not idle. After that it
- * includes only steps that change a node's state. It ends after this many state changes.
+ * Limits an excerpt of a long run. Until the excerpt has this many steps, it includes every step that is not idle.
+ * After that it includes only steps that change a node's state. It ends after this many state changes.
  */
 const EXCERPT_STEPS = 5;
 /** A gap of at most this many steps between excerpts is shown in full, because omitting it would save no lines. */
@@ -32,7 +32,8 @@ class Diagram {
   readonly #width: number;
   readonly #lines: Line[] = [];
   /**
-   * All messages by id, each with the position of the step that sent it. A message that a constructor sent has the position -1.
+   * All messages by id, each with the position of the step that sent it. A message that a constructor sent has the
+   * position -1.
    */
   readonly #messages = new Map<number, SentMessage & { readonly position: number }>();
 
@@ -73,8 +74,8 @@ class Diagram {
   }
 
   /**
-   * Returns the position of the last step of the election that begins at `first`, so that the election can be collapsed into one
-   * row. Returns undefined if no election begins there, or if its individual steps matter.
+   * Returns the position of the last step of the election that begins at `first`, so that the election can be collapsed
+   * into one row. Returns undefined if no election begins there, or if its individual steps matter.
    */
   #findElectionEnd(first: number): number | undefined {
     const { steps, cause } = this.#failure;
@@ -115,8 +116,9 @@ class Diagram {
   }
 
   /**
-   * Returns the position of the last step in a series that begins at `first` and can share a row. A series consists of commands,
-   * or, in a very long run, of steps in which no role or term changes. It ends before the cause and before the final steps.
+   * Returns the position of the last step in a series that begins at `first` and can share a row. A series consists of
+   * commands, or, in a very long run, of steps in which no role or term changes. It ends before the cause and before
+   * the final steps.
    */
   #findSeriesEnd(first: number, stepCount: number): number | undefined {
     const { steps, cause } = this.#failure;
@@ -145,7 +147,10 @@ class Diagram {
     this.#addConsoleOutput(steps.flatMap(({ printed }) => printed));
   }
 
-  /** The fault-free phase at the end of a run may have thousands of steps, of which only an excerpt and a summary are shown. */
+  /**
+   * The fault-free phase at the end of a run may have thousands of steps, of which only an excerpt and a summary are
+   * shown.
+   */
   #addFaultFreePhase(first: number): void {
     const { steps, end, cause, error } = this.#failure;
     const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
@@ -175,8 +180,8 @@ class Diagram {
   }
 
   /**
-   * Returns the positions of the steps in an excerpt that begins at `first`. The excerpt omits idle steps, which are timer events
-   * that send nothing and change no state.
+   * Returns the positions of the steps in an excerpt that begins at `first`. The excerpt omits idle steps, which are
+   * timer events that send nothing and change no state.
    */
   #selectExcerpt(first: number): readonly number[] {
     const selected: number[] = [];
@@ -224,8 +229,8 @@ class Diagram {
       changes.push('no change, and nothing is sent');
     }
     if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
-    // A message that never arrives has no row of its own. If this step is the cause of the failure, that message may be the
-    // mistake, so it is shown here.
+    // A message that never arrives has no row of its own. If this step is the cause of the failure, that message may be
+    // the mistake, so it is shown here.
     const receivers = from === undefined ? this.#failure.nodes : [from];
     const message = isCause ? sent.find(({ to }) => receivers.includes(to)) : undefined;
     const receiver = from === undefined ? `n${message?.to} ` : '';

@@ -27,7 +27,10 @@ function limitValue(key: string, value: unknown): unknown {
   return Array.isArray(value) && key !== 'steps' ? value.slice(0, ITEMS_MAX) : value;
 }
 
-/** Returns the JSON of an {@link EmbeddedFailure}. Of a very long run, it keeps only the first steps and the final state. */
+/**
+ * Returns the JSON of an {@link EmbeddedFailure}. Of a very long run, it keeps only the first steps and the final
+ * state.
+ */
 export function serializeFailure(failure: Failure): string {
   const { steps } = failure;
   for (let count = STEPS_MAX; count > 0; count = Math.floor(count / 2)) {
@@ -39,13 +42,14 @@ export function serializeFailure(failure: Failure): string {
 }
 
 /**
- * Embeds the failure in a copy of the web page, saves the copy next to the student's file, and returns its `file:` URL. The next
- * failure replaces the copy, so the link is always the same, and reloading it shows the latest run. The copy works without the
- * package, so that a student can send it to a teacher.
+ * Embeds the failure in a copy of the web page, saves the copy next to the student's file, and returns its `file:` URL.
+ * The next failure replaces the copy, so the link is always the same, and reloading it shows the latest run. The copy
+ * works without the package, so that a student can send it to a teacher.
+ *
+ * @example
+ *   await writeFailurePage(failure, '/course/raft.ts'); // 'file:///course/raft.failure.html'
  *
  * @throws if the file cannot be written, or the state of the nodes is too large for the page
- * @example
- * await writeFailurePage(failure, '/course/raft.ts'); // 'file:///course/raft.failure.html'
  */
 export async function writeFailurePage(failure: Failure, sourcePath: string): Promise<string> {
   const path = getPagePath(sourcePath);

@@ -1,6 +1,6 @@
 /**
- * Converts a failing run of the lab to a trace that the web page can draw. The trace contains only the parts of the nodes' state
- * that the lab can observe.
+ * Converts a failing run of the lab to a trace that the web page can draw. The trace contains only the parts of the
+ * nodes' state that the lab can observe.
  */
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/time-travel/trace.ts';
@@ -8,23 +8,25 @@ import type { EmbeddedFailure, NodeState, SentMessage } from './protocol.ts';
 import { formatValue } from './report-text.ts';
 
 /**
- * The web page needs a time for each frame, but the nodes share no clock, so the steps are placed this far apart. The initial
- * state is at time 0, and the first step at `STEP_MS`.
+ * The web page needs a time for each frame, but the nodes share no clock, so the steps are placed this far apart. The
+ * initial state is at time 0, and the first step at `STEP_MS`.
  */
 export const STEP_MS = 20;
 /** The page cannot draw more pending messages than this. */
 const PENDING_MESSAGES_MAX = 40;
 
 /**
- * Returns the position of the last frame, counted in steps. The final state gets an extra frame if it differs from the state
- * after the last step. That happens if the page omits later steps, or if nodes go down after the last step.
+ * Returns the position of the last frame, counted in steps. The final state gets an extra frame if it differs from the
+ * state after the last step. That happens if the page omits later steps, or if nodes go down after the last step.
  */
 export function findLastPosition({ steps, stepCount, end }: EmbeddedFailure): number {
   const goesDownLater = steps.at(-1)?.atMs === undefined && end.some(({ isDown }) => isDown);
   return steps.length + Number(stepCount > steps.length || goesDownLater);
 }
 
-/** Returns a frame for the start and for each step. A restart is preceded by an extra frame in which the node is down. */
+/**
+ * Returns a frame for the start and for each step. A restart is preceded by an extra frame in which the node is down.
+ */
 export function createTrace(failure: EmbeddedFailure): Trace {
   const { start, steps, end } = failure;
   const lastPosition = findLastPosition(failure);
@@ -59,8 +61,8 @@ export function createTrace(failure: EmbeddedFailure): Trace {
   );
   for (const [i, { node, input, state, sent, atMs: virtualTimeMs }] of steps.entries()) {
     const atMs = (i + 1) * STEP_MS;
-    // The fault-free phase begins with the first step that has an `atMs`. Nodes that are down at the end are shown as down from
-    // that step on.
+    // The fault-free phase begins with the first step that has an `atMs`. Nodes that are down at the end are shown as
+    // down from that step on.
     if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined) {
       for (const each of end) if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
     }
@@ -103,8 +105,8 @@ function createServerState(id: number, state: NodeState, isDown = false): Server
 }
 
 /**
- * Converts a message, keeping the student's own type name and fields. The page needs `rpc` and `kind` to draw a message. They
- * have to be guessed, because the student may use any message format.
+ * Converts a message, keeping the student's own type name and fields. The page needs `rpc` and `kind` to draw a
+ * message. They have to be guessed, because the student may use any message format.
  */
 function toTraceMessage(message: SentMessage, senderTerm: number): Omit<Message, 'sentMs' | 'dueMs'> {
   const { id, from, to, type, json } = message;

@@ -1,6 +1,6 @@
 /**
- * The parts of Figure 2 of the Raft paper to which reports refer. Each text names only the topic of a rule, so that it does not
- * reveal the solution.
+ * The parts of Figure 2 of the Raft paper to which reports refer. Each text names only the topic of a rule, so that it
+ * does not reveal the solution.
  */
 export const RULES = {
   persistent: 'State: which state is persistent, and when it is written',

@@ -1,11 +1,16 @@
-/** Runs one node on its own, to measure behaviour that its fields do not show, such as when its election timeout ends. */
+/**
+ * Runs one node on its own, to measure behaviour that its fields do not show, such as when its election timeout ends.
+ */
 import type { NodeEvent, NodeState, StudentProgram } from './protocol.ts';
 
 /** Isolated nodes use instance ids above this one, so that they never replace a node of the simulated cluster. */
 const INSTANCE_ID_OFFSET = 100;
 /** A node that is still idle after this many timer events is assumed never to start an election. */
 const TIMER_EVENTS_MAX = 5000;
-/** A node may repeat its requests within a term, or never leave its term because of pre-vote. It gets this many attempts. */
+/**
+ * A node may repeat its requests within a term, or never leave its term because of pre-vote. It gets this many
+ * attempts.
+ */
 const SENDS_MAX = 100;
 
 /** One node of a three-node cluster, with its own clock. It ignores all events once its code has failed. */
@@ -21,7 +26,8 @@ export class IsolatedNode {
   readonly #outbox = new Map<number, string>();
 
   /**
-   * @param randomValue determines the node's random numbers. Every event gets the same value, so that all election timeouts are equal.
+   * @param randomValue determines the node's random numbers. Every event gets the same value, so that all election
+   *   timeouts are equal.
    */
   constructor(program: StudentProgram, id: number, randomValue = 0.5) {
     this.#program = program;

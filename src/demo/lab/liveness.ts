@@ -1,7 +1,7 @@
 /**
- * Checks liveness in a fault-free phase at the end of a run. In that phase, earlier messages are lost, all nodes share one clock,
- * and every new message between running nodes arrives. Timeouts are random rather than adversarial, because Raft guarantees
- * progress only with high probability (§5.2).
+ * Checks liveness in a fault-free phase at the end of a run. In that phase, earlier messages are lost, all nodes share
+ * one clock, and every new message between running nodes arrives. Timeouts are random rather than adversarial, because
+ * Raft guarantees progress only with high probability (§5.2).
  */
 import { Random } from '../../lib/random.ts';
 import { measureTimeouts } from './isolated-node.ts';
@@ -21,13 +21,16 @@ import {
 export const LATENCY_MS = 5;
 
 /**
- * The time limits for electing a leader, keeping it, and replicating a command. They are multiples of the program's longest
- * election timeout, so that a program with slow timers is not at a disadvantage.
+ * The time limits for electing a leader, keeping it, and replicating a command. They are multiples of the program's
+ * longest election timeout, so that a program with slow timers is not at a disadvantage.
  */
 const ELECTION_LIMIT_IN_TIMEOUTS = 50;
 const STABLE_PERIOD_IN_TIMEOUTS = 4;
 const REPLICATION_LIMIT_IN_TIMEOUTS = 20;
-/** A correct leader may need one heartbeat for each entry to find where a follower's log matches, and another one to send it. */
+/**
+ * A correct leader may need one heartbeat for each entry to find where a follower's log matches, and another one to
+ * send it.
+ */
 const REPLICATION_TIMEOUTS_PER_ENTRY = 2;
 const ELECTION_TIMEOUT_MIN_MS = 300;
 const ELECTION_TIMEOUT_MAX_MS = 10_000;
@@ -35,7 +38,10 @@ const ELECTION_TIMEOUT_MAX_MS = 10_000;
 /** A message storm is reported if the nodes send more than this many messages per node within `STORM_WINDOW_MS`. */
 const STORM_MESSAGES_PER_NODE = 500;
 const STORM_WINDOW_MS = 500;
-/** The limit is higher for long logs, because each heartbeat may start another series of requests to a follower that is behind. */
+/**
+ * The limit is higher for long logs, because each heartbeat may start another series of requests to a follower that is
+ * behind.
+ */
 const STORM_MESSAGES_PER_NODE_AND_ENTRY = 60;
 
 /** A steady client sends for the first of these times, and up to the second while its first command is pending. */
@@ -141,7 +147,9 @@ class FaultFreePhase {
 
 const formatSeconds = (ms: number): string => `${Math.round(ms / 1000)} s`;
 
-/** Waits for a leader that has the same term as all running nodes, and that stays leader for several election timeouts. */
+/**
+ * Waits for a leader that has the same term as all running nodes, and that stays leader for several election timeouts.
+ */
 function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
   const { runningNodes } = phase;
   const findLeader = (): LabNode | undefined =>
@@ -224,9 +232,10 @@ function checkSteadyClient(phase: FaultFreePhase, leader: LabNode, timeoutMs: nu
 }
 
 /**
- * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, its earlier commands and
- * then new ones must reach all running nodes, and from stage 3 on they must apply them. The steps of this phase are added to
- * `simulation.steps`, and are the only ones that have an `atMs`.
+ * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, its earlier commands
+ * and then new ones must reach all running nodes, and from stage 3 on they must apply them. The steps of this phase are
+ * added to `simulation.steps`, and are the only ones that have an `atMs`.
+ *
  * @throws {Violation} if a liveness or safety property is violated
  */
 export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): void {
@@ -262,8 +271,8 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
     expectAll('Commands are applied', 'has not applied it', ({ appliedCount }) => appliedCount >= commandCount);
   };
 
-  // Accepted work comes first, because a new command would make up for lost messages. An uncommitted entry of an earlier term may
-  // have to wait for an entry of the leader's own term (§5.4.2).
+  // Accepted work comes first, because a new command would make up for lost messages. An uncommitted entry of an
+  // earlier term may have to wait for an entry of the leader's own term (§5.4.2).
   const { log, currentTerm, commitIndex } = leader.state;
   const dueEntries = log.at(-1)?.term === currentTerm ? log : log.slice(0, commitIndex);
   const dueOffset = dueEntries.findLastIndex(({ command }) => command !== null);

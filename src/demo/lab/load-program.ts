@@ -1,6 +1,6 @@
 /**
- * Wraps the student's class in a {@link StudentProgram}, which maps events to effects and returns errors instead of throwing
- * them.
+ * Wraps the student's class in a {@link StudentProgram}, which maps events to effects and returns errors instead of
+ * throwing them.
  */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
@@ -24,7 +24,10 @@ const FIELDS_MAX = 30;
 interface LoadOptions {
   /** The files to use instead of those on the disk. Files that it lacks are added to it. */
   readonly snapshot?: SourceSnapshot;
-  /** Returns the factor by which the limits on calls, iterations and sizes are raised for the next event. The default is 1. */
+  /**
+   * Returns the factor by which the limits on calls, iterations and sizes are raised for the next event. The default
+   * is 1.
+   */
   getLimitFactor?(): number;
   /** Receives the path of each file of the solution, including imported files that are missing. */
   onFile?(path: string): void;
@@ -39,8 +42,9 @@ interface Instance {
 }
 
 /**
- * Loads the class that a TypeScript or JavaScript file exports by default. It does not throw: if the file cannot be loaded,
- * every `start` event ends with an error. The code runs in the caller's thread; `runLab` also limits its time and memory.
+ * Loads the class that a TypeScript or JavaScript file exports by default. It does not throw: if the file cannot be
+ * loaded, every `start` event ends with an error. The code runs in the caller's thread; `runLab` also limits its time
+ * and memory.
  */
 export function loadProgram(path: string, options?: LoadOptions): StudentProgram {
   return new LoadedProgram(path, options);
@@ -102,7 +106,8 @@ class LoadedProgram implements StudentProgram {
     // JavaScript initializes fields before TypeScript assigns parameter properties. With `io` on the prototype, a field
     // initializer that reads `this.io` works anyway.
     const prototype: object = NodeClass.prototype;
-    // If the student's class defines `io` as a getter, it must be left unchanged. A getter is recognized by not being enumerable.
+    // If the student's class defines `io` as a getter, it must be left unchanged. A getter is recognized by not being
+    // enumerable.
     const canInjectIo = !('io' in prototype) || Object.keys(prototype).includes('io');
     if (canInjectIo) Reflect.set(prototype, 'io', io);
     const studentNode: StudentNode = Reflect.construct(NodeClass, [
@@ -180,8 +185,8 @@ class LoadedProgram implements StudentProgram {
 }
 
 /**
- * Rejects a new entry that stores its command in a field other than `command`. The lab would read such an entry as a no-op, and
- * the command would seem to be lost.
+ * Rejects a new entry that stores its command in a field other than `command`. The lab would read such an entry as a
+ * no-op, and the command would seem to be lost.
  */
 function checkCommandField(log: unknown, command: string): void {
   const entry: unknown = Array.isArray(log) ? log.at(-1) : undefined;

@@ -1,6 +1,6 @@
 /**
- * Stops endless loops in the student's code. Unlike a time limit, an iteration limit stops a loop at the same point on every
- * machine.
+ * Stops endless loops in the student's code. Unlike a time limit, an iteration limit stops a loop at the same point on
+ * every machine.
  */
 import { at } from '../../lib/assert.ts';
 import { type Location, CodeErrorException } from './code-error.ts';
@@ -8,8 +8,8 @@ import { type Location, CodeErrorException } from './code-error.ts';
 /** The limit on the iterations of all loops together during one event. */
 const ITERATIONS_MAX = 100_000;
 /**
- * Once a loop has been found to be endless, it is stopped at this lower limit. This saves time, because shrinking a failing run
- * repeats the failure hundreds of times.
+ * Once a loop has been found to be endless, it is stopped at this lower limit. This saves time, because shrinking a
+ * failing run repeats the failure hundreds of times.
  */
 const KNOWN_ENDLESS_ITERATIONS_MAX = 1000;
 /** The first iterations of an event, up to this number, are not reported to `onIteration`. Most events need fewer. */
@@ -22,7 +22,10 @@ export interface Token {
   readonly end: number;
 }
 
-/** A loop or an arrow function. Arrow functions count as loops, because they may be callbacks of methods such as `forEach`. */
+/**
+ * A loop or an arrow function. Arrow functions count as loops, because they may be callbacks of methods such as
+ * `forEach`.
+ */
 interface Loop {
   readonly location: Location;
   readonly isCallback: boolean;
@@ -32,7 +35,8 @@ export class LoopCounter {
   readonly #loops: Loop[] = [];
   readonly #onIteration: (location: Location) => void;
   /**
-   * The number of iterations of each loop, counted from the moment at which the current event reached half of `ITERATIONS_MAX`.
+   * The number of iterations of each loop, counted from the moment at which the current event reached half of
+   * `ITERATIONS_MAX`.
    */
   readonly #recentIterationCounts = new Map<Loop, number>();
   #iterationCount = 0;
@@ -44,8 +48,8 @@ export class LoopCounter {
   }
 
   /**
-   * Inserts a call of `__countIteration` into every loop of a file, and returns the new text. The inserted code relies on that
-   * call returning undefined. Line numbers stay the same.
+   * Inserts a call of `__countIteration` into every loop of a file, and returns the new text. The inserted code relies
+   * on that call returning undefined. Line numbers stay the same.
    */
   instrument(text: string, tokens: readonly Token[], locate: (offset: number) => Location): string {
     let result = '';
@@ -87,8 +91,8 @@ export class LoopCounter {
     if (this.#iterationCount < this.#iterationsMax / 2) return undefined;
     this.#recentIterationCounts.set(loop, (this.#recentIterationCounts.get(loop) ?? 0) + 1);
     if (this.#iterationCount < this.#iterationsMax) return undefined;
-    // Identifies the endless loop. Its enclosing loops no longer iterate, and its nested loops iterate more often than it does.
-    // Among the loops that are still iterating, it is therefore the one with the fewest iterations.
+    // Identifies the endless loop. Its enclosing loops no longer iterate, and its nested loops iterate more often than
+    // it does. Among the loops that are still iterating, it is therefore the one with the fewest iterations.
     const [endlessLoopEntry] = [...this.#recentIterationCounts]
       .filter(([, iterations]) => iterations > 1)
       .toSorted(([a, aCount], [b, bCount]) => Number(a.isCallback) - Number(b.isCallback) || aCount - bCount);

@@ -9,8 +9,9 @@ import { LabSimulation } from './simulation.ts';
 const EXPERIMENT_COUNT = 9;
 
 /**
- * Replicates a command on a reliable network while one node is down. If the leader then seems to count entries that a peer lacks,
- * its `matchIndex` means something else: it may be indexed by position, or hold the index after the last match.
+ * Replicates a command on a reliable network while one node is down. If the leader then seems to count entries that a
+ * peer lacks, its `matchIndex` means something else: it may be indexed by position, or hold the index after the last
+ * match.
  */
 function hasUnknownMatchIndex(program: StudentProgram): boolean {
   for (let seed = 0; seed < EXPERIMENT_COUNT; seed++) {
@@ -20,7 +21,8 @@ function hasUnknownMatchIndex(program: StudentProgram): boolean {
       checkLiveness(simulation, { seed, downNodeIds: [1 + (seed % 3)] });
     } catch (error) {
       if (!(error instanceof Violation)) throw error;
-      // A node that cannot replicate or commit yet still shows its form. After other violations, its numbers may just be wrong.
+      // A node that cannot replicate or commit yet still shows its form. After other violations, its numbers may just
+      // be wrong.
       if (error.property !== 'Commands arrive' && error.property !== 'Commands are applied') return false;
     }
     const leader = simulation.nodes.find(({ state }) => state.role === 'leader');
@@ -31,7 +33,9 @@ function hasUnknownMatchIndex(program: StudentProgram): boolean {
   return false;
 }
 
-/** Hides a `matchIndex` that the lab would misread from all checks and hints. A wrong one then shows in wrong commits. */
+/**
+ * Hides a `matchIndex` that the lab would misread from all checks and hints. A wrong one then shows in wrong commits.
+ */
 export function hideUnknownMatchIndex(program: StudentProgram): StudentProgram {
   if (!hasUnknownMatchIndex(program)) return program;
   return {

@@ -1,6 +1,6 @@
 /**
- * Detects the step at which a node breaks a rule that safety depends on. The resulting violation often appears much later, and on
- * another node. The comment on each detector states the mistake that it finds.
+ * Detects the step at which a node breaks a rule that safety depends on. The resulting violation often appears much
+ * later, and on another node. The comment on each detector states the mistake that it finds.
  */
 import { at } from '../../lib/assert.ts';
 import { truncateAndSanitize } from './code-error.ts';
@@ -31,8 +31,8 @@ const PERSISTENT_FIELD_FORMATTERS: readonly ((state: NodeState) => string)[] = [
 ];
 
 /**
- * A node sends messages, and then loses in a restart the state on which they were based. The mistake is attributed to the step
- * that last changed this state.
+ * A node sends messages, and then loses in a restart the state on which they were based. The mistake is attributed to
+ * the step that last changed this state.
  */
 export const detectLostState: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
@@ -118,8 +118,8 @@ export const detectSecondVote: Detector = (step, trace) => {
 };
 
 /**
- * A request misstates the log or the role of its sender, and so misleads a correct receiver. The checks accept both 0-based and
- * 1-based log indexes.
+ * A request misstates the log or the role of its sender, and so misleads a correct receiver. The checks accept both
+ * 0-based and 1-based log indexes.
  */
 export const detectWrongArguments: Detector = ({ receivedMessage }) => {
   if (receivedMessage === undefined) return undefined;
@@ -240,7 +240,8 @@ export const detectAppendFromOtherTerm: Detector = (step) => {
 };
 
 /**
- * A follower deletes entries that its leader has, or ends up with a log that mixes the leader's entries with conflicting ones.
+ * A follower deletes entries that its leader has, or ends up with a log that mixes the leader's entries with
+ * conflicting ones.
  */
 export const detectWrongFollowerLog: Detector = (step) => {
   const { node, previousState, state, receivedMessage } = step;
@@ -262,8 +263,8 @@ export const detectWrongFollowerLog: Detector = (step) => {
   }
   const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
   const isAccepted = keptCount < state.log.length || readMessageField(step.sent[0], 'success') === true;
-  // If the student counts log indexes from 0, this check overlooks a mismatch at the `prevLogIndex` entry itself, but it never
-  // reports a false mismatch.
+  // If the student counts log indexes from 0, this check overlooks a mismatch at the `prevLogIndex` entry itself, but
+  // it never reports a false mismatch.
   if (
     isAccepted &&
     typeof prevLogIndex === 'number' &&
@@ -302,7 +303,10 @@ export const detectWrongFollowerLog: Detector = (step) => {
   );
 };
 
-/** A leader appends a command with a term other than its own, or after it was deposed, or changes its log in some other way. */
+/**
+ * A leader appends a command with a term other than its own, or after it was deposed, or changes its log in some other
+ * way.
+ */
 export const detectWrongLeaderLog: Detector = (step, trace) => {
   const { node, input, previousState, state } = step;
   const newEntry = state.log.length > previousState.log.length ? state.log.at(-1) : undefined;

@@ -1,7 +1,8 @@
 /**
- * Finds deviations from Figure 2 that do not necessarily violate a property, and reports each as a note to the student. Each
- * deviation is detected by a small experiment, which passes real messages between isolated nodes (see isolated-node.ts). If the nodes do
- * not follow the message flow that an experiment expects, for example because they use pre-vote, the experiment produces no note.
+ * Finds deviations from Figure 2 that do not necessarily violate a property, and reports each as a note to the student.
+ * Each deviation is detected by a small experiment, which passes real messages between isolated nodes (see
+ * isolated-node.ts). If the nodes do not follow the message flow that an experiment expects, for example because they
+ * use pre-vote, the experiment produces no note.
  */
 import { RULES } from './figure2.ts';
 import { IsolatedNode, measureTimeouts } from './isolated-node.ts';
@@ -16,7 +17,9 @@ function createVoteRequest(program: StudentProgram, id: number): string | undefi
   return node.awaitCandidacy(1) ? node.takeMessage(1) : undefined;
 }
 
-/** Creates node `id`, lets it start elections until it reaches `term`, and returns its response to a request from n1. */
+/**
+ * Creates node `id`, lets it start elections until it reaches `term`, and returns its response to a request from n1.
+ */
 function createResponse(program: StudentProgram, id: number, term: number, request?: string): string | undefined {
   const node = new IsolatedNode(program, id);
   return term === 0 || node.awaitCandidacy(term) ? node.receive(1, request) : undefined;
@@ -45,9 +48,10 @@ function electLeader(program: StudentProgram, id: number, voter: IsolatedNode): 
 }
 
 /**
- * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and without
- * the event, and the election times are compared. This works however the student implements the timeout: by resetting a timer, by
- * counting ticks, or with a flag.
+ * Returns whether an event postpones the next election, or undefined if the experiment failed. The node is run with and
+ * without the event, and the election times are compared. This works however the student implements the timeout: by
+ * resetting a timer, by counting ticks, or with a flag.
+ *
  * @param prepare creates the node
  * @param deliverEvent delivers the event, and returns whether the node handled it as the experiment expects
  * @param awaitElection lets time pass until the node starts an election, and returns whether it has
@@ -129,9 +133,11 @@ function resetsTimerOnStaleLeader(program: StudentProgram): boolean {
 }
 
 /**
- * Returns whether a leader ignores a later term. n1 wins term 1 with the vote of n2, and then gets a response from term 2.
- * @param request the request that this response answers. `vote` is the vote request to n3, `heartbeat` is a heartbeat to n2, and
- * `answered vote` is the vote request that n2 has already answered.
+ * Returns whether a leader ignores a later term. n1 wins term 1 with the vote of n2, and then gets a response from
+ * term 2.
+ *
+ * @param request the request that this response answers. `vote` is the vote request to n3, `heartbeat` is a heartbeat
+ *   to n2, and `answered vote` is the vote request that n2 has already answered.
  */
 function ignoresHigherTerm(program: StudentProgram, request: 'vote' | 'heartbeat' | 'answered vote'): boolean {
   const { node, requestToN2, requestToN3 } = createCandidate(program);
@@ -147,8 +153,8 @@ function ignoresHigherTerm(program: StudentProgram, request: 'vote' | 'heartbeat
 }
 
 /**
- * Returns whether a candidate fails to step down. n1 wins term 1 with the vote of n2, and its first message reaches n3, which is
- * a candidate of the same term.
+ * Returns whether a candidate fails to step down. n1 wins term 1 with the vote of n2, and its first message reaches n3,
+ * which is a candidate of the same term.
  */
 function staysCandidate(program: StudentProgram): boolean {
   const { node, requestToN2, requestToN3 } = createCandidate(program);

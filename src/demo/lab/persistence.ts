@@ -1,8 +1,8 @@
 /**
- * Finds the moments at which a crash would do harm. Figure 2 demands that a node persists its term, vote and log before it
- * responds. After each send, the node is therefore rebuilt from what it had persisted by then, and the copy is compared with the
- * original. A difference is not a failure, because some differences are harmless. It only tells the adversary when to crash the
- * node.
+ * Finds the moments at which a crash would do harm. Figure 2 demands that a node persists its term, vote and log before
+ * it responds. After each send, the node is therefore rebuilt from what it had persisted by then, and the copy is
+ * compared with the original. A difference is not a failure, because some differences are harmless. It only tells the
+ * adversary when to crash the node.
  */
 import { at } from '../../lib/assert.ts';
 import type { NodeState, Note } from './protocol.ts';
@@ -49,15 +49,15 @@ export function findLostFields(state: NodeState, copy: NodeState | undefined): r
 
 export class PersistenceChecker {
   /**
-   * Describes the first step that ended with unpersisted state. The note is shown to the student if no crash after such a step
-   * leads to a violation.
+   * Describes the first step that ended with unpersisted state. The note is shown to the student if no crash after such
+   * a step leads to a violation.
    */
   note: Note | undefined;
   /** Whether any step so far had a partial write. */
   hasSeenPartialWrite = false;
   /**
-   * Caches the state of each rebuilt copy, because many runs persist the same states. The value is undefined if the constructor
-   * failed.
+   * Caches the state of each rebuilt copy, because many runs persist the same states. The value is undefined if the
+   * constructor failed.
    */
   readonly #copies = new Map<string, NodeState | undefined>();
 
@@ -71,9 +71,10 @@ export class PersistenceChecker {
       const copy = this.#rebuildState(simulation, step.node, message.savedState);
       const fields = findLostFields(step.state, copy);
       if (fields.length === 0) continue;
-      // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an earlier send
-      // the missing change may not have been made yet. That also holds for a timer that works through a queue, and changes
-      // and persists the state after its last send, unless the message has a term that was not persisted.
+      // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an
+      // earlier send the missing change may not have been made yet. That also holds for a timer that works through a
+      // queue, and changes and persists the state after its last send, unless the message has a term that was not
+      // persisted.
       const mayPrecedeChange =
         step.input.kind === 'timer' &&
         calls.at(-1)?.kind === 'persist' &&

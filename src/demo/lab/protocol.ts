@@ -1,7 +1,7 @@
 /**
- * The plain data that the parts of the lab exchange. A student's node is a function from events to effects. Events, effects and
- * results can all be encoded as JSON, so they can be sent through a pipe or stored in a page. Any string in them may come from the
- * student's code, and is never treated as markup.
+ * The plain data that the parts of the lab exchange. A student's node is a function from events to effects. Events,
+ * effects and results can all be encoded as JSON, so they can be sent through a pipe or stored in a page. Any string in
+ * them may come from the student's code, and is never treated as markup.
  */
 
 /** A log entry. A `null` command is a no-op entry. */
@@ -20,13 +20,16 @@ export interface NodeState {
   /** The number of committed entries, regardless of whether the student's code counts indexes from 0 or from 1. */
   readonly commitIndex: number;
   /**
-   * Maps each peer's id to the number of entries that the leader believes the peer to have. It is absent if the student's class
-   * has no `matchIndex` field.
+   * Maps each peer's id to the number of entries that the leader believes the peer to have. It is absent if the
+   * student's class has no `matchIndex` field.
    */
   readonly matchIndex?: Readonly<Record<number, number>>;
 }
 
-/** An input to a node. `start` replaces the node's object with a new instance. Messages and persisted states are JSON strings. */
+/**
+ * An input to a node. `start` replaces the node's object with a new instance. Messages and persisted states are JSON
+ * strings.
+ */
 export type NodeEvent =
   | { readonly kind: 'start'; readonly peers: readonly number[]; readonly savedState: string | undefined }
   | { readonly kind: 'timer'; readonly name: string }
@@ -43,8 +46,9 @@ export type Effect =
   | { readonly kind: 'print'; readonly text: string };
 
 /**
- * A programming error, as opposed to a violation of Raft's rules. For example, the code does not load, throws, never returns, or
- * breaks a convention of the lab. The kind `lab` is for failures that nothing traces to the code, such as a full disk.
+ * A programming error, as opposed to a violation of Raft's rules. For example, the code does not load, throws, never
+ * returns, or breaks a convention of the lab. The kind `lab` is for failures that nothing traces to the code, such as a
+ * full disk.
  */
 export interface CodeError {
   readonly kind: 'syntax' | 'exception' | 'convention' | 'limit' | 'lab';
@@ -65,13 +69,13 @@ export interface StudentProgram {
   /**
    * @param node the node's id, starting at 1
    * @param randomValue a number in [0, 1) that determines all random numbers of this call
-   * @param instanceId selects the instance that handles the event. It defaults to the node's id. Nodes outside the simulated
-   * cluster use other ids.
+   * @param instanceId selects the instance that handles the event. It defaults to the node's id. Nodes outside the
+   *   simulated cluster use other ids.
    */
   handle(node: number, event: NodeEvent, randomValue: number, instanceId?: number): EventResult;
   /**
-   * Lets the program leave out `print` effects while nobody reads them, because formatting them can take most of the running
-   * time.
+   * Lets the program leave out `print` effects while nobody reads them, because formatting them can take most of the
+   * running time.
    */
   setMuted?(isMuted: boolean): void;
 }
@@ -93,13 +97,16 @@ export interface SentMessage {
 export interface FailureStep {
   readonly node: number;
   readonly input:
-    /** A step may cover several timers. `name` is the last one, and `earlierName` is another one that changed the state. */
+    /**
+     * A step may cover several timers. `name` is the last one, and `earlierName` is another one that changed the state.
+     */
     | { readonly kind: 'timer'; readonly name: string; readonly earlierName?: string }
     | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
     | { readonly kind: 'command'; readonly command: string; readonly isRepeated?: boolean }
     /**
-     * `isTorn` is true if the crash came before a `persist()` of the node's last step, which was therefore lost. The crash came
-     * after the last `send()` of that step, unless `cutAfter` names another call, such as `persist() number 1`.
+     * `isTorn` is true if the crash came before a `persist()` of the node's last step, which was therefore lost. The
+     * crash came after the last `send()` of that step, unless `cutAfter` names another call, such as
+     * `persist() number 1`.
      */
     | { readonly kind: 'restart'; readonly isTorn: boolean; readonly cutAfter?: string };
   /** The node's state after the step. It is unchanged if the step ended with an error. */
@@ -107,7 +114,10 @@ export interface FailureStep {
   readonly sent: readonly SentMessage[];
   readonly applied: readonly string[];
   readonly printed: readonly string[];
-  /** The virtual time of a step in the fault-free phase of a run, in which liveness is checked. Other steps have no time. */
+  /**
+   * The virtual time of a step in the fault-free phase of a run, in which liveness is checked. Other steps have no
+   * time.
+   */
   readonly atMs?: number;
 }
 
@@ -137,8 +147,8 @@ export interface Failure {
     readonly timers: readonly { readonly name: string; readonly remainingMs: number }[];
   }[];
   /**
-   * Where the mistake was made: the node, the step (an index into `steps`), and a text that says what was observed there. The
-   * text never reveals the fix.
+   * Where the mistake was made: the node, the step (an index into `steps`), and a text that says what was observed
+   * there. The text never reveals the fix.
    */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
   /** The rules of Figure 2 that the student should read again. The name `reread` is part of `--json`. */

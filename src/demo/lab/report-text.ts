@@ -16,7 +16,8 @@ const MESSAGE_COLUMNS_MAX = 200;
 const LIST_ITEMS_MAX = 12;
 
 /**
- * Makes a line safe for a terminal, and breaks it at spaces to fit `width` columns. A no-break space holds two words together.
+ * Makes a line safe for a terminal, and breaks it at spaces to fit `width` columns. A no-break space holds two words
+ * together.
  *
  * @param hangingMargin the margin of the lines after the first
  */

@@ -1,6 +1,6 @@
 /**
- * Formats the result of a check for a terminal. The text depends only on the result, so a file and a seed always give the same
- * report.
+ * Formats the result of a check for a terminal. The text depends only on the result, so a file and a seed always give
+ * the same report.
  */
 import { formatCount, formatTable } from '../../lib/units.ts';
 import { drawDiagram } from './diagram.ts';
@@ -42,7 +42,9 @@ const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
 
 const BLANK_LINE: Line = { text: '' };
 
-/** Returns the report as lines that each end with a line break. It has no control characters from the student's code. */
+/**
+ * Returns the report as lines that each end with a line break. It has no control characters from the student's code.
+ */
 export function formatReport({ seed, passed, untested, notes, outcome }: LabResult, options: ReportOptions): string {
   const { width, isColored } = options;
   const wrap = (lines: readonly Line[]): readonly Line[] => lines.flatMap((line) => wrapLine(line, width));

@@ -1,6 +1,7 @@
 /**
- * Checks the student's code in a worker, and stops the worker if it takes too much time or memory. The worker is a process rather
- * than a thread, because V8 ends the whole process when a thread runs out of memory in one large allocation.
+ * Checks the student's code in a worker, and stops the worker if it takes too much time or memory. The worker is a
+ * process rather than a thread, because V8 ends the whole process when a thread runs out of memory in one large
+ * allocation.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { resolve } from 'node:path';
@@ -15,13 +16,14 @@ import type { Progress, WorkerReport } from './worker.ts';
 
 export const HEAP_MIB_MAX = 256;
 /**
- * The limit on all memory of the worker, including buffers. An array that grows without end hits this limit before it reaches
- * V8's maximum array length.
+ * The limit on all memory of the worker, including buffers. An array that grows without end hits this limit before it
+ * reaches V8's maximum array length.
  */
 const MEMORY_BYTES_MAX = 512 << 20;
 export const EVENT_SECONDS_MAX = 5;
 /**
- * The extra time for the first event, which includes starting the worker and compiling the code. That is slow on a busy machine.
+ * The extra time for the first event, which includes starting the worker and compiling the code. That is slow on a busy
+ * machine.
  */
 const START_SECONDS_MAX = 25;
 const TOTAL_SECONDS_MAX = 300;
@@ -52,10 +54,11 @@ interface LabOptions {
 }
 
 /**
- * Checks the student's solution at `path`. Whatever the solution does, the promise resolves with a result, after the worker has
- * ended. `files` lists the absolute paths of the files on which the result depends.
+ * Checks the student's solution at `path`. Whatever the solution does, the promise resolves with a result, after the
+ * worker has ended. `files` lists the absolute paths of the files on which the result depends.
  *
- * @throws the reason of `signal` if it is aborted, and an `AbortError` if the worker is interrupted, for example by Ctrl-C
+ * @throws the reason of `signal` if it is aborted, and an `AbortError` if the worker is interrupted, for example by
+ *   Ctrl-C
  */
 export async function runLab(
   path: string,
@@ -77,7 +80,8 @@ export async function runLab(
     worker.kill('SIGKILL');
   };
   const onAbort = (): void => stopWorker();
-  // The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not count.
+  // The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not
+  // count.
   const watchdog = setInterval(() => {
     if (++eventSeconds > EVENT_SECONDS_MAX) stopWorker(EVENT_TIMEOUT_ERROR);
     if (++totalSeconds > TOTAL_SECONDS_MAX) stopWorker(TOTAL_TIMEOUT_ERROR);
@@ -146,7 +150,10 @@ function startWorker(path: string, seed: number, firstStage: Stage): ChildProces
   );
 }
 
-/** Explains why a worker has ended. An exception counts as the student's only if its stack leads through the student's files. */
+/**
+ * Explains why a worker has ended. An exception counts as the student's only if its stack leads through the student's
+ * files.
+ */
 export function explainExit(stderr: string): CodeError {
   if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY_ERROR;
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';

@@ -1,6 +1,6 @@
 /**
- * Defines the properties that the lab checks, and checks the safety properties after every step. The checks read node states,
- * never messages.
+ * Defines the properties that the lab checks, and checks the safety properties after every step. The checks read node
+ * states, never messages.
  */
 import { at } from '../../lib/assert.ts';
 import type { CodeError, Entry, NodeState, Stage } from './protocol.ts';
@@ -63,7 +63,10 @@ interface CheckedNode {
   readonly state: NodeState;
 }
 
-/** An entry and its predecessors, as the first log had them. `holders` lists all nodes that ever had the entry, in order. */
+/**
+ * An entry and its predecessors, as the first log had them. `holders` lists all nodes that ever had the entry, in
+ * order.
+ */
 interface EntryHistory {
   readonly entry: Entry;
   readonly previous: EntryHistory | undefined;
@@ -76,11 +79,13 @@ function formatLogEnd({ entry, previous }: Omit<EntryHistory, 'holders'>, count 
 }
 
 /**
- * Remembers what the nodes of one run have done, because most properties also refer to earlier states. It must see every step,
- * because it checks only the entries that a step can have affected.
+ * Remembers what the nodes of one run have done, because most properties also refer to earlier states. It must see
+ * every step, because it checks only the entries that a step can have affected.
  */
 export class SafetyChecker {
-  /** The committed log. Each entry is stored with the node that first committed it, and that node's term at the time. */
+  /**
+   * The committed log. Each entry is stored with the node that first committed it, and that node's term at the time.
+   */
   readonly committed: { readonly entry: Entry; readonly committedBy: number; readonly term: number }[] = [];
   readonly #leaderByTerm = new Map<number, number>();
   readonly #committedCommands: string[] = [];
@@ -96,6 +101,7 @@ export class SafetyChecker {
 
   /**
    * Throws a {@link Violation} if the new state of a node breaks a property.
+   *
    * @param previousState the node's previous state, or undefined if it has just started
    */
   checkState(node: CheckedNode, previousState: NodeState | undefined): void {
@@ -119,7 +125,8 @@ export class SafetyChecker {
   }
 
   /**
-   * Checks a command that a node applies. `appliedCount` is the number of commands that the node has applied since it started.
+   * Checks a command that a node applies. `appliedCount` is the number of commands that the node has applied since it
+   * started.
    */
   checkApply(id: number, command: string, appliedCount: number): void {
     if (this.#stage < 3) return;
@@ -171,7 +178,8 @@ export class SafetyChecker {
   #checkMatchIndex({ id, state }: CheckedNode): void {
     for (const { id: peer, state: peerState } of this.#nodes) {
       const index = state.matchIndex?.[peer] ?? 0;
-      // A peer with an inbox may store an entry and replace it for a later leader within one step, so that it is never seen.
+      // A peer with an inbox may store an entry and replace it for a later leader within one step, so that it is never
+      // seen.
       if (peer === id || index <= 0 || peerState.currentTerm > state.currentTerm) continue;
       if (this.#entryHistory.get(`${index} ${state.log[index - 1]?.term}`)?.holders.includes(peer) === true) continue;
       const text = `n${id} has matchIndex ${index} for n${peer}, but n${peer} never had n${id}'s entry at that index.`;

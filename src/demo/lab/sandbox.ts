@@ -1,6 +1,6 @@
 /**
- * Provides `io` to the student's code, and replaces the globals that would make a run nondeterministic. This protects against
- * mistakes but not against malice, because the code runs with the rights of the user.
+ * Provides `io` to the student's code, and replaces the globals that would make a run nondeterministic. This protects
+ * against mistakes but not against malice, because the code runs with the rights of the user.
  */
 import { formatWithOptions } from 'node:util';
 import { isObject } from '../../lib/validate.ts';
@@ -14,7 +14,10 @@ const UNMERGED_CALLS_MAX = 100;
 const PRINTS_PER_EVENT_MAX = 20;
 const TIMER_NAME_CHARACTERS_MAX = 200;
 const JSON_CHARACTERS_MAX = 1 << 18;
-/** The number of random numbers at the start of an event that all fall into the same tenth of [0, 1). See `#generateRandom`. */
+/**
+ * The number of random numbers at the start of an event that all fall into the same tenth of [0, 1). See
+ * `#generateRandom`.
+ */
 const SIMILAR_NUMBERS_COUNT = 8;
 
 const TIMER_REMEDY = 'Call io.setTimer(name, ms), and do the work in onTimer(name). io.clearTimer(name) stops a timer.';
@@ -42,8 +45,8 @@ const FORBIDDEN_GLOBALS = {
 export class Sandbox {
   effects: Effect[] = [];
   /**
-   * The first error of the current event. It is stored in addition to being thrown, because the student's code may catch the
-   * exception.
+   * The first error of the current event. It is stored in addition to being thrown, because the student's code may
+   * catch the exception.
    */
   firstError: CodeErrorException | undefined;
   isMuted = false;
@@ -91,8 +94,8 @@ export class Sandbox {
         apply: () => reject(name),
         construct: () => reject(name),
         get(_, key) {
-          // These two uses are allowed: students check `process.env` before they print debug output, and use `instanceof Date`
-          // when they copy values.
+          // These two uses are allowed: students check `process.env` before they print debug output, and use
+          // `instanceof Date` when they copy values.
           if (name === 'process' && key === 'env') return {};
           return key === Symbol.hasInstance ? () => false : reject(`${name}.${String(key)}`);
         },
@@ -168,7 +171,8 @@ export class Sandbox {
 
   #record(effect: Effect): void {
     const callsMax = CALLS_PER_EVENT_MAX * this.#limitFactor;
-    // A node may persist its whole log once for each entry of a long message. To bound the memory, later copies are merged.
+    // A node may persist its whole log once for each entry of a long message. To bound the memory, later copies are
+    // merged.
     const isMerged = effect.kind === 'persist' && this.effects.length > UNMERGED_CALLS_MAX;
     if (isMerged && this.effects.at(-1)?.kind === 'persist') this.effects.pop();
     this.effects.push(effect);
@@ -188,9 +192,10 @@ export class Sandbox {
   }
 
   /**
-   * Returns the next random number of the current event. The first number is `randomValue`, which decides whether the node gets a
-   * short or a long timeout. The next few numbers stay close to that value, because a node may restart its timer twice in one
-   * event. Later numbers cover the whole range, for code that retries until it gets a suitable number.
+   * Returns the next random number of the current event. The first number is `randomValue`, which decides whether the
+   * node gets a short or a long timeout. The next few numbers stay close to that value, because a node may restart its
+   * timer twice in one event. Later numbers cover the whole range, for code that retries until it gets a suitable
+   * number.
    */
   #generateRandom(): number {
     const callIndex = this.#randomCallCount++;
@@ -220,7 +225,8 @@ export class Sandbox {
       reject('it contains itself or a bigint');
     }
     if (json === undefined) return reject(`it is ${formatValue(value)}`);
-    // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks suspicious.
+    // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks
+    // suspicious.
     if (
       json.includes('{}') ||
       (isObject(value) && Object.values(value).some((member) => typeof member === 'function'))

@@ -1,4 +1,6 @@
-/** Checks a program in four stages. For the first stage that fails, it reports the shortest failing run that was found. */
+/**
+ * Checks a program in four stages. For the first stage that fails, it reports the shortest failing run that was found.
+ */
 import { at } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { Random } from '../../lib/random.ts';
@@ -22,14 +24,17 @@ const FAULT_FREE_RUN_INTERVAL = 5;
 /** Every run whose number is a multiple of this interval is a random walk. */
 const WALK_INTERVAL = 7;
 const LEADERSHIP_PERIODS_MAX = 6;
-/** Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this factor. */
+/**
+ * Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this
+ * factor.
+ */
 const UNPERSISTED_RUNS_FACTOR = 2;
 
 const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
 
 /**
- * The cluster sizes of each stage, and the number of runs for each size. Small clusters come first, because their failing runs
- * are shorter.
+ * The cluster sizes of each stage, and the number of runs for each size. Small clusters come first, because their
+ * failing runs are shorter.
  */
 const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
   { stage: 1, sizes: [3, 4, 5], runCounts: [280, 90, 80] },
@@ -40,7 +45,9 @@ const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts:
 
 export interface CheckOptions {
   readonly seed: number;
-  /** Reports the first failing run as it is, without shrinking. The verdict is the same, but the report is hard to read. */
+  /**
+   * Reports the first failing run as it is, without shrinking. The verdict is the same, but the report is hard to read.
+   */
   readonly isVerdictOnly?: boolean;
   /** This stage is checked before the others, which keep their order. */
   readonly firstStage?: Stage | undefined;
@@ -50,6 +57,7 @@ export interface CheckOptions {
 
 /**
  * Plays one randomly generated run. Run 0 has no faults, so that the simplest mistakes get the simplest report.
+ *
  * @param onAttackEnd receives the steps that the adversary has chosen
  */
 function playNumberedRun(
@@ -102,8 +110,8 @@ function* playRuns(
 }
 
 /**
- * Returns a score by which failing runs are compared, where lower is better. It is the number of actions plus a penalty for a
- * liveness failure, because a safety failure locates the mistake more precisely.
+ * Returns a score by which failing runs are compared, where lower is better. It is the number of actions plus a penalty
+ * for a liveness failure, because a safety failure locates the mistake more precisely.
  */
 function scoreRun({ actions, faultFreePlan }: FailedRun): number {
   return actions.length + (faultFreePlan !== undefined && actions.length > 0 ? 10 : 0);
@@ -154,9 +162,10 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
 
 /**
  * Checks a program stage by stage, until one fails. The same program and seed give the same result.
+ *
  * @example
- * const { outcome } = checkProgram(loadedProgram, { seed: 1 });
- * if (outcome.kind === 'failed') console.log(outcome.failure.text);
+ *   const { outcome } = checkProgram(loadedProgram, { seed: 1 });
+ *   if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
 export function checkProgram(loadedProgram: StudentProgram, options: CheckOptions): LabResult {
   const { seed, firstStage, isVerdictOnly, onProgress } = options;
@@ -188,8 +197,8 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
-      // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed, and if
-      // the failure does not concern the same rule.
+      // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed,
+      // and if the failure does not concern the same rule.
       const notes = (passed.some((each) => each.stage === 1) ? findNotes(program) : []).filter(
         ({ reread }) => !failure.reread.includes(reread),
       );

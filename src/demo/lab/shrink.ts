@@ -1,6 +1,6 @@
 /**
- * Runs and replays simulations. It also shrinks a failing run by removing actions for as long as the same property is still
- * violated.
+ * Runs and replays simulations. It also shrinks a failing run by removing actions for as long as the same property is
+ * still violated.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -9,7 +9,10 @@ import type { StudentProgram, Stage } from './protocol.ts';
 import { Violation } from './safety.ts';
 import { type Action, type FaultFreePlan, type Message, LabSimulation } from './simulation.ts';
 
-/** Shrinking one run replays about this many steps at most. A step counts once more for every 20 entries in the longest log. */
+/**
+ * Shrinking one run replays about this many steps at most. A step counts once more for every 20 entries in the longest
+ * log.
+ */
 const REPLAYED_STEPS_MAX = 120_000;
 /** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
 const PAIR_REMOVAL_ACTIONS_MAX = 40;
@@ -35,6 +38,7 @@ export interface FailedRun {
 
 /**
  * Starts a cluster and plays a run on it. The result is undefined if all properties held.
+ *
  * @param play executes the actions, and returns the plan of the fault-free phase that should follow, if any
  */
 export function playRun(
@@ -91,8 +95,8 @@ function replay(
 }
 
 /**
- * Replays a run with the safety checks of all stages, so that it ends at its first violation. What an early stage has found may be
- * a mere consequence of a violation that only a later stage looks for.
+ * Replays a run with the safety checks of all stages, so that it ends at its first violation. What an early stage has
+ * found may be a mere consequence of a violation that only a later stage looks for.
  */
 export function replayWithAllChecks(run: FailedRun): FailedRun {
   return replay({ ...run.setup, safetyStage: 4 }, run.actions, run.faultFreePlan) ?? run;
@@ -112,8 +116,8 @@ export function shrink(run: FailedRun): FailedRun {
     const result = replay(run.setup, actions, faultFreePlan);
     if (result?.violation.property === run.violation.property) shortestRun = result;
   };
-  // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like any
-  // other.
+  // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like
+  // any other.
   if (run.faultFreePlan !== undefined) {
     tryRun(
       run.simulation.steps.map(({ action }) => action),
@@ -129,7 +133,8 @@ export function shrink(run: FailedRun): FailedRun {
   };
   for (let length = Infinity; shortestRun.actions.length < length;) {
     length = shortestRun.actions.length;
-    // Removal of a long range is tried only at non-overlapping positions. Removal of a short range is tried at every position.
+    // Removal of a long range is tried only at non-overlapping positions. Removal of a short range is tried at every
+    // position.
     for (let count = length; count > 0; count = count > 6 ? Math.floor(count / 2) : count - 1) {
       for (let start = shortestRun.actions.length - count; start >= 0;) {
         tryActions(shortestRun.actions.toSpliced(start, count));

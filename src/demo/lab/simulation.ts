@@ -1,7 +1,7 @@
 /**
- * Simulates a cluster of the student's nodes, without a shared clock. Nothing happens unless an action is executed, and the
- * safety properties are checked after each action. Messages are opaque. Loss is simulated by never delivering a message, and
- * duplication by delivering it twice.
+ * Simulates a cluster of the student's nodes, without a shared clock. Nothing happens unless an action is executed, and
+ * the safety properties are checked after each action. Messages are opaque. Loss is simulated by never delivering a
+ * message, and duplication by delivering it twice.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
@@ -9,7 +9,10 @@ import type { Random } from '../../lib/random.ts';
 import type { Effect, NodeEvent, NodeState, StudentProgram, SentMessage, Stage, FailureStep } from './protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
 
-/** A node may count timer ticks without any visible effect, so one step may fire its timers repeatedly, up to this many times. */
+/**
+ * A node may count timer ticks without any visible effect, so one step may fire its timers repeatedly, up to this many
+ * times.
+ */
 const TICKS_MAX = 1000;
 /** A report names a timer that has changed one of these fields. An unchanged log keeps its identity. */
 const REPORTED_FIELDS = ['currentTerm', 'votedFor', 'log', 'commitIndex'] as const;
@@ -26,7 +29,9 @@ export const INITIAL_STATE: NodeState = {
 
 /** A message that has been sent. Its id is its position in `LabSimulation.sentMessages`. */
 export interface Message extends SentMessage {
-  /** The id of the action that sent the message. A replay identifies the message by this id together with `position`. */
+  /**
+   * The id of the action that sent the message. A replay identifies the message by this id together with `position`.
+   */
   readonly actionId: number;
   /** The position of the message among the messages that its action sent. */
   readonly position: number;
@@ -37,7 +42,9 @@ export interface Message extends SentMessage {
 
 /** The input that triggers a step of a node. */
 export type Trigger =
-  /** If `withinMs` is set, at most that much time passes on the node's clock, so timers that are due later do not fire. */
+  /**
+   * If `withinMs` is set, at most that much time passes on the node's clock, so timers that are due later do not fire.
+   */
   | { readonly kind: 'timer'; readonly withinMs?: number }
   | { readonly kind: 'message'; readonly message: Message }
   /** A repeated command has the same text as the command before it. */
@@ -45,8 +52,8 @@ export type Trigger =
   /**
    * Crashes and restarts the node. If the node's last step sent messages, the crash happens right after the last send.
    *
-   * `callCount` makes the crash happen after that many of the step's sends and writes instead. It has an effect only if the
-   * restart directly follows the step.
+   * `callCount` makes the crash happen after that many of the step's sends and writes instead. It has an effect only if
+   * the restart directly follows the step.
    */
   | { readonly kind: 'restart'; readonly callCount?: number };
 
@@ -57,11 +64,14 @@ export interface Action {
   readonly node: number;
   readonly trigger: Trigger;
   readonly randomValue: number;
-  /** The share of the time until the node's next timer that passes before the action. It decides the order of later timers. */
+  /**
+   * The share of the time until the node's next timer that passes before the action. It decides the order of later
+   * timers.
+   */
   readonly idleShare?: number;
   /**
-   * The virtual time of the action. It is set only in the fault-free phase, in which all nodes share a clock. If it is set, a
-   * `timer` trigger fires exactly one timer.
+   * The virtual time of the action. It is set only in the fault-free phase, in which all nodes share a clock. If it is
+   * set, a `timer` trigger fires exactly one timer.
    */
   readonly atMs?: number;
 }
@@ -128,7 +138,10 @@ export class LabSimulation {
   readonly steps: Step[] = [];
   readonly sentMessages: Message[] = [];
   #commandCount = 0;
-  /** The last step that was the first to commit an entry. The safety checker has recorded that, so no crash may undo the step. */
+  /**
+   * The last step that was the first to commit an entry. The safety checker has recorded that, so no crash may undo the
+   * step.
+   */
   #committingStep: Step | undefined;
 
   /** @param safetyStage the stage whose safety properties are checked */
@@ -173,6 +186,7 @@ export class LabSimulation {
 
   /**
    * Executes an action, and returns its step. A `timer` trigger for a node without timers does nothing.
+   *
    * @throws {Violation} if a property breaks. The step is then the last of `steps`.
    */
   execute(action: Action): Step | undefined {
@@ -237,7 +251,10 @@ export class LabSimulation {
     return this.#handleEvent(node, step, { kind: 'start', peers: node.peers, savedState: node.savedState });
   }
 
-  /** Undoes the step that the node has just taken, except for its first `callCount` sends and writes. Names the last of these. */
+  /**
+   * Undoes the step that the node has just taken, except for its first `callCount` sends and writes. Names the last of
+   * these.
+   */
   #cutLastStep(node: LabNode, callCount: number): string | undefined {
     const step = this.steps.at(-1);
     if (step?.node !== node.id || step === this.#committingStep) return undefined;
@@ -257,8 +274,8 @@ export class LabSimulation {
   }
 
   /**
-   * Fires the timers of one node until the node sends a message or changes its role. A node that counts ticks therefore behaves
-   * like a node that sets a single long timer.
+   * Fires the timers of one node until the node sends a message or changes its role. A node that counts ticks therefore
+   * behaves like a node that sets a single long timer.
    */
   #fireTimers(node: LabNode, action: Action, untilMs: number): Step | undefined {
     let step: Step | undefined;
@@ -296,7 +313,8 @@ export class LabSimulation {
       this.safety.checkApply(node.id, effect.command, node.appliedCount++);
     }
     if (this.safety.committed.length > committedCount) this.#committingStep = step;
-    // Records which persisted state a later restart will find. Normally the crash happens right after this step's last send.
+    // Records which persisted state a later restart will find. Normally the crash happens right after this step's last
+    // send.
     const lastMessage = step === this.#committingStep ? undefined : step.sent.at(-1);
     node.savedStateAtCrash = lastMessage === undefined ? node.savedState : lastMessage.savedState;
     return step;

@@ -1,6 +1,6 @@
 /**
- * Counts the situations that the adversary has reached, from the states of the nodes. If the adversary cannot drive a node, its
- * runs break no property whatever the node's bugs are, so a stage passes only if enough has happened in them.
+ * Counts the situations that the adversary has reached, from the states of the nodes. If the adversary cannot drive a
+ * node, its runs break no property whatever the node's bugs are, so a stage passes only if enough has happened in them.
  */
 import { formatCount } from '../../lib/units.ts';
 import type { Situations, Stage } from './protocol.ts';

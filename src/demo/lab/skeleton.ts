@@ -1,6 +1,9 @@
 /** The file that `oxide-kv lab init` writes. */
 
-/** A node that does nothing yet. It imports nothing, so that it needs no installed package, and it lists the lab's conventions. */
+/**
+ * A node that does nothing yet. It imports nothing, so that it needs no installed package, and it lists the lab's
+ * conventions.
+ */
 export const SKELETON: string = `// Your Raft node. Keep Figure 2 of the paper beside you: https://raft.github.io/raft.pdf
 // "oxide-kv lab" checks this file whenever you save it, in four stages:
 //   1 election   2 replication   3 commit and apply   4 crash and restart

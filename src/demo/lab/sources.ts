@@ -1,4 +1,6 @@
-/** Finds, compiles and evaluates the student's files. Compiling keeps all line numbers, so errors need no source map. */
+/**
+ * Finds, compiles and evaluates the student's files. Compiling keeps all line numbers, so errors need no source map.
+ */
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, relative, resolve } from 'node:path';
@@ -13,8 +15,8 @@ import { retryWhileHeld } from '../../storage/fs.ts';
 import { type Location, CodeErrorException, truncateAndSanitize, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
 
-// Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its public
-// API, so the version of Sucrase is pinned.
+// Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its
+// public API, so the version of Sucrase is pinned.
 const requirePackage = createRequire(import.meta.url);
 const { parse }: typeof Parser = requirePackage('sucrase/dist/parser/index.js');
 const { formatTokenType }: typeof TokenTypes = requirePackage('sucrase/dist/parser/tokenizer/types.js');
@@ -27,7 +29,10 @@ const FILE_BYTES_MAX = 1 << 20;
 
 type ModuleFunction = (...values: unknown[]) => void;
 
-/** The texts of a solution's files, and the paths of their imports. What a snapshot contains is not read from the disk again. */
+/**
+ * The texts of a solution's files, and the paths of their imports. What a snapshot contains is not read from the disk
+ * again.
+ */
 export interface SourceSnapshot {
   readonly textByPath: Map<string, string>;
   readonly resolvedPaths: Map<string, string>;
@@ -67,11 +72,11 @@ export class Sources {
   }
 
   /**
-   * Evaluates all modules again, and returns the exports of the entry module. Each node thus gets its own module variables and
-   * static fields, and loses them in a crash, as if it ran in its own process.
+   * Evaluates all modules again, and returns the exports of the entry module. Each node thus gets its own module
+   * variables and static fields, and loses them in a crash, as if it ran in its own process.
    *
-   * If no module has such state, the modules are evaluated only once. That nearly halves the time of a check, because V8 then
-   * sees one class instead of thousands.
+   * If no module has such state, the modules are evaluated only once. That nearly halves the time of a check, because
+   * V8 then sees one class instead of thousands.
    */
   evaluate(): unknown {
     if (this.#exports !== undefined && !this.#hasModuleState) return this.#exports;
@@ -183,8 +188,8 @@ export class Sources {
       return runModule;
     } catch (error) {
       if (error instanceof CodeErrorException) throw error;
-      // Sucrase reports the position of a syntax error in the field `pos`. V8 detects some further syntax errors, and reports
-      // their position in the stack trace.
+      // Sucrase reports the position of a syntax error in the field `pos`. V8 detects some further syntax errors, and
+      // reports their position in the stack trace.
       const offset = isObject(error) ? error['pos'] : undefined;
       const location = typeof offset === 'number' ? locateOffset(offset) : this.getStackLocations(error)[0];
       const message = getErrorMessage(error).replace(/ \(\d+:\d+\)$/, '');
@@ -218,8 +223,8 @@ function tokenize(text: string): readonly Token[] {
 }
 
 /**
- * Whether a module may have mutable top-level state. The result is false only if the module declares nothing but classes,
- * functions, enums and literal constants.
+ * Whether a module may have mutable top-level state. The result is false only if the module declares nothing but
+ * classes, functions, enums and literal constants.
  */
 function mayHaveModuleState(tokens: readonly Token[]): boolean {
   let depth = 0;
@@ -235,8 +240,8 @@ function mayHaveModuleState(tokens: readonly Token[]): boolean {
 }
 
 /**
- * Whether a token is the keyword `async` or `await`. Both words are also valid field names, so they count as keywords only before
- * a function or an operand.
+ * Whether a token is the keyword `async` or `await`. Both words are also valid field names, so they count as keywords
+ * only before a function or an operand.
  */
 function isAsyncKeyword(tokens: readonly Token[], index: number): boolean {
   const { type, text } = at(tokens, index);

@@ -1,6 +1,6 @@
 /**
- * Diagnoses why a cluster makes no progress in the fault-free phase. The diagnosis is based on the steps of the nodes and the
- * timers that they set. The comment on each detector states the mistake that it finds.
+ * Diagnoses why a cluster makes no progress in the fault-free phase. The diagnosis is based on the steps of the nodes
+ * and the timers that they set. The comment on each detector states the mistake that it finds.
  */
 import { at } from '../../lib/assert.ts';
 import { RULES } from './figure2.ts';
@@ -33,8 +33,8 @@ const getElapsedMs = (first: TracedStep, second: TracedStep): number =>
   Math.round((second.atMs ?? 0) - (first.atMs ?? 0));
 
 /**
- * Whether a timeout made a node start an election or a pre-vote. A node in a pre-vote is not yet a candidate, so the test for it
- * is whether a follower sent messages to several peers.
+ * Whether a timeout made a node start an election or a pre-vote. A node in a pre-vote is not yet a candidate, so the
+ * test for it is whether a follower sent messages to several peers.
  */
 function isElectionAttempt(step: TracedStep): boolean {
   const { input, state, sent } = step;
@@ -59,8 +59,8 @@ const detectRejectedVote: Detector = (step, trace) => {
   const term = senderState.currentTerm;
   if (state.currentTerm > term || !isUpToDate(senderState, previousState)) return undefined;
   if (state.currentTerm < term) {
-    // A node that has recently heard from a leader may ignore vote requests (§6), so this is a mistake only if no leader has ever
-    // sent a message.
+    // A node that has recently heard from a leader may ignore vote requests (§6), so this is a mistake only if no
+    // leader has ever sent a message.
     if (trace.messages.some(({ purpose }) => purpose === 'append request')) return undefined;
     return createFinding(
       step,
@@ -120,7 +120,10 @@ function findUncountedVotes(trace: Trace): Finding | undefined {
   return undefined;
 }
 
-/** A node has no timer, so it cannot start an election. The finding points at the step after which the node had no timer. */
+/**
+ * A node has no timer, so it cannot start an election. The finding points at the step after which the node had no
+ * timer.
+ */
 function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | undefined {
   const node = nodes.find(({ timers, state }) => timers.size === 0 && state.role !== 'leader');
   if (node === undefined) return undefined;
@@ -423,8 +426,8 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
 }
 
 /**
- * Explains a message storm, in which nodes send far too many messages. The explanation depends on whether timers or responses
- * trigger most of the sends.
+ * Explains a message storm, in which nodes send far too many messages. The explanation depends on whether timers or
+ * responses trigger most of the sends.
  */
 export function explainMessageStorm(trace: Trace): Finding | undefined {
   const sendingSteps = listFaultFreeSteps(trace).filter(({ sent }) => sent.length > 0);

@@ -12,8 +12,8 @@ const ROLES = ['follower', 'candidate', 'leader'] as const;
 const LOG_ENTRIES_MAX = 10_000;
 
 /**
- * Returns the text of a command, or null for a no-op. Students represent a no-op by a missing command or by a string such as
- * `'noop'`.
+ * Returns the text of a command, or null for a no-op. Students represent a no-op by a missing command or by a string
+ * such as `'noop'`.
  */
 export function readCommand(command: unknown): string | null {
   if (typeof command !== 'string') return null;
@@ -22,15 +22,17 @@ export function readCommand(command: unknown): string | null {
   return /^\W*(?:no[-_ ]?o?p\W*)?$/i.test(command.replaceAll('__', '')) ? null : truncateAndSanitize(command);
 }
 
-/** Reads the state of a solution's nodes. The constructor inspects one node to infer how the solution indexes its log. */
+/**
+ * Reads the state of a solution's nodes. The constructor inspects one node to infer how the solution indexes its log.
+ */
 export class StateReader {
   readonly #sources: Sources;
   /** The number of placeholder entries at the start of the log, which is 0 or 1. */
   readonly #placeholderCount: number;
   readonly #placeholderTerm: unknown;
   /**
-   * Adding this offset to one of the student's log indexes gives the 1-based index of the paper. The offset is 1 if the student's
-   * log is indexed from 0, which the lab recognizes by an initial commitIndex of -1.
+   * Adding this offset to one of the student's log indexes gives the 1-based index of the paper. The offset is 1 if the
+   * student's log is indexed from 0, which the lab recognizes by an initial commitIndex of -1.
    */
   readonly #indexOffset: number;
 
@@ -84,7 +86,8 @@ export class StateReader {
   #readRole(role: unknown): NodeState['role'] {
     if (role === 'follower' || role === 'candidate' || role === 'leader') return role;
     const name = typeof role === 'string' ? role.toLowerCase() : '';
-    // A pre-candidate has neither raised its term nor voted (dissertation, section 9.6), so to the lab it is a follower.
+    // A pre-candidate has neither raised its term nor voted (dissertation, section 9.6), so to the lab it is a
+    // follower.
     const knownRole =
       ROLES.find((each) => each === name) ?? (/^pre[-_ ]?(?:cand|vot|elect)/.test(name) ? 'follower' : undefined);
     if (knownRole !== undefined) return knownRole;
@@ -94,8 +97,8 @@ export class StateReader {
   }
 
   /**
-   * Rejects source code that spells a role in two ways. With two spellings, a comparison fails silently, which would look like a
-   * bug in the Raft logic.
+   * Rejects source code that spells a role in two ways. With two spellings, a comparison fails silently, which would
+   * look like a bug in the Raft logic.
    */
   #checkRoleSpellings(): void {
     const roleUsagePattern = /(?<!#)\brole\s*[!=]{1,3}\s*['"](\w+)['"]/g;
@@ -149,8 +152,8 @@ export class StateReader {
   }
 
   /**
-   * Reads `matchIndex` if it is clearly indexed by the ids of the peers. Otherwise returns undefined, because a wrong guess about
-   * its layout would cause a false violation.
+   * Reads `matchIndex` if it is clearly indexed by the ids of the peers. Otherwise returns undefined, because a wrong
+   * guess about its layout would cause a false violation.
    */
   #readMatchIndex(matchIndex: unknown, peers: readonly number[]): Record<number, number> | undefined {
     if (typeof matchIndex !== 'object' || matchIndex === null) return undefined;
@@ -168,9 +171,9 @@ export class StateReader {
   }
 
   /**
-   * Creates the error for an invalid field. The lab sees a wrong value only after the step, so it does not know which line
-   * assigned the value. The error names a source line if exactly one line matches `pattern`. For `role`, it names the first
-   * matching line.
+   * Creates the error for an invalid field. The lab sees a wrong value only after the step, so it does not know which
+   * line assigned the value. The error names a source line if exactly one line matches `pattern`. For `role`, it names
+   * the first matching line.
    */
   #createFieldError(
     field: string,

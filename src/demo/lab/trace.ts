@@ -1,6 +1,6 @@
 /**
- * Prepares a failing run for diagnosis. The purpose of a message is inferred from the step that sent it, so the names and fields
- * that a student has chosen do not matter.
+ * Prepares a failing run for diagnosis. The purpose of a message is inferred from the step that sent it, so the names
+ * and fields that a student has chosen do not matter.
  */
 import type { Entry, NodeState } from './protocol.ts';
 import { formatEntry } from './safety.ts';
@@ -32,8 +32,8 @@ export interface Trace {
 }
 
 /**
- * A hint for the student. It describes what happened at the step where a node went wrong, and lists the rules that apply there.
- * It never gives the solution.
+ * A hint for the student. It describes what happened at the step where a node went wrong, and lists the rules that
+ * apply there. It never gives the solution.
  */
 export interface Finding {
   readonly text: string;
@@ -113,8 +113,8 @@ export function listEarlierSteps({ steps }: Trace, step: TracedStep): readonly T
 }
 
 /**
- * Returns a field of a message if the student has named it as Figure 2 does. The value may improve a hint, but must never decide
- * whether a run passes.
+ * Returns a field of a message if the student has named it as Figure 2 does. The value may improve a hint, but must
+ * never decide whether a run passes.
  */
 export function readMessageField(message: Message | undefined, name: string): number | boolean | undefined {
   const body: unknown = JSON.parse(message?.json ?? 'null');
@@ -122,7 +122,10 @@ export function readMessageField(message: Message | undefined, name: string): nu
   return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
 }
 
-/** Whether a message seems to carry a log entry. This is a heuristic: it looks for the entry's command among the JSON values. */
+/**
+ * Whether a message seems to carry a log entry. This is a heuristic: it looks for the entry's command among the JSON
+ * values.
+ */
 export function hasEntry(message: Message | undefined, entry: Entry | undefined): boolean {
   if (message === undefined || entry === undefined || entry.command === null) return false;
   return [',', '}', ']'].some((end) => message.json.includes(JSON.stringify(entry.command) + end));

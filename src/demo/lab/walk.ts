@@ -1,6 +1,6 @@
 /**
- * Draws each step of a run at random from everything that the skeleton allows. The adversary finds the deep mistakes that its
- * goals lead to, and a random walk finds the shallow ones that no goal leads to.
+ * Draws each step of a run at random from everything that the skeleton allows. The adversary finds the deep mistakes
+ * that its goals lead to, and a random walk finds the shallow ones that no goal leads to.
  */
 import type { Random } from '../../lib/random.ts';
 import { type LabSimulation, type Message, type Trigger, findNextTimer, listCalls } from './simulation.ts';
@@ -39,7 +39,8 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
       const [message] = isOld ? [random.pick(sentMessages)] : inFlight.splice(random.int(0, inFlight.length - 1), 1);
       if (message !== undefined) return takeStep(message.to, { kind: 'message', message });
     }
-    // Of two nodes, the one whose timer is due sooner is chosen, so that leaders last. Half of the steps end after that timer.
+    // Of two nodes, the one whose timer is due sooner is chosen, so that leaders last. Half of the steps end after that
+    // timer.
     const { id, remainingMs } = [random.pick(nodes), random.pick(nodes)]
       .map((node) => ({ id: node.id, remainingMs: (findNextTimer(node)?.dueMs ?? Infinity) - node.clockMs }))
       .reduce((first, second) => (first.remainingMs <= second.remainingMs ? first : second));

@@ -1,4 +1,7 @@
-/** The worker process of `runLab`. The check never yields to the event loop, so the worker reports with synchronous writes. */
+/**
+ * The worker process of `runLab`. The check never yields to the event loop, so the worker reports with synchronous
+ * writes.
+ */
 import { writeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { getErrorCode } from '../../lib/errors.ts';
@@ -9,14 +12,14 @@ import { type CheckOptions, checkProgram } from './search.ts';
 
 const HEARTBEAT_INTERVAL_MS = 100;
 /**
- * An event counts as slow after this long. If the worker has to be stopped during a slow event, the loop that is running is
- * reported as the probable cause.
+ * An event counts as slow after this long. If the worker has to be stopped during a slow event, the loop that is
+ * running is reported as the probable cause.
  */
 const SLOW_EVENT_MS = 20;
 /**
- * The limit on the total time spent in slow events that end in an error. Shrinking a failing run repeats its error hundreds of
- * times, which takes too long if the event is slow. Once the limit is exceeded, the error is reported at once, without the run
- * that led to it.
+ * The limit on the total time spent in slow events that end in an error. Shrinking a failing run repeats its error
+ * hundreds of times, which takes too long if the event is slow. Once the limit is exceeded, the error is reported at
+ * once, without the run that led to it.
  */
 const SLOW_ERRORS_MS_MAX = 4000;
 
@@ -27,15 +30,18 @@ export type WorkerReport =
   | { readonly kind: 'file'; readonly path: string }
   | { readonly kind: 'progress'; readonly progress: Progress }
   /**
-   * A heartbeat tells the parent that the worker is alive. During a slow event, `loop` is the location of the loop that is
-   * running. A heartbeat without a `loop` means that the last event has ended.
+   * A heartbeat tells the parent that the worker is alive. During a slow event, `loop` is the location of the loop that
+   * is running. A heartbeat without a `loop` means that the last event has ended.
    */
   | { readonly kind: 'heartbeat'; readonly memoryBytes: number; readonly loop: Location | undefined }
   // An error from a slow event, after {@link SLOW_ERRORS_MS_MAX} has been exceeded. The parent stops the worker.
   | { readonly kind: 'errorInSlowEvent'; readonly error: CodeError }
   | { readonly kind: 'result'; readonly result: LabResult };
 
-/** Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the worker too. */
+/**
+ * Checks a solution, and writes {@link WorkerReport}s. If the parent has ended, the next write fails and ends the
+ * worker too.
+ */
 export function runWorker(path: string, seed: number, firstStage: Stage | undefined): void {
   let eventStartMs = 0;
   let nextHeartbeatMs = 0;

@@ -1,4 +1,7 @@
-/** The progress that students' browsers report to the classroom server, the counts that the teacher sees, and the answers that the teacher has revealed. */
+/**
+ * The progress that students' browsers report to the classroom server, the counts that the teacher sees, and the
+ * answers that the teacher has revealed.
+ */
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
 /** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
@@ -35,7 +38,10 @@ export interface ClassSummary {
 /** This limit keeps the memory that a classroom uses within a few megabytes. */
 export const STUDENTS_MAX = 1000;
 
-/** Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in sections and levels are included. */
+/**
+ * Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in sections and levels are
+ * included.
+ */
 export function encodeReport({ currentLesson, solvedLessons, answers }: ProgressReport): string {
   const query = new URLSearchParams({
     place: LESSONS_BY_NAME.has(currentLesson) ? currentLesson : FREE_PLAY_NAME,
@@ -46,8 +52,8 @@ export function encodeReport({ currentLesson, solvedLessons, answers }: Progress
 }
 
 /**
- * Parses a report from an untrusted browser. Sections, levels and answers that do not exist are left out, because another version of
- * the page may have stored them.
+ * Parses a report from an untrusted browser. Sections, levels and answers that do not exist are left out, because
+ * another version of the page may have stored them.
  */
 export function parseReport(query: URLSearchParams): ProgressReport {
   const place = query.get('place') ?? '';
@@ -65,8 +71,8 @@ function isValidChoice(name: string, key: string): boolean {
 }
 
 /**
- * Holds the reports of all students. A student's report is kept after the page closes, so that the votes still count when a phone
- * goes to sleep.
+ * Holds the reports of all students. A student's report is kept after the page closes, so that the votes still count
+ * when a phone goes to sleep.
  */
 export class Classroom {
   /** The students by their random ids, in the order in which they joined. */
@@ -76,14 +82,19 @@ export class Classroom {
     question ? [name] : [],
   );
 
-  /** Begins the class, and reveals answers for good. From now on, the browser with this id does not count as a student. */
+  /**
+   * Begins the class, and reveals answers for good. From now on, the browser with this id does not count as a student.
+   */
   recordTeacher(id: string, revealedLessons: readonly string[]): void {
     this.#teacherIds.add(id);
     this.#students.delete(id);
     this.#withheldLessons = this.#withheldLessons.filter((name) => !revealedLessons.includes(name));
   }
 
-  /** Returns the lessons whose answers a browser must not show. Without a teacher there is no class, and nothing is withheld. */
+  /**
+   * Returns the lessons whose answers a browser must not show. Without a teacher there is no class, and nothing is
+   * withheld.
+   */
   listWithheldLessons(id: string): readonly string[] {
     return this.#teacherIds.size === 0 || this.#teacherIds.has(id) ? [] : this.#withheldLessons;
   }
@@ -126,8 +137,8 @@ export class Classroom {
   }
 
   /**
-   * Removes the newest student of the IP address that has the most students. A machine that registers fake students therefore
-   * evicts only those fake students.
+   * Removes the newest student of the IP address that has the most students. A machine that registers fake students
+   * therefore evicts only those fake students.
    */
   #evictStudent(): void {
     const [id = ''] = findLargestGroup(this.#students, ([, { ipAddress }]) => ipAddress).at(-1) ?? [];

@@ -9,18 +9,22 @@ const SETTLE_MS = 800;
 /** Matches the conditions that an election can make true even though nobody wins it. */
 const FAILED_ELECTION_CONDITION = /candidate|follower|[vV]ote\b|voted|^(?:not )?(?:n\d+ in )?term/;
 
-/** Returns a text that changes whenever the cluster makes progress. Terms are left out: failed elections raise them for ever. */
+/**
+ * Returns a text that changes whenever the cluster makes progress. Terms are left out: failed elections raise them for
+ * ever.
+ */
 export function summarizeProgress(servers: readonly ServerState[]): string {
   return servers.map((each) => [each.status, each.role === 'leader', each.commitIndex, each.log.at(-1)?.index]).join();
 }
 
 /**
- * Returns a function to call repeatedly while time runs without a move. At a dead end, that function returns the ids of the
- * servers that keep starting elections, which may be none. Otherwise it returns undefined.
+ * Returns a function to call repeatedly while time runs without a move. At a dead end, that function returns the ids of
+ * the servers that keep starting elections, which may be none. Otherwise it returns undefined.
  *
- * Silence alone proves nothing, because a slow timer may still fire. Therefore every election timer must be accounted for. Either
- * a leader's heartbeats keep restarting it, or its server is cut off from all servers with a leader, and cannot reach a majority.
- * Then only the terms and votes of those servers can still change, so a goal that does not depend on them stays unmet.
+ * Silence alone proves nothing, because a slow timer may still fire. Therefore every election timer must be accounted
+ * for. Either a leader's heartbeats keep restarting it, or its server is cut off from all servers with a leader, and
+ * cannot reach a majority. Then only the terms and votes of those servers can still change, so a goal that does not
+ * depend on them stays unmet.
  */
 export function watchForDeadEnd(level: Level, executor: Executor): () => readonly number[] | undefined {
   let lastChange = { state: '', atMs: 0 };

@@ -1,4 +1,7 @@
-/** Explains what a server will do with a message, by listing the checks of Figure 2 of the Raft paper with the actual numbers. */
+/**
+ * Explains what a server will do with a message, by listing the checks of Figure 2 of the Raft paper with the actual
+ * numbers.
+ */
 import { unreachable } from '../../lib/assert.ts';
 import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';
@@ -19,8 +22,8 @@ export interface RaftVariant {
 }
 
 /**
- * The context in which the receiver checks one message. Each `predict…` function takes this context and returns a phrase that
- * says what the receiver will do, such as `grant its vote`.
+ * The context in which the receiver checks one message. Each `predict…` function takes this context and returns a
+ * phrase that says what the receiver will do, such as `grant its vote`.
  */
 interface DeliveryContext {
   readonly message: Message;
@@ -29,8 +32,9 @@ interface DeliveryContext {
   readonly rules: Rules;
   readonly hasLeaderStickiness: boolean;
   /**
-   * Records one check for display, and returns whether the receiver continues. `isMet` says whether the condition of Figure 2 is
-   * met. `isAccepted` says whether the receiver treats the condition as met. The two differ only if the rule is switched off.
+   * Records one check for display, and returns whether the receiver continues. `isMet` says whether the condition of
+   * Figure 2 is met. `isAccepted` says whether the receiver treats the condition as met. The two differ only if the
+   * rule is switched off.
    */
   readonly check: (isMet: boolean, passText: string, failText: string, isAccepted?: boolean) => boolean;
 }
@@ -251,8 +255,8 @@ function predictInstall({ message, server, rules, check }: DeliveryContext): str
 }
 
 /**
- * Predicts how a server handles a reply. A later term makes any server a follower, and a reply counts only in the term of its
- * request (Figure 2, Rules for Servers).
+ * Predicts how a server handles a reply. A later term makes any server a follower, and a reply counts only in the term
+ * of its request (Figure 2, Rules for Servers).
  */
 function predictReply(delivery: DeliveryContext, predictIfAccepted: (delivery: DeliveryContext) => string): string {
   const { message, server, rules, check } = delivery;
@@ -313,8 +317,8 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
 function predictFollowerReply({ message, server, frame, rules, check }: DeliveryContext): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
-  // A rejection that has only the fields `term` and `success` is the reply to a request from an earlier term. It says nothing
-  // about the follower's log.
+  // A rejection that has only the fields `term` and `success` is the reply to a request from an earlier term. It says
+  // nothing about the follower's log.
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2)) return 'ignore the reply';
   if (rpc === 'heartbeat') return `note that n${from} still follows it`;
   if (kind === 'rejected') return `retry from an earlier nextIndex for n${from}, unless it has done so already`;

@@ -1,6 +1,6 @@
 /**
- * Builds the content of the space-time diagram, which explains a run in at most four steps. Only the trace is read, so the run
- * may come from any implementation of Raft.
+ * Builds the content of the space-time diagram, which explains a run in at most four steps. Only the trace is read, so
+ * the run may come from any implementation of Raft.
  */
 import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/time-travel/trace.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
@@ -59,11 +59,14 @@ export interface DiagramContent {
 interface Analysis {
   readonly title: string;
   /**
-   * The entries that show the violation. For each of them, `buildDiagramContent` adds a step that shows where it was first
-   * appended.
+   * The entries that show the violation. For each of them, `buildDiagramContent` adds a step that shows where it was
+   * first appended.
    */
   readonly entries: readonly LogEntry[];
-  /** The other steps, ordered from least to most important. If there are too many steps, the least important are dropped. */
+  /**
+   * The other steps, ordered from least to most important. If there are too many steps, the least important are
+   * dropped.
+   */
   readonly steps: readonly Step[];
   /** The sentence that is appended to the text of the violating step. */
   readonly conclusion: string;
@@ -72,14 +75,14 @@ interface Analysis {
 }
 
 /**
- * Analyzes the violation of one property. `servers` are the servers that the violation names. Returns undefined if the trace does
- * not show how the violation came about.
+ * Analyzes the violation of one property. `servers` are the servers that the violation names. Returns undefined if the
+ * trace does not show how the violation came about.
  */
 type Analyzer = (history: History, servers: readonly ServerState[], violation: Violation) => Analysis | undefined;
 
 /**
- * Builds the content of a diagram that shows how a run came to violate a property. Without a violation, the diagram shows the
- * latest events.
+ * Builds the content of a diagram that shows how a run came to violate a property. Without a violation, the diagram
+ * shows the latest events.
  *
  * @param mutantName the name of the mutant that ran, such as `any-log-wins`
  */
@@ -298,8 +301,8 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
 };
 
 /**
- * Returns the log entries that were applied for an operation. Returns an empty list if the trace has another request with the
- * same command, because the entries might then belong to that request.
+ * Returns the log entries that were applied for an operation. Returns an empty list if the trace has another request
+ * with the same command, because the entries might then belong to that request.
  */
 function listExecutions(history: History, { command, sentFrame, server, entry }: Operation): readonly LogEntry[] {
   const isAmbiguous = history.trace.some(

@@ -1,9 +1,9 @@
 /**
- * Builds the lettered steps of the space-time diagram (see diagram-content.ts). Each `describe…` function that returns steps
- * covers one action of one server. It returns an empty list if the trace does not show that action.
+ * Builds the lettered steps of the space-time diagram (see diagram-content.ts). Each `describe…` function that returns
+ * steps covers one action of one server. It returns an empty list if the trace does not show that action.
  *
- * The text of a step has no grammatical subject, as in "crashes.". `addSubjects` prepends the subject, such as "n1", once the
- * order of the steps is known.
+ * The text of a step has no grammatical subject, as in "crashes.". `addSubjects` prepends the subject, such as "n1",
+ * once the order of the steps is known.
  */
 import type { LogEntry, ServerState } from '../../sim/time-travel/trace.ts';
 import {
@@ -39,7 +39,8 @@ export interface Step extends ServerAtFrame {
 }
 
 /**
- * Formats a text as inline code. Backticks are replaced, because the text may come from a student and must not break the markup.
+ * Formats a text as inline code. Backticks are replaced, because the text may come from a student and must not break
+ * the markup.
  */
 export function formatInlineCode(text: string): string {
   return `\`${text.replaceAll('`', "'")}\``;
@@ -54,8 +55,9 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
 /**
  * Adds the subject to the text of each step. The steps must be in time order.
  *
- * The text also mentions the election of the step's server, but only if the election came after the previous step. Likewise, it
- * mentions a crash of that server only if the crash came before the next step. These limits keep the text in time order.
+ * The text also mentions the election of the step's server, but only if the election came after the previous step.
+ * Likewise, it mentions a crash of that server only if the crash came before the next step. These limits keep the text
+ * in time order.
  */
 export function addSubjects(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
@@ -70,8 +72,8 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
     );
     const text = hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
     const election = findElection(history, server);
-    // If the step is in the same frame as the election, the server is described as the leader only if the step concerns a log
-    // entry.
+    // If the step is in the same frame as the election, the server is described as the leader only if the step concerns
+    // a log entry.
     const isElected =
       election !== undefined &&
       (election.frameIndex < frameIndex || (election.frameIndex === frameIndex && step.entry !== undefined));
@@ -92,8 +94,8 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
 }
 
 /**
- * Returns a phrase such as `only 2 of 5 servers` if `count` is not a majority. Returns undefined if `count` is a majority, or if
- * the membership changes during the run.
+ * Returns a phrase such as `only 2 of 5 servers` if `count` is not a majority. Returns undefined if `count` is a
+ * majority, or if the membership changes during the run.
  */
 function describeMinority({ trace }: History, count: number): string | undefined {
   const size = trace[0]?.servers.length ?? 0;
@@ -202,8 +204,8 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
     .flatMap((reply) => pairWithRequest(history, reply));
-  // `describeFirstAppend` mentions only the replicas that were created in the entry's own term, so this step mentions the later
-  // ones.
+  // `describeFirstAppend` mentions only the replicas that were created in the entry's own term, so this step mentions
+  // the later ones.
   const laterRecipientIds = listEvents(history, 'appended', entry)
     .filter((copy) => copy.frameIndex <= commit.frameIndex && copy.server.currentTerm > entry.term)
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
@@ -257,8 +259,8 @@ function createStepAt(
 }
 
 /**
- * Describes a vote that counted twice in one term. Either one server voted for both leaders, or one leader counted the same vote
- * twice.
+ * Describes a vote that counted twice in one term. Either one server voted for both leaders, or one leader counted the
+ * same vote twice.
  */
 export function describeDoubleVote(history: History, elections: readonly ServerAtFrame[]): readonly Step[] {
   const replies = elections

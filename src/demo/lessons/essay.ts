@@ -1,6 +1,6 @@
 /**
- * The essay on the front page. A test checks its texts against the state of the servers. The reader sees the next section while a
- * question is open, so the beginning of a section must not give the previous answer away.
+ * The essay on the front page. A test checks its texts against the state of the servers. The reader sees the next
+ * section while a question is open, so the beginning of a section must not give the previous answer away.
  */
 import type { Message } from '../../sim/time-travel/trace.ts';
 import { createQuestion, type LessonSetup } from './lesson.ts';
@@ -8,7 +8,9 @@ import { createQuestion, type LessonSetup } from './lesson.ts';
 type RingPart = 'ring' | 'timers';
 type LogPart = 'logs' | 'commitment' | 'commitIndex' | 'stateMachine' | 'nextIndex';
 
-/** A section has one idea, one figure and one action. Its name is its address, which does not depend on its position. */
+/**
+ * A section has one idea, one figure and one action. Its name is its address, which does not depend on its position.
+ */
 export interface Section extends LessonSetup {
   /** The picture (`ring` or `logs`), and those of its parts and RPCs that the text has introduced. */
   readonly shows: readonly (RingPart | LogPart | 'terms' | Message['rpc'])[];
@@ -24,7 +26,10 @@ export interface Section extends LessonSetup {
 
 /** The fields of a lesson that has no goals, and only shows a state. */
 export const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } as const;
-/** The essay runs the algorithm of Figure 2, without extensions and without no-op entries. By default, n1 times out first. */
+/**
+ * The essay runs the algorithm of Figure 2, without extensions and without no-op entries. By default, n1 times out
+ * first.
+ */
 const DEFAULTS = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [], omitsNoop: true } as const;
 
 const ELECTED = ['run until leader n1', 'run 20ms'];

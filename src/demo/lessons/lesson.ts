@@ -1,6 +1,6 @@
 /**
- * The data types of lessons. A lesson is one section of the essay, or one level. Each lesson starts its own deterministic run, so its
- * text may name specific nodes, and tests can check what the text says.
+ * The data types of lessons. A lesson is one section of the essay, or one level. Each lesson starts its own
+ * deterministic run, so its text may name specific nodes, and tests can check what the text says.
  */
 import type { RunSetup } from '../../sim/time-travel/api.ts';
 import { defined } from '../../lib/assert.ts';
@@ -18,19 +18,27 @@ export interface Question {
   readonly correctKey: string;
 }
 
-/** A section of the essay or a level. It describes an initial state of a cluster, and the goals to reach from that state. */
+/**
+ * A section of the essay or a level. It describes an initial state of a cluster, and the goals to reach from that
+ * state.
+ */
 export interface LessonSetup extends RunSetup {
   /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
   readonly name: string;
   readonly title: string;
   /** The script lines that set up the cluster before the student can act. */
   readonly prelude: readonly string[];
-  /** The text that is shown beside the cluster view, at most 320 characters long. It may contain `code` and **bold** terms. */
+  /**
+   * The text that is shown beside the cluster view, at most 320 characters long. It may contain `code` and **bold**
+   * terms.
+   */
   readonly text: string;
   readonly question?: Question;
   /** The goals are conditions in script syntax. The lesson is solved as soon as all of them hold. */
   readonly goals: readonly string[];
-  /** The keys of `STOP_EVENTS` that the lesson is about. Playback stops at each of them, at most once between two moves. */
+  /**
+   * The keys of `STOP_EVENTS` that the lesson is about. Playback stops at each of them, at most once between two moves.
+   */
   readonly stopEvents?: readonly string[];
   /** Each hint reveals more than the previous one. */
   readonly hints: readonly string[];
@@ -52,7 +60,10 @@ export function createQuestion(text: string, ...choices: readonly string[]): Que
   };
 }
 
-/** Starts the run of a lesson, and executes the lines of its prelude with `perform`. The student cannot undo these lines. */
+/**
+ * Starts the run of a lesson, and executes the lines of its prelude with `perform`. The student cannot undo these
+ * lines.
+ */
 export async function startLesson(
   lesson: LessonSetup,
   executor: Executor,

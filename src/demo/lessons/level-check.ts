@@ -1,7 +1,7 @@
 /**
- * Validates a level by playing it. The solution must solve the level. It must stop working if any of its actions is omitted, or
- * if the disabled rule is enabled again. The wrong attempts (`# try`) must not solve the level. Each failed check names the line
- * or the goal that caused the failure.
+ * Validates a level by playing it. The solution must solve the level. It must stop working if any of its actions is
+ * omitted, or if the disabled rule is enabled again. The wrong attempts (`# try`) must not solve the level. Each failed
+ * check names the line or the goal that caused the failure.
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -81,16 +81,16 @@ async function* checkWrongAttempt(
   yield* checkCommandsAreAllowed(level, actions, lineNumbers);
   const result = await playLevel(level, actions, executor);
   const outcomes = result.outcomes.slice(level.prelude.length);
-  // A wrong attempt may send a request that never gets a response. The outcomes are therefore awaited only if the attempt
-  // contains a membership change.
+  // A wrong attempt may send a request that never gets a response. The outcomes are therefore awaited only if the
+  // attempt contains a membership change.
   if (actions.some((text) => parseAction(text).kind === 'change')) await waitForOutcomes(outcomes, executor);
   for (const text of describeFailures(outcomes, actions, lineNumbers)) yield { hasPassed: false, text };
   yield checkUnsolved(`The wrong attempt "${actions.join('; ')}" (line ${lineNumber})`, result);
 }
 
 /**
- * Advances time until no outcome is pending. A rejection is final only when the client stops retrying, which may be long after
- * the last script line has run.
+ * Advances time until no outcome is pending. A rejection is final only when the client stops retrying, which may be
+ * long after the last script line has run.
  */
 async function waitForOutcomes(outcomes: PlayResult['outcomes'], { time }: Executor): Promise<void> {
   const isDone = (): boolean => !outcomes.some(({ isPending }) => isPending);

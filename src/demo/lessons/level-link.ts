@@ -8,7 +8,8 @@ const PREFIX = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */
 const BYTES_MAX = 3 * LEVEL_CHARACTERS_MAX;
 /**
- * An upper bound on the length of a valid link. Deflate expands its input only slightly at worst, and base64 adds another third.
+ * An upper bound on the length of a valid link. Deflate expands its input only slightly at worst, and base64 adds
+ * another third.
  */
 const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
@@ -24,6 +25,7 @@ export function isLevelFragment(fragment: string): boolean {
 
 /**
  * Parses the level in an untrusted URL fragment.
+ *
  * @throws OxideError that names the first invalid line
  */
 export async function parseLevelFragment(fragment: string): Promise<Level> {

@@ -1,4 +1,6 @@
-/** Plays a level on a cluster in virtual time. Each call starts a new run, so one cluster can be reused for many levels. */
+/**
+ * Plays a level on a cluster in virtual time. Each call starts a new run, so one cluster can be reused for many levels.
+ */
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../../sim/engine/selectors.ts';
 import { type Action, formatAction, resolveLeader, performAction } from '../../sim/script/action.ts';
@@ -18,8 +20,8 @@ export interface PlayResult {
   /** The virtual time that has passed since the end of the prelude. */
   readonly elapsedMs: number;
   /**
-   * The outcomes of the prelude's lines, followed by the outcomes of the played lines. If a response arrives after `playLevel`
-   * has returned, the outcome of its line is still updated.
+   * The outcomes of the prelude's lines, followed by the outcomes of the played lines. If a response arrives after
+   * `playLevel` has returned, the outcome of its line is still updated.
    */
   readonly outcomes: readonly Outcome[];
 }
@@ -31,8 +33,8 @@ interface Outcome {
 }
 
 /**
- * Plays script lines until the level is solved or the lines end. A failed line does not stop the run, just as it would not stop a
- * student.
+ * Plays script lines until the level is solved or the lines end. A failed line does not stop the run, just as it would
+ * not stop a student.
  */
 export async function playLevel(level: Level, lines: readonly string[], executor: Executor): Promise<PlayResult> {
   // A rejected request is not a failure if the script waits for a rejection, or if a rejection is a goal of the level.
@@ -79,8 +81,9 @@ export function explainMismatch(condition: Condition, executor: Executor): strin
 }
 
 /**
- * Lets time run until the action's `until` condition holds or the goals are met, for at most `ms`. The wait ends at a dead end
- * for both, unless it is a fixed delay before another action.
+ * Lets time run until the action's `until` condition holds or the goals are met, for at most `ms`. The wait ends at a
+ * dead end for both, unless it is a fixed delay before another action.
+ *
  * @throws ExpectationFailure if the action has an `until` condition and the time runs out
  */
 async function runUntilConditionOrGoals(
@@ -98,8 +101,8 @@ async function runUntilConditionOrGoals(
 }
 
 /**
- * Executes an action and waits for it to finish. Returns the reason if it fails. A request whose outcome is unknown does not
- * count as failed.
+ * Executes an action and waits for it to finish. Returns the reason if it fails. A request whose outcome is unknown
+ * does not count as failed.
  */
 async function tryAction(
   action: Action,
@@ -108,8 +111,9 @@ async function tryAction(
   isRejectionExpected: boolean,
 ): Promise<string | undefined> {
   const { leader, nodes } = executor.cluster.view();
-  // Check that the nodes named by the action exist. In a request, only the `via` suffix is checked, because a key or value may
-  // look like a node name. A `run until` line is exempt, because it may name a node that is still being added.
+  // Check that the nodes named by the action exist. In a request, only the `via` suffix is checked, because a key or
+  // value may look like a node name. A `run until` line is exempt, because it may name a node that is still being
+  // added.
   const nodeNames = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
   const missingNode = nodeNames?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
   if (missingNode !== undefined && action.kind !== 'runFor') return `there is no ${missingNode}`;

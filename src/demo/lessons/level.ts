@@ -1,6 +1,7 @@
 /**
- * Parses levels. The text of a level consists of headers (`# name: value`), the commands that set up the cluster (the prelude),
- * the line `# solution`, and the commands of the solution. Scripts use the same commands, so a level also runs as a script.
+ * Parses levels. The text of a level consists of headers (`# name: value`), the commands that set up the cluster (the
+ * prelude), the line `# solution`, and the commands of the solution. Scripts use the same commands, so a level also
+ * runs as a script.
  */
 import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
@@ -28,9 +29,14 @@ export interface Level extends LessonSetup {
   readonly lineNumbers: Readonly<Record<'prelude' | 'solution' | 'goals' | 'wrongAttempts', readonly number[]>>;
 }
 
-/** A text that is shown only while its conditions hold. A near miss is feedback on a state that is close to the goals. */
+/**
+ * A text that is shown only while its conditions hold. A near miss is feedback on a state that is close to the goals.
+ */
 export interface Feedback {
-  /** Conditions in script syntax. They must cover every claim of the text, every leader, and each crashed server that it names. */
+  /**
+   * Conditions in script syntax. They must cover every claim of the text, every leader, and each crashed server that it
+   * names.
+   */
   readonly conditions: readonly string[];
   readonly text: string;
   /** The script lines of a wrong attempt. Its feedback is shown only to a student who has made these moves. */
@@ -64,8 +70,8 @@ type Part = HeaderName | 'preludeCommands' | 'solutionCommands';
 /** The maximum length of a level's text. The limit is needed because a level may come from an untrusted link. */
 export const LEVEL_CHARACTERS_MAX = 20_000;
 /**
- * The limit on the virtual time of a prelude. Under a write load, simulating this much time takes about twenty seconds, during
- * which the student has to wait.
+ * The limit on the virtual time of a prelude. Under a write load, simulating this much time takes about twenty seconds,
+ * during which the student has to wait.
  */
 const PRELUDE_MS_MAX = 600_000;
 const NODES_MAX = 9;
@@ -74,6 +80,7 @@ const ANSWERS_MAX = 6;
 
 /**
  * Parses the text of a level.
+ *
  * @throws ScriptFailure that names the first invalid line and, for a misspelling, the closest valid word
  */
 export function parseLevel(source: string): Level {
@@ -203,8 +210,8 @@ export function countSolutionActions({ solution }: Pick<Level, 'solution'>): num
 }
 
 /**
- * Parses a header value such as `5 nodes, seed 27, n3 n1 first`, where `n3 n1 first` is the order in which election timeouts
- * fire. Only the number of nodes is required.
+ * Parses a header value such as `5 nodes, seed 27, n3 n1 first`, where `n3 n1 first` is the order in which election
+ * timeouts fire. Only the number of nodes is required.
  */
 function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed' | 'timeoutOrder'> {
   const [, nodeCountText, seedText = '1', orderText = ''] =
@@ -237,9 +244,9 @@ function parseQuestion(questions: readonly Line[], answers: readonly Line[]): Qu
 }
 
 /**
- * Parses one item of the `# tools` header, which lists the commands that the student may use. An item is a prefix of the
- * command's syntax. For example, `heal` names the command that heals all links, and `heal n1>n2` names the command that heals one
- * link.
+ * Parses one item of the `# tools` header, which lists the commands that the student may use. An item is a prefix of
+ * the command's syntax. For example, `heal` names the command that heals all links, and `heal n1>n2` names the command
+ * that heals one link.
  */
 function parseAllowedCommand(tool: Line): CommandDefinition {
   const names = new Set(COMMANDS.flatMap(({ syntax }) => [syntax, syntax.split(' ')[0] ?? syntax]));

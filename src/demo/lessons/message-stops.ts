@@ -4,7 +4,9 @@ import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { previewDelivery, type RaftVariant, RULE_OFF_SUFFIX } from './delivery-preview.ts';
 
-/** A message that has arrived, the state of its receiver before and after that step, and the kind of reply that it got. */
+/**
+ * A message that has arrived, the state of its receiver before and after that step, and the kind of reply that it got.
+ */
 interface Delivery extends Message, DeliveryPreview {
   readonly before: ServerState;
   readonly after: ServerState;

@@ -1,6 +1,6 @@
 /**
- * Pauses the simulation of a level when the student may want to act, so that no level needs quick reactions. This module also
- * chooses the feedback on the commands that the student has executed.
+ * Pauses the simulation of a level when the student may want to act, so that no level needs quick reactions. This
+ * module also chooses the feedback on the commands that the student has executed.
  */
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
@@ -17,11 +17,15 @@ type StudentCommands = readonly TimedCommand[];
 
 /** Two commands count as simultaneous if at most this much time passes between them. */
 const SIMULTANEOUS_MS = 100;
-/** Feedback that already holds when its attempt is made pauses the run this much later, so that the student sees the effect first. */
+/**
+ * Feedback that already holds when its attempt is made pauses the run this much later, so that the student sees the
+ * effect first.
+ */
 const FEEDBACK_DELAY_MS = 100;
 /**
- * The simulation pauses after this long even without a dead end. Under a write load the logs never stop changing, and elections
- * may fail for a long time before one succeeds. This exceeds the time for which a client waits for its response.
+ * The simulation pauses after this long even without a dead end. Under a write load the logs never stop changing, and
+ * elections may fail for a long time before one succeeds. This exceeds the time for which a client waits for its
+ * response.
  */
 const RUN_MS_MAX = 6000;
 
@@ -38,10 +42,11 @@ const CONTINUE_HINT = 'Keep running, or make a move.';
 export const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /**
- * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as lesson text,
- * or undefined if the simulation should continue.
+ * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as
+ * lesson text, or undefined if the simulation should continue.
  *
- * @param oldText the feedback from before a move that has just been made. A different near miss is then reported at once.
+ * @param oldText the feedback from before a move that has just been made. A different near miss is then reported at
+ *   once.
  */
 export function watchForPause(
   level: Level,
@@ -86,8 +91,9 @@ export function watchForPause(
 }
 
 /**
- * Returns the text to show at a pause, for the present state of the run. The level's feedback replaces the description of the
- * event in `reason`, except for an election whose winner it does not name. Unless `reason` is empty, the text says what to do next.
+ * Returns the text to show at a pause, for the present state of the run. The level's feedback replaces the description
+ * of the event in `reason`, except for an election whose winner it does not name. Unless `reason` is empty, the text
+ * says what to do next.
  */
 export function getPauseText(level: Level, executor: Executor, commands: StudentCommands, reason: string): string {
   const advice = [DEAD_END_REASON, LONG_RUN_REASON, GOOD_MOMENT_HINT].find((each) => reason.endsWith(each));
@@ -101,7 +107,10 @@ export function getPauseText(level: Level, executor: Executor, commands: Student
   return `${text} ${advice ?? (feedback.actions && reason !== '' ? RETRY_HINT : '')}`.trim();
 }
 
-/** Returns the first feedback whose conditions all hold now: that of the attempt that the student has made, or else a near miss. */
+/**
+ * Returns the first feedback whose conditions all hold now: that of the attempt that the student has made, or else a
+ * near miss.
+ */
 export function findFeedback(level: Level, executor: Executor, commands: StudentCommands): Feedback | undefined {
   const attempts = level.wrongAttempts.filter(({ actions }) => matchesAttempt(actions, commands));
   return [...attempts, ...level.nearMisses].find(
@@ -112,8 +121,8 @@ export function findFeedback(level: Level, executor: Executor, commands: Student
 }
 
 /**
- * A text takes for granted that nobody leads, and that the servers which it names are running. Its conditions must state every
- * exception. A forgotten condition therefore hides a text, instead of making it false.
+ * A text takes for granted that nobody leads, and that the servers which it names are running. Its conditions must
+ * state every exception. A forgotten condition therefore hides a text, instead of making it false.
  */
 function statesAllExceptions({ conditions, text }: Feedback, { time }: Executor): boolean {
   const servers = time.trace().at(-1)?.servers ?? [];
@@ -129,8 +138,8 @@ function statesAllExceptions({ conditions, text }: Feedback, { time }: Executor)
 }
 
 /**
- * Whether the student's commands match the lines of a wrong attempt. The student must also have advanced time exactly where the
- * attempt does, because the same commands can have different effects with different timing.
+ * Whether the student's commands match the lines of a wrong attempt. The student must also have advanced time exactly
+ * where the attempt does, because the same commands can have different effects with different timing.
  */
 function matchesAttempt(lines: readonly string[], commands: StudentCommands): boolean {
   const actions = lines.flatMap((line, i) =>
@@ -147,8 +156,8 @@ function matchesAttempt(lines: readonly string[], commands: StudentCommands): bo
 }
 
 /**
- * Returns whether the level's solution acts or waits after the student's commands. Returns undefined if the student has deviated
- * from the solution or has completed it.
+ * Returns whether the level's solution acts or waits after the student's commands. Returns undefined if the student has
+ * deviated from the solution or has completed it.
  */
 function findNextSolutionStep(
   { solution }: Level,

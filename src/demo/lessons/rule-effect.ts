@@ -1,7 +1,7 @@
 /**
- * Implements "Replay with the rule on". The commands with which the student solved a level are replayed on servers that follow
- * all rules. Comparing the traces of both runs reveals the first step that the rule prevents, which is then explained in the
- * terms of the Raft paper.
+ * Implements "Replay with the rule on". The commands with which the student solved a level are replayed on servers that
+ * follow all rules. Comparing the traces of both runs reveals the first step that the rule prevents, which is then
+ * explained in the terms of the Raft paper.
  */
 import { majority } from '../../raft/quorum.ts';
 import type { Executor } from '../../sim/script/executor.ts';
@@ -17,19 +17,20 @@ import { findLeader } from './run-history.ts';
 interface RuleEffect {
   readonly atMs: number;
   /**
-   * One or two sentences, which may contain `code` and **bold** markup. They may quote keys and values that the student chose.
+   * One or two sentences, which may contain `code` and **bold** markup. They may quote keys and values that the student
+   * chose.
    */
   readonly text: string;
 }
 
 /**
- * Two steps count as the same step if their times in the two runs differ by at most this much. Enabling a rule can shift the
- * timing of later messages.
+ * Two steps count as the same step if their times in the two runs differ by at most this much. Enabling a rule can
+ * shift the timing of later messages.
  */
 const TIME_TOLERANCE_MS = 15;
 /**
- * This delay is shorter than the time between any two events. A command is replayed this much later than its original time, so
- * that it still comes after any event that happened at that exact time.
+ * This delay is shorter than the time between any two events. A command is replayed this much later than its original
+ * time, so that it still comes after any event that happened at that exact time.
  */
 const EPSILON_MS = 1e-6;
 
@@ -39,13 +40,16 @@ interface ServerStep {
   /** The same step has the same key in both runs. */
   readonly key: string;
   readonly atMs: number;
-  /** Explains why the step does not happen in the run that has the rule on. Returns undefined if no rule prevents the step. */
+  /**
+   * Explains why the step does not happen in the run that has the rule on. Returns undefined if no rule prevents the
+   * step.
+   */
   readonly explain: (server: ServerState, frame: Frame, trace: Trace) => string | undefined;
 }
 
 /**
- * Replays the student's commands with the rule enabled. The executor must contain the run that solved the level. The replay
- * replaces that run.
+ * Replays the student's commands with the rule enabled. The executor must contain the run that solved the level. The
+ * replay replaces that run.
  *
  * @returns undefined if the rule prevents none of the steps of that run
  */
@@ -89,8 +93,8 @@ function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffe
       continue;
     }
     const pastFrames = trace.filter(({ atMs }) => atMs <= stepMs + TIME_TOLERANCE_MS);
-    // Several frames may have the same timestamp as the step, because the student's next command, such as a crash, can follow at
-    // the same instant.
+    // Several frames may have the same timestamp as the step, because the student's next command, such as a crash, can
+    // follow at the same instant.
     const framesAtStep = pastFrames.filter(
       ({ atMs }, i) =>
         atMs <= stepMs + 2 * EPSILON_MS && (atMs >= stepMs || (pastFrames[i + 1]?.atMs ?? Infinity) > stepMs),

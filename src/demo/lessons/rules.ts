@@ -2,8 +2,8 @@
 import type { SafetyProperty } from '../../sim/time-travel/trace.ts';
 
 /**
- * A rule or a safety property. `section` refers to the Raft paper, unless it names Ongaro's thesis. `text` may contain `code` and
- * **bold** markup.
+ * A rule or a safety property. `section` refers to the Raft paper, unless it names Ongaro's thesis. `text` may contain
+ * `code` and **bold** markup.
  */
 export interface Rule {
   readonly name: string;
@@ -37,8 +37,8 @@ export const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: stri
 };
 
 /**
- * Each rule takes two lines. The first has the format `mutants that break the rule | name | section`, and the second says what
- * the rule demands.
+ * Each rule takes two lines. The first has the format `mutants that break the rule | name | section`, and the second
+ * says what the rule demands.
  */
 const RULE_TABLE = `
 votes-for-everyone | one vote per term | §5.2
@@ -124,8 +124,8 @@ const RULES_BY_MUTANT: ReadonlyMap<string, Rule> = new Map(
 );
 
 /**
- * Returns the rule that a mutant, such as `any-log-wins`, switches off. An unknown mutant gets a generic rule with the mutant's
- * name.
+ * Returns the rule that a mutant, such as `any-log-wins`, switches off. An unknown mutant gets a generic rule with the
+ * mutant's name.
  */
 export function describeRule(mutantName: string): Rule {
   return (

@@ -1,5 +1,6 @@
 /**
- * Extracts the events and message deliveries from a trace. Times are frame indexes, because a trace need not have a real clock.
+ * Extracts the events and message deliveries from a trace. Times are frame indexes, because a trace need not have a
+ * real clock.
  */
 import type { Frame, LogEntry, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 
@@ -18,7 +19,10 @@ export interface ServerAtFrame {
 
 type RoleOrStatusChange = 'campaigned' | 'elected' | 'crashed' | 'restarted';
 
-/** A change in the state of one server. The first frame is compared with an empty state, so its contents count as changes too. */
+/**
+ * A change in the state of one server. The first frame is compared with an empty state, so its contents count as
+ * changes too.
+ */
 export interface RunEvent extends ServerAtFrame {
   readonly kind: RoleOrStatusChange | 'appended' | 'removed' | 'committed' | 'applied';
   readonly entry?: LogEntry;
@@ -39,7 +43,8 @@ export function readHistory(trace: Trace): History {
   for (const [frameIndex, { servers, sent, received }] of trace.entries()) {
     for (const { id } of sent) sentFrameById.set(id, frameIndex);
     for (const message of received) {
-      // A duplicate that the network created is in no frame's `sent` list, so it gets the send frame of the original message.
+      // A duplicate that the network created is in no frame's `sent` list, so it gets the send frame of the original
+      // message.
       const sentFrame = sentFrameById.get(message.id) ?? findSendFrame(trace, message, frameIndex);
       if (sentFrame >= 0) deliveries.push({ message, sentFrame, receivedFrame: frameIndex });
     }
@@ -93,8 +98,8 @@ export function findEntry(server: ServerState | undefined, index: number): LogEn
 }
 
 /**
- * Whether two entries are equal. The commands are compared too, because index and term identify an entry only while Raft's rules
- * hold.
+ * Whether two entries are equal. The commands are compared too, because index and term identify an entry only while
+ * Raft's rules hold.
  */
 export function isSameEntry(a: LogEntry | undefined, b: LogEntry | undefined): boolean {
   return a !== undefined && a.index === b?.index && a.term === b.term && a.command === b.command;
@@ -150,8 +155,8 @@ export function listReplies(
 }
 
 /**
- * Returns the request that a reply responds to, if the trace has it, followed by the reply. The request is taken to be the last
- * one of the same RPC that the replying server had received from that peer.
+ * Returns the request that a reply responds to, if the trace has it, followed by the reply. The request is taken to be
+ * the last one of the same RPC that the replying server had received from that peer.
  */
 export function pairWithRequest({ deliveries }: History, reply: Delivery): readonly Delivery[] {
   const { rpc, from, to } = reply.message;
@@ -167,8 +172,8 @@ export function pairWithRequest({ deliveries }: History, reply: Delivery): reado
 }
 
 /**
- * Returns the requests that probably caused a server's change in a frame. These are the AppendEntries requests that it received
- * in that frame or, if there are none, the heartbeats.
+ * Returns the requests that probably caused a server's change in a frame. These are the AppendEntries requests that it
+ * received in that frame or, if there are none, the heartbeats.
  */
 export function listTriggeringRequests(
   { deliveries }: History,

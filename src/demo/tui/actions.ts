@@ -1,4 +1,7 @@
-/** Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the prompt. */
+/**
+ * Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the
+ * prompt.
+ */
 import { at } from '../../lib/assert.ts';
 import type { Controls, NodeFault, NodeSummary, DashboardState } from './dashboard-state.ts';
 import { isVoter } from './queries.ts';
@@ -16,7 +19,8 @@ export interface KeyAction {
 }
 
 /**
- * The rates of the write load, in writes per second. The load starts at the first rate, and the `w` key cycles through the rates.
+ * The rates of the write load, in writes per second. The load starts at the first rate, and the `w` key cycles through
+ * the rates.
  */
 export const LOAD_RATES = [2, 20, 0] as const;
 
@@ -24,7 +28,9 @@ export const LOAD_RATES = [2, 20, 0] as const;
 const DISK_FAULTS: readonly NodeFault[] = ['disk slow', 'disk full', 'disk failing', 'disk exhausted'];
 const CLOCK_FAULTS: readonly NodeFault[] = ['clock fast', 'clock slow', 'clock gaining', 'clock losing'];
 
-/** The actions whose keys are always listed on the screen. In the help texts of all actions, "it" is the selected node. */
+/**
+ * The actions whose keys are always listed on the screen. In the help texts of all actions, "it" is the selected node.
+ */
 export const HOTKEYS: readonly KeyAction[] = [
   defineAction('c', 'crash', 'crash it; its disk survives', ({ node, uiState }) => [
     uiState.chosenNodeId === undefined ? 'crash leader' : `crash n${node.id}`,
@@ -107,8 +113,8 @@ function defineAction(key: string, label: string, help: string, commands: string
 }
 
 /**
- * Returns a `toCommands` function that repairs a fault, or runs `otherwise` if there is none. A selection that follows the leader
- * moves away from a faulty node, so all nodes are searched unless the user has chosen one.
+ * Returns a `toCommands` function that repairs a fault, or runs `otherwise` if there is none. A selection that follows
+ * the leader moves away from a faulty node, so all nodes are searched unless the user has chosen one.
  */
 function createRepair(faults: readonly NodeFault[], repair: string, otherwise = repair): KeyAction['toCommands'] {
   return ({ node, nodes, uiState }) => {
@@ -148,7 +154,9 @@ export function describeAction(action: KeyAction, context: ActionContext): strin
   return MENU.includes(action) ? action.label + (suffix && ` of${suffix}`) : (verb ?? action.label) + suffix;
 }
 
-/** Says how to repair the present faults that leave the cluster without a leader. It is empty if there is no such fault. */
+/**
+ * Says how to repair the present faults that leave the cluster without a leader. It is empty if there is no such fault.
+ */
 export function adviseRepairs(context: ActionContext): string {
   if (isClusterDown(context.nodes)) return ' (No leader: press r to restart all.)';
 
@@ -176,8 +184,8 @@ function createLinkFault(fault: string, amount: string): KeyAction['toCommands']
 }
 
 /**
- * Returns the command that partitions the cluster into a majority and the largest possible minority. The selected node is in the
- * minority.
+ * Returns the command that partitions the cluster into a majority and the largest possible minority. The selected node
+ * is in the minority.
  */
 function splitOffMinority({ node, nodes }: ActionContext): readonly string[] {
   const others = nodes.filter(({ id }) => id !== node.id);

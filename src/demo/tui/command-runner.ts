@@ -1,4 +1,6 @@
-/** Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code. */
+/**
+ * Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { hadNoEffect, getErrorMessage } from '../../lib/errors.ts';
 import { type Action, resolveLeader } from '../../sim/script/action.ts';
@@ -10,8 +12,8 @@ import { describeReadWait, listWaitingReads } from './queries.ts';
 import { Tour } from './tour.ts';
 
 /**
- * The limit on commands in progress. Commands run concurrently, because a write may need a later command, such as `heal`, in
- * order to complete.
+ * The limit on commands in progress. Commands run concurrently, because a write may need a later command, such as
+ * `heal`, in order to complete.
  */
 const PENDING_COMMANDS_MAX = 20;
 /** A view may catch any read during its round trip, so a read is reported as waiting only after this time. */
@@ -22,7 +24,9 @@ const CONFIRMATION_TEXTS = {
   none: '',
 };
 
-/** A successful command yields its action and the response text, which may be empty. A failed command yields the reason. */
+/**
+ * A successful command yields its action and the response text, which may be empty. A failed command yields the reason.
+ */
 export type CommandOutcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
 
 export class CommandRunner {
@@ -36,8 +40,9 @@ export class CommandRunner {
   }
 
   /**
-   * Executes a command. The promise never rejects. For a client request or a membership change, whose response may take a while,
-   * `onWait` is called first. It is called again, with a reason, whenever a node reports that a `get` waits for something new.
+   * Executes a command. The promise never rejects. For a client request or a membership change, whose response may take
+   * a while, `onWait` is called first. It is called again, with a reason, whenever a node reports that a `get` waits
+   * for something new.
    */
   async run(command: string, onWait: (reason?: string) => void): Promise<CommandOutcome> {
     const parsed = parseCommand(command);
@@ -85,7 +90,8 @@ export class CommandRunner {
     const { cluster } = this.executor;
     const { request, via } = action;
     const startView = cluster.view();
-    // A node keeps a read for a while after its client has given up, so earlier reads of the same key may still be waiting.
+    // A node keeps a read for a while after its client has given up, so earlier reads of the same key may still be
+    // waiting.
     const earlierIds = new Set(startView.nodes.flatMap((node) => listWaitingReads(node, request.key)));
     let lastReason: string | undefined;
     return cluster.onView(({ nodes, atMs }) => {

@@ -1,6 +1,6 @@
 /**
- * The dashboard has three parts. session.ts runs commands on a source (source.ts), dashboard-state.ts collects the plain data that the screen
- * shows, and the Ink components in components/ draw that data.
+ * The dashboard has three parts. session.ts runs commands on a source (source.ts), dashboard-state.ts collects the
+ * plain data that the screen shows, and the Ink components in components/ draw that data.
  */
 import { render, useInput, useStdout } from 'ink';
 import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
@@ -26,8 +26,8 @@ interface DashboardOptions {
 }
 
 /**
- * Shows a cluster until the user quits or `stopped` settles. It does not stop the cluster. The caller provides an empty screen,
- * and restores the terminal afterwards.
+ * Shows a cluster until the user quits or `stopped` settles. It does not stop the cluster. The caller provides an empty
+ * screen, and restores the terminal afterwards.
  *
  * @returns a text to print on the restored terminal, such as the command that replays the run; it may be empty
  */
@@ -42,8 +42,8 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
     exitOnCtrlC: false,
     isScreenReaderEnabled: false,
     incrementalRendering: true,
-    // The incremental output of Ink 6.8 begins each frame one line too low. Moving the cursor to the top left corner prevents
-    // that.
+    // The incremental output of Ink 6.8 begins each frame one line too low. Moving the cursor to the top left corner
+    // prevents that.
     onRender: () => process.stdout.write(CURSOR_HOME),
   });
   try {
@@ -77,8 +77,8 @@ function useTerminalSize(): Size {
     stdout.on('resize', onResize);
     return () => void stdout.off('resize', onResize);
   }, [stdout]);
-  // A terminal rewraps its lines when it is resized, so the screen is erased. Using Ink's `write` for this makes Ink redraw every
-  // line.
+  // A terminal rewraps its lines when it is resized, so the screen is erased. Using Ink's `write` for this makes Ink
+  // redraw every line.
   useEffect(() => {
     const timer = setTimeout(() => write(ERASE_SCREEN + CURSOR_HOME), REDRAW_DELAY_MS);
     return () => clearTimeout(timer);

@@ -28,9 +28,10 @@ const REJECTION_TEXTS: Readonly<Record<VoteRejection, string>> = {
  * Describes an event in one line. The text omits its subject, which is the node `event.node` (0 means no node).
  * Texts may quote paths, commands and error messages, so the caller must sanitize them.
  *
- * @returns undefined for an event that is not worth a line, such as a commit, a granted vote or a repeated event
  * @example
- * describeEvent(event); // { text: 'wins term 2: votes of n2 n5 n3', tone: 'good' }
+ *   describeEvent(event); // { text: 'wins term 2: votes of n2 n5 n3', tone: 'good' }
+ *
+ * @returns undefined for an event that is not worth a line, such as a commit, a granted vote or a repeated event
  */
 export function describeEvent(event: ClusterEvent): EventText | undefined {
   const { detail, level, text } = event;
@@ -46,7 +47,8 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'truncate':
       return createWarningText(`overwrites its log from index ${detail.after + 1}`);
     case 'config':
-      // Every node reports each configuration. To show it only once, use the leader's event, which alone has verbosity level 1.
+      // Every node reports each configuration. To show it only once, use the leader's event, which alone has verbosity
+      // level 1.
       return level === 1 && detail.phase === 'committed' ? describeConfig(detail) : undefined;
     case 'transfer':
       return detail.phase === 'started'

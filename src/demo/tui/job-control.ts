@@ -3,8 +3,9 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 
 /**
- * Whether another process group has the terminal of this process. The kernel stops a process in the background when it reads the
- * terminal or changes its mode, and a stopped process handles no signal. If the answer is unknown, the result is false.
+ * Whether another process group has the terminal of this process. The kernel stops a process in the background when it
+ * reads the terminal or changes its mode, and a stopped process handles no signal. If the answer is unknown, the result
+ * is false.
  */
 export function isInBackground(): boolean {
   if (process.platform === 'win32') return false;

@@ -1,6 +1,6 @@
 /**
- * Decodes the keyboard, and handles it with pure functions. Each takes a key and the current UI state, and returns the changes to that state and
- * the commands to run.
+ * Decodes the keyboard, and handles it with pure functions. Each takes a key and the current UI state, and returns the
+ * changes to that state and the commands to run.
  */
 import type { Key as InkKey } from 'ink';
 import { type KeyAction, HOTKEYS, MENU, type ActionContext, createContext, TIME_KEYS } from './actions.ts';
@@ -37,7 +37,9 @@ const [PASTE_START, PASTE_END] = ['[200~', '[201~'];
 /** A key that begins with this prefix carries pasted text. */
 const PASTED = 'paste:';
 
-/** Returns a function like {@link splitKeys} that also recognizes pasted text, which may arrive in any number of pieces. */
+/**
+ * Returns a function like {@link splitKeys} that also recognizes pasted text, which may arrive in any number of pieces.
+ */
 export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTyping: boolean) => readonly string[] {
   let isPasting = false;
   let partialMark = '';
@@ -57,9 +59,11 @@ export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTypi
 }
 
 /**
- * Splits the input from Ink's `useInput` into characters and key names. Ink reports fast typing and pasted text in one call.
+ * Splits the input from Ink's `useInput` into characters and key names. Ink reports fast typing and pasted text in one
+ * call.
  *
- * @example splitKeys('2c\r', key) // ['2', 'c', 'return']
+ * @example
+ *   splitKeys('2c\r', key); // ['2', 'c', 'return']
  */
 export function splitKeys(input: string, key: Partial<InkKey>): readonly string[] {
   // Most terminals send DEL for the backspace key, which Ink calls `delete`.
@@ -70,8 +74,8 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
   if (name !== undefined) return [name];
   if (key.ctrl === true) return [`ctrl+${input}`];
   const keys = Array.from(input.replaceAll('\r\n', '\r'), (character) => CONTROL_CHARACTERS[character] ?? character);
-  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, the cluster is
-  // left alone: no fault is injected, and the demo does not quit, which would delete its data.
+  // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, the
+  // cluster is left alone: no fault is injected, and the demo does not quit, which would delete its data.
   const isDestructive = input === 'q' || HOTKEYS.some((hotkey) => hotkey.key === input);
   if (key.meta === true && isDestructive) return [`alt+${input}`];
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;

@@ -1,10 +1,11 @@
 /**
- * Reads a window of the keyspace, with the value that each replica has. The keys are sorted, except that those of the background
- * load come last. The last key that anybody else wrote is pinned, so that it is shown wherever the window is.
+ * Reads a window of the keyspace, with the value that each replica has. The keys are sorted, except that those of the
+ * background load come last. The last key that anybody else wrote is pinned, so that it is shown wherever the window
+ * is.
  *
- * Each replica is read at the revision that the dashboard shows for it, even if a simulation has been rewound. A replica that is
- * frozen or down keeps the values that were last read from it, and its other values are unknown. They are never taken from
- * another replica, because the panel is there to show whether the replicas agree.
+ * Each replica is read at the revision that the dashboard shows for it, even if a simulation has been rewound. A
+ * replica that is frozen or down keeps the values that were last read from it, and its other values are unknown. They
+ * are never taken from another replica, because the panel is there to show whether the replicas agree.
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
@@ -18,8 +19,8 @@ import { makePrintable } from './text.ts';
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
 const KEY_OVERHEAD_BYTES = 32;
 /**
- * A listing that needed several pages is cached for its read time multiplied by this factor. Listing keys therefore uses at most
- * 5 % of a CPU core.
+ * A listing that needed several pages is cached for its read time multiplied by this factor. Listing keys therefore
+ * uses at most 5 % of a CPU core.
  */
 const LISTING_CACHE_TIME_FACTOR = 20;
 const KEY_BYTES_SHOWN_MAX = 256;
@@ -37,7 +38,10 @@ export interface KeyRow {
   readonly key: string;
   /** The newest value; undefined if the key is deleted. */
   readonly value: string | undefined;
-  /** The replicas whose value differs from `value`, ordered by id. Normal replication lag does not count as a difference. */
+  /**
+   * The replicas whose value differs from `value`, ordered by id. Normal replication lag does not count as a
+   * difference.
+   */
   readonly differences: readonly { readonly node: number; readonly value: string | undefined }[];
   /** The replicas whose value is unknown, ordered by id. */
   readonly unknownNodeIds: readonly number[];
@@ -50,7 +54,10 @@ export interface KeyspaceView {
   readonly pinnedRow?: KeyRow | undefined;
   /** The position of the first row among the keys that match the filter. */
   readonly offset: number;
-  /** The number of matching keys, including those that only stale replicas have. It is a lower bound if `isTruncated` is true. */
+  /**
+   * The number of matching keys, including those that only stale replicas have. It is a lower bound if `isTruncated` is
+   * true.
+   */
   readonly matchCount: number;
   readonly isTruncated: boolean;
 }
@@ -74,7 +81,9 @@ export class KeyspaceWindowReader {
   /** The result of the last update. */
   current: KeyspaceView = { rows: [], offset: 0, matchCount: 0, isTruncated: false };
   readonly #cluster: InteractiveCluster;
-  /** Identifies the window and the replica states that `current` shows. It is empty if the window must be read again. */
+  /**
+   * Identifies the window and the replica states that `current` shows. It is empty if the window must be read again.
+   */
   #cacheKey = '';
   /** The sorted keys that match a filter. */
   #listing = { filter: '', keys: [] as readonly string[], isTruncated: false, cachedUntilMs: 0 };
@@ -88,8 +97,8 @@ export class KeyspaceWindowReader {
   }
 
   /**
-   * Reads the window, unless nothing has changed or a read is in progress. A large keyspace is not listed again on every call, so
-   * new keys may appear with a delay.
+   * Reads the window, unless nothing has changed or a read is in progress. A large keyspace is not listed again on
+   * every call, so new keys may appear with a delay.
    */
   async update(window: KeyspaceWindow): Promise<void> {
     const view = this.#cluster.view();
@@ -121,7 +130,10 @@ export class KeyspaceWindowReader {
     this.current = { rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated };
   }
 
-  /** Asks the newest replica that responds. A replica remembers only its latest writes, so the key is kept if it names none. */
+  /**
+   * Asks the newest replica that responds. A replica remembers only its latest writes, so the key is kept if it names
+   * none.
+   */
   async #updatePinnedKey(newestFirst: readonly Replica[]): Promise<void> {
     for (const replica of newestFirst) {
       const page = await this.#readReplica(replica, { keys: [], lastWrittenExcept: LOAD_KEYS });
@@ -130,7 +142,10 @@ export class KeyspaceWindowReader {
     }
   }
 
-  /** Reads values from a replica. If the replica does not respond, the result has the values that were last read from it. */
+  /**
+   * Reads values from a replica. If the replica does not respond, the result has the values that were last read from
+   * it.
+   */
   async #readValues(replica: Replica, keys: readonly string[]): Promise<Replica & ReplicaValues> {
     const { id, revision } = replica;
     const page = await this.#readReplica(replica, { keys });
@@ -149,8 +164,8 @@ export class KeyspaceWindowReader {
   }
 
   /**
-   * Lists the keys of the newest replica. The stale replicas are listed too, because they may still have keys that the newest
-   * replica has deleted. A replica that does not respond contributes the keys that were last read from it.
+   * Lists the keys of the newest replica. The stale replicas are listed too, because they may still have keys that the
+   * newest replica has deleted. A replica that does not respond contributes the keys that were last read from it.
    */
   async #updateListing(newestFirst: readonly Replica[], filter: string): Promise<void> {
     const startedMs = performance.now();
@@ -242,8 +257,8 @@ function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolea
 }
 
 /**
- * Whether two previews show the same value. If a preview is truncated or is not valid UTF-8, the values count as the same only if
- * they were written at the same revision.
+ * Whether two previews show the same value. If a preview is truncated or is not valid UTF-8, the values count as the
+ * same only if they were written at the same revision.
  */
 function isSameValue(a: ValuePreview | undefined, b: ValuePreview | undefined): boolean {
   if (a === undefined || b === undefined) return a === b;

@@ -16,14 +16,15 @@ export const CHART_ROWS = 5;
 
 const CARD_WIDTH_MIN = 22;
 /**
- * Node cards and blank lines between logs are optional. They are drawn only if about this many rows remain for the keyspace and the events.
+ * Node cards and blank lines between logs are optional. They are drawn only if about this many rows remain for the
+ * keyspace and the events.
  */
 const LOWER_PANEL_ROWS_PREFERRED = 10;
 
 export interface Layout {
   /**
-   * Whether each node has a card (a box with its role, term and indexes) above the logs. Otherwise one table shows nodes and
-   * logs.
+   * Whether each node has a card (a box with its role, term and indexes) above the logs. Otherwise one table shows
+   * nodes and logs.
    */
   readonly hasCards: boolean;
   /** The number of blank lines between two logs. */

@@ -5,8 +5,8 @@ import type { NodeSummary } from './dashboard-state.ts';
 export type LogColumn = number | 'gap';
 
 /**
- * Returns `count` columns that end with the newest entries. If a node's commitIndex or the start of the latest term is older than
- * those entries, the first columns show the indexes around that older position instead.
+ * Returns `count` columns that end with the newest entries. If a node's commitIndex or the start of the latest term is
+ * older than those entries, the first columns show the indexes around that older position instead.
  */
 export function chooseColumns(nodes: readonly NodeSummary[], count: number): readonly LogColumn[] {
   const end = Math.max(count, ...nodes.map(({ lastIndex }) => lastIndex));

@@ -1,4 +1,7 @@
-/** Explains why a command would change nothing. Scripts and the API repeat such commands silently, but a person wants to know. */
+/**
+ * Explains why a command would change nothing. Scripts and the API repeat such commands silently, but a person wants to
+ * know.
+ */
 import type { ClusterView } from '../../cluster/view.ts';
 import type { Action } from '../../sim/script/action.ts';
 import type { TimeAction } from '../../sim/time-travel/api.ts';
@@ -52,7 +55,9 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   return action.kind === 'link' ? explainLinkFault(action, view) : undefined;
 }
 
-/** Returns whether the view shows no keys and no faults. A reset must run all the same, because a view may lag behind. */
+/**
+ * Returns whether the view shows no keys and no faults. A reset must run all the same, because a view may lag behind.
+ */
 export function isPristine(view: ClusterView): boolean {
   const hasFaults = view.links.length > 0 || summarizeNodes(view).some(({ faults }) => faults.length > 0);
   return !hasFaults && view.nodes.every(({ status }) => status?.keys === 0);

@@ -25,6 +25,7 @@ interface PlainOptions {
 
 /**
  * Writes a line for every event from now on. Text has only the important events (levels 0 and 1), and JSON has all.
+ *
  * @returns a function that stops the output
  */
 export function startPrintingEvents(cluster: Pick<InteractiveCluster, 'onEvent'>, options: PlainOptions): () => void {

@@ -11,14 +11,17 @@ export function findNode(view: ClusterView, id: number): NodeView | undefined {
 }
 
 /**
- * Returns the term of the entry at `index`. `terms` has the position of the first entry of each term. Returns undefined if
- * `index` precedes all of those positions.
+ * Returns the term of the entry at `index`. `terms` has the position of the first entry of each term. Returns undefined
+ * if `index` precedes all of those positions.
  */
 export function findTerm(terms: readonly LogPosition[], index: number): number | undefined {
   return terms.findLast((start) => start.index <= index)?.term;
 }
 
-/** Whether a node can store entries and follows the leader, which in turn gets its replies. This includes the leader itself. */
+/**
+ * Whether a node can store entries and follows the leader, which in turn gets its replies. This includes the leader
+ * itself.
+ */
 export function isFollowingLeader(view: ClusterView, { id, state, status }: NodeView): boolean {
   const leader = findNode(view, view.leader)?.status;
   if (leader === undefined || state !== 'running' || status?.storage !== 'ok' || status.local.isRefused) return false;

@@ -1,4 +1,7 @@
-/** The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line by line. */
+/**
+ * The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line
+ * by line.
+ */
 import type { Readable } from 'node:stream';
 import { isUp } from '../../cluster/cluster-view.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';

@@ -1,4 +1,7 @@
-/** Connects the dashboard to a cluster. It turns key presses into commands, executes them, and publishes the state to draw. */
+/**
+ * Connects the dashboard to a cluster. It turns key presses into commands, executes them, and publishes the state to
+ * draw.
+ */
 import { isDeepStrictEqual } from 'node:util';
 import { at } from '../../lib/assert.ts';
 import { LOAD_RATES } from './actions.ts';
@@ -10,7 +13,9 @@ import { makePrintable } from './text.ts';
 
 /** Drawing a frame with Ink is expensive, so changes in the cluster cause at most four frames per second. */
 const PUBLISH_INTERVAL_MS = 250;
-/** A healthy cluster is calm once it has had only routine events for this long. Only every fourth frame of it is drawn. */
+/**
+ * A healthy cluster is calm once it has had only routine events for this long. Only every fourth frame of it is drawn.
+ */
 const CALM_AFTER_MS = 3000;
 const CALM_SKIPPED_FRAMES = 3;
 /** The cluster may have no event for these actions. */
@@ -85,7 +90,8 @@ export class DashboardSession {
       (outcome.response !== '' && outcome.action.kind !== 'undo') ||
       EVENTLESS_ACTION_KINDS.has(outcome.action.kind)
     ) {
-      // The cluster emits its own events for faults and membership changes. Only responses and the other actions are added here.
+      // The cluster emits its own events for faults and membership changes. Only responses and the other actions are
+      // added here.
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#addEvent(text, 'action');
       if (outcome.response !== '') this.#showNotice(text, 'good');
@@ -117,8 +123,8 @@ export class DashboardSession {
   }
 
   /**
-   * Publishes the next frame. The keyspace is read first, so that a write appears in the logs and in the keyspace in the same
-   * frame. A slow replica delays only one frame.
+   * Publishes the next frame. The keyspace is read first, so that a write appears in the logs and in the keyspace in
+   * the same frame. A slow replica delays only one frame.
    */
   async #tick(): Promise<void> {
     if (this.#isCalm() && this.#skippedFrameCount++ < CALM_SKIPPED_FRAMES) return;
@@ -167,7 +173,8 @@ export class DashboardSession {
     const { atMs, summary, nodes, keyspace } = this.#source.read();
     const { controls, timeline, tour } = this.#source;
     const { leader, faults } = this.#noticeSituation;
-    // A failure often arrives just before the view that lacks the leader, so only the end of the election counts as a change.
+    // A failure often arrives just before the view that lacks the leader, so only the end of the election counts as a
+    // change.
     if (summary.leader === 0) this.#noticeSituation.leader = 0;
     const hasChanged = faults !== formatFaults(nodes) || (summary.leader !== 0 && summary.leader !== leader);
     const tone = this.#uiState.notice?.tone;

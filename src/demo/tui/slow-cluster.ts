@@ -3,13 +3,14 @@ import type { ClusterOptions } from '../../cluster/api.ts';
 import { Cluster } from '../../cluster/cluster.ts';
 
 /**
- * The one-way delay of every link. A pre-vote, a vote and the commit of an entry each take one round trip, which is one second,
- * or four frames of the dashboard.
+ * The one-way delay of every link. A pre-vote, a vote and the commit of an entry each take one round trip, which is one
+ * second, or four frames of the dashboard.
  */
 const DELAY_MS = 500;
 /**
- * The election timeout. A leadership transfer takes up to four link delays, and must end within one election timeout. A long
- * timeout also makes the range of randomized timeouts much wider than the link delay, which keeps split votes rare (Raft §5.6).
+ * The election timeout. A leadership transfer takes up to four link delays, and must end within one election timeout. A
+ * long timeout also makes the range of randomized timeouts much wider than the link delay, which keeps split votes rare
+ * (Raft §5.6).
  */
 const ELECTION_MS = 6 * DELAY_MS;
 

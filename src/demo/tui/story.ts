@@ -32,7 +32,9 @@ export class Story {
   readonly #printLine: (text: string) => void;
   readonly #runner: CommandRunner;
   readonly #outcomes: Outcomes;
-  /** The lines of the present step. Events and outcomes arrive on different paths, so the lines are sorted when it ends. */
+  /**
+   * The lines of the present step. Events and outcomes arrive on different paths, so the lines are sorted when it ends.
+   */
   readonly #lines: { readonly atMs: number; readonly kind: string; readonly text: string }[] = [];
   #stepStartMs = 0;
   #stepOutcome: Outcome | undefined;
@@ -116,7 +118,8 @@ export class Story {
   /** Counts the polls instead of the time, so that a suspended process does not give up when it continues. */
   async #poll(condition: () => boolean): Promise<boolean> {
     for (let waitedMs = 0; waitedMs < WAIT_MS_MAX && !this.#isStopped; waitedMs += POLL_MS) {
-      // A quiet simulated cluster publishes its views by real time, which may be far behind the time that this wait counts.
+      // A quiet simulated cluster publishes its views by real time, which may be far behind the time that this wait
+      // counts.
       this.#outcomes.observe(this.#cluster.view());
       if (condition()) return true;
       await sleepFor(this.#runner.executor.clock, POLL_MS);

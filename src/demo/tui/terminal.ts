@@ -1,6 +1,7 @@
 /**
- * Hands the terminal to a full-screen Ink application, and restores it however that application ends. Ink draws and reads the
- * keys. This file handles what Ink does not, namely the alternate screen, job control, and a terminal that disappears.
+ * Hands the terminal to a full-screen Ink application, and restores it however that application ends. Ink draws and
+ * reads the keys. This file handles what Ink does not, namely the alternate screen, job control, and a terminal that
+ * disappears.
  */
 import { Console } from 'node:console';
 import { isatty } from 'node:tty';
@@ -8,7 +9,10 @@ import { isInBackground } from './job-control.ts';
 import { type Size, SIZE_MIN } from './layout.ts';
 import { FILLER } from './text.ts';
 
-/** Switches to the alternate screen, clears it, hides the cursor, turns line wrapping off, and asks for marks around pastes. */
+/**
+ * Switches to the alternate screen, clears it, hides the cursor, turns line wrapping off, and asks for marks around
+ * pastes.
+ */
 const ENTER_SEQUENCE = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l\u001b[?7l\u001b[?2004h';
 /** Resets the colours, ends a synchronized update, undoes those modes, and returns to the shell's screen. */
 const LEAVE_SEQUENCE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?7h\u001b[?2004l\u001b[?1049l';
@@ -17,24 +21,28 @@ const CTRL_Z = '\u001a';
 /** The exit code after an uncaught exception (EX_SOFTWARE of sysexits.h). */
 const EXIT_INTERNAL = 70;
 const HANG_UP_CHECK_MS = 500;
-/** A job that is continued in the background runs this long, so that it can handle a pending signal, before it stops again. */
+/**
+ * A job that is continued in the background runs this long, so that it can handle a pending signal, before it stops
+ * again.
+ */
 const BACKGROUND_MS = 200;
 const HELD_CHARACTERS_MAX = 65_536;
 
 /**
- * Ink reads these environment variables when it is loaded. If `CI` or `CONTINUOUS_INTEGRATION` is set, Ink draws only its last
- * frame, even in a terminal. If `DEV` is set, Ink looks for React's developer tools.
+ * Ink reads these environment variables when it is loaded. If `CI` or `CONTINUOUS_INTEGRATION` is set, Ink draws only
+ * its last frame, even in a terminal. If `DEV` is set, Ink looks for React's developer tools.
  */
 const INK_ENVIRONMENT_VARIABLES = ['CI', 'CONTINUOUS_INTEGRATION', 'DEV'];
 
 /**
- * Calls `run` on the alternate screen, which shows `placeholder` until Ink draws over it. Standard input and output must be a terminal,
- * and Ink must not be loaded yet. The caller handles the signals that end the process, by making `run` settle.
+ * Calls `run` on the alternate screen, which shows `placeholder` until Ink draws over it. Standard input and output
+ * must be a terminal, and Ink must not be loaded yet. The caller handles the signals that end the process, by making
+ * `run` settle.
  *
  * An uncaught exception is printed on the restored terminal, and ends the process with exit code 70.
  *
  * @example
- * await withAlternateScreen('Starting…', async () => process.stdout.write('This is erased afterwards'));
+ *   await withAlternateScreen('Starting…', async () => process.stdout.write('This is erased afterwards'));
  */
 export async function withAlternateScreen<T>(placeholder: string, run: () => Promise<T>): Promise<T> {
   for (const name of INK_ENVIRONMENT_VARIABLES) Reflect.deleteProperty(process.env, name);
@@ -51,7 +59,8 @@ export async function withAlternateScreen<T>(placeholder: string, run: () => Pro
 /** Returns standard output as Ink must see it. */
 export function createInkOutput(): NodeJS.WriteStream {
   const overrides: Readonly<Record<string | symbol, () => unknown>> = {
-    // Ink erases the scrollback whenever its last frame was as tall as the terminal, which happens when a window shrinks.
+    // Ink erases the scrollback whenever its last frame was as tall as the terminal, which happens when a window
+    // shrinks.
     rows: () => Infinity,
     columns: () => readTerminalSize().width,
     write: () => (text: string, done?: () => void) => process.stdout.write(text.replaceAll(FILLER, ''), done),
@@ -61,7 +70,10 @@ export function createInkOutput(): NodeJS.WriteStream {
   });
 }
 
-/** Returns `stdin` without the OSC, DCS and APC strings in which a terminal answers queries. Ink would report them as keys. */
+/**
+ * Returns `stdin` without the OSC, DCS and APC strings in which a terminal answers queries. Ink would report them as
+ * keys.
+ */
 export function createInkInput(stdin: NodeJS.ReadStream): NodeJS.ReadStream {
   // oxlint-disable-next-line no-control-regex -- the replies are delimited by control characters
   const replyPattern = /\u001b[\]P_](?:[\d>!G]\P{Cc}*)?(?:(\u001b?)$|\u0007|\u001b\\|)/gu;
@@ -83,8 +95,8 @@ export function readTerminalSize(): Size {
 }
 
 /**
- * Calls `onHangUp` once when the terminal of this process has been closed. A process outside the terminal's session, such as one that `su -c` or
- * `docker exec` has started, gets no SIGHUP, and notices nothing until it reads or writes.
+ * Calls `onHangUp` once when the terminal of this process has been closed. A process outside the terminal's session,
+ * such as one that `su -c` or `docker exec` has started, gets no SIGHUP, and notices nothing until it reads or writes.
  *
  * @returns a function that stops watching
  */
@@ -107,25 +119,27 @@ class AlternateScreen {
 
   constructor() {
     const { stdin, stdout, stderr } = process;
-    // Once the terminal is gone, every read and every change of mode fails, even after `close`. These errors are ignored, because
-    // `watchHangUp` reports the hang-up.
+    // Once the terminal is gone, every read and every change of mode fails, even after `close`. These errors are
+    // ignored, because `watchHangUp` reports the hang-up.
     stdin.on('error', () => undefined);
     this.#listen(process, 'exit', () => this.#restoreAndMuteOutput());
     this.#listen(process, 'uncaughtException', (error: unknown) => this.#exitWithError(error));
     // Windows has no job control.
     if (process.platform !== 'win32') {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
-      // SIGSTOP cannot be handled. After a SIGSTOP, the alternate screen has stayed active and the shell may have written to it,
-      // so the screen is reset.
+      // SIGSTOP cannot be handled. After a SIGSTOP, the alternate screen has stayed active and the shell may have
+      // written to it, so the screen is reset.
       this.#listen(process, 'SIGCONT', () => {
         if (this.#suspension === undefined) this.#reenter(stdin.isRaw, LEAVE_SEQUENCE + ENTER_SEQUENCE);
       });
       for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) {
         this.#listen(process, signal, () => this.#cancelSuspension());
       }
-      // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away from Ink.
+      // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away
+      // from Ink.
       stdin.pause();
-      // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may include npx.
+      // In raw mode, Ctrl-Z arrives as input and raises no signal. Pid 0 signals the whole process group, which may
+      // include npx.
       this.#listen(stdin, 'data', (keys: unknown) => {
         if (String(keys).endsWith(CTRL_Z)) this.#suspend(0);
       });
@@ -165,8 +179,8 @@ class AlternateScreen {
 
   /** Takes the terminal back from the shell, which has changed its mode and its screen. */
   #reenter(isRaw: boolean, sequence: string): void {
-    // The mode is set before anything is drawn. If the job was continued in the background, setting the mode stops it again
-    // (SIGTTOU), so it does not draw over the shell.
+    // The mode is set before anything is drawn. If the job was continued in the background, setting the mode stops it
+    // again (SIGTTOU), so it does not draw over the shell.
     process.stdin.setRawMode(!isRaw).setRawMode(isRaw);
     process.stdout.write(sequence);
     // A resize event makes Ink redraw the whole frame. The signal makes Node.js read the size, which may have changed.
@@ -177,8 +191,8 @@ class AlternateScreen {
   readonly #onStopSignal = (): void => this.#suspend(process.pid);
 
   /**
-   * Suspends the process, and returns after SIGCONT. The kernel ignores SIGTSTP if there is no shell that could resume the
-   * process.
+   * Suspends the process, and returns after SIGCONT. The kernel ignores SIGTSTP if there is no shell that could resume
+   * the process.
    */
   #suspend(pid: number): void {
     const { stdin, stdout } = process;
@@ -193,14 +207,16 @@ class AlternateScreen {
       stdout.write = suspension.write;
       this.#reenter(suspension.wasRaw, ENTER_SEQUENCE);
     };
-    // `kill %1` continues the job in the background, where taking the terminal would stop it before it has handled SIGTERM.
+    // `kill %1` continues the job in the background, where taking the terminal would stop it before it has handled
+    // SIGTERM.
     if (!isInBackground()) return resume();
     const suspendOrResume = (): void => {
       if (this.#suspendTimer === undefined) return;
       if (isInBackground()) this.#suspend(pid);
       else resume();
     };
-    // On a busy machine, the timer can be due before the event loop has looked for signals. It does so before it runs immediates.
+    // On a busy machine, the timer can be due before the event loop has looked for signals. It does so before it runs
+    // immediates.
     this.#suspendTimer = setTimeout(() => setImmediate(suspendOrResume), BACKGROUND_MS);
   }
 
@@ -215,7 +231,10 @@ class AlternateScreen {
     process.exit(EXIT_INTERNAL);
   }
 
-  /** Restores the terminal while Ink still runs. Ink draws a last frame when the process exits, which must not reach the shell's screen. */
+  /**
+   * Restores the terminal while Ink still runs. Ink draws a last frame when the process exits, which must not reach the
+   * shell's screen.
+   */
   #restoreAndMuteOutput(): void {
     this.close();
     process.stdout.write = (): boolean => true;

@@ -1,6 +1,7 @@
 /**
- * Measures and aligns text. `makePrintable` leaves only characters whose width is the same on all terminals, so that counting cells
- * is exact and no border moves. All untrusted text passes through `makePrintable` before it reaches a component.
+ * Measures and aligns text. `makePrintable` leaves only characters whose width is the same on all terminals, so that
+ * counting cells is exact and no border moves. All untrusted text passes through `makePrintable` before it reaches a
+ * component.
  */
 import { sanitize } from '../../lib/text.ts';
 
@@ -14,8 +15,8 @@ const WIDE_RANGES =
   '\\u3001-\\u3029\\u3030-\\u303e\\u3041-\\u3096\\u309b-\\u30ff\\u3105-\\u312f\\u3131-\\u3163\\u3165-\\u318e' +
   '\\u31a0-\\u31bf\\u31f0-\\u31ff\\u3400-\\u4dbf\\u4e00-\\u9fff\\ua000-\\ua48c\\uac00-\\ud7a3\\uf900-\\ufaff\\uff01-\\uff60\\uffe0-\\uffe6\\u{20000}-\\u{2fffd}';
 /**
- * These characters are one cell wide: all other letters, vowel signs and digits, punctuation, arrows, operators, and the symbols that
- * `sanitize` inserts.
+ * These characters are one cell wide: all other letters, vowel signs and digits, punctuation, arrows, operators, and
+ * the symbols that `sanitize` inserts.
  */
 const NARROW_RANGES =
   '\\p{L}\\p{Mc}\\p{Nd}[\\p{P}&&[\\u0370-\\u1cff]]\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
@@ -30,10 +31,11 @@ const ASCII = /^[\u0020-\u007e]*$/;
 const graphemeSegmenter = new Intl.Segmenter();
 
 /**
- * Returns a text that is safe to show and to measure. Control characters become visible symbols, and characters of ambiguous
- * width are shown as their code points.
+ * Returns a text that is safe to show and to measure. Control characters become visible symbols, and characters of
+ * ambiguous width are shown as their code points.
  *
- * @example makePrintable('a\x1b🙂') // 'a␛⟨U+1F642⟩'
+ * @example
+ *   makePrintable('a\x1b🙂'); // 'a␛⟨U+1F642⟩'
  */
 export function makePrintable(text: string): string {
   const truncatedText = text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text;
@@ -42,8 +44,8 @@ export function makePrintable(text: string): string {
 }
 
 /**
- * A terminal gives a cell to each letter of a grapheme such as स्ते, but Ink counts only the first letter. This function adds a
- * {@link FILLER} for each cell that Ink would miss.
+ * A terminal gives a cell to each letter of a grapheme such as स्ते, but Ink counts only the first letter. This
+ * function adds a {@link FILLER} for each cell that Ink would miss.
  */
 export function addFillers(text: string): string {
   // Only text with a letter of a script without case can have such a grapheme.

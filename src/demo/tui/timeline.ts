@@ -5,12 +5,16 @@ import { makePrintable } from './text.ts';
 
 const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;
-/** If the timeline is full and has more routine events than this, one of them is discarded instead of the oldest event. */
+/**
+ * If the timeline is full and has more routine events than this, one of them is discarded instead of the oldest event.
+ */
 const ROUTINE_EVENTS_MAX = 100;
 /** A plain event is an echo if another one had the same text within this time. */
 const ECHO_MS = 2000;
 
-/** Returns the number of events up to the bottom of the page of events. The event at the bottom may have been discarded. */
+/**
+ * Returns the number of events up to the bottom of the page of events. The event at the bottom may have been discarded.
+ */
 export function countEventsToBottom({ events, uiState: { bottomEvent } }: DashboardState): number {
   if (bottomEvent === undefined) return events.length;
   return events.indexOf(bottomEvent) + 1 || events.filter(({ atMs }) => atMs <= bottomEvent.atMs).length;
@@ -23,8 +27,8 @@ export const REWINDING_EVENT_KINDS: ReadonlySet<string> = new Set(['fork', 'undo
 export class Timeline {
   #events: readonly EventLine[] = [];
   /**
-   * The revision of the store at the end of each second. Throughput is computed from revisions so that it includes the writes of
-   * clients other than the dashboard.
+   * The revision of the store at the end of each second. Throughput is computed from revisions so that it includes the
+   * writes of clients other than the dashboard.
    */
   readonly #revisionBySecond = new Map<number, number>();
 
@@ -66,7 +70,8 @@ export class Timeline {
   }
 
   /**
-   * Returns the number of writes in each complete second. If some seconds have no sample, the writes are spread evenly over them.
+   * Returns the number of writes in each complete second. If some seconds have no sample, the writes are spread evenly
+   * over them.
    */
   listThroughput(untilMs: number): readonly number[] {
     const samples = [...this.#revisionBySecond].filter(([second]) => second < Math.floor(untilMs / 1000));

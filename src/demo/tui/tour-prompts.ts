@@ -28,8 +28,8 @@ export function listRunningVoters(view: ClusterViewWithTime): readonly NodeView[
 }
 
 /**
- * Returns the status of the leader. Returns undefined until the leader has committed an entry of its own term (§5.4.2), and also
- * if a voter has a later term.
+ * Returns the status of the leader. Returns undefined until the leader has committed an entry of its own term (§5.4.2),
+ * and also if a voter has a later term.
  */
 export function findLeader(view: ClusterViewWithTime): NodeView['status'] {
   const status = findNode(view, view.leader)?.status;
@@ -47,7 +47,9 @@ export function formatNodes(nodes: readonly NodeView[]): string {
   return names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 }
 
-/** Creates a prompt for a hotkey that acts on the selected node. Only the nodes 1 to 9 have a digit that selects them. */
+/**
+ * Creates a prompt for a hotkey that acts on the selected node. Only the nodes 1 to 9 have a digit that selects them.
+ */
 export function createNodePrompt(text: string, command: string, id: number, key: string): Prompt {
   return id > 9 ? { text, command } : { text, command, hotkeys: `${id} to select n${id}, then ${key}` };
 }
@@ -94,8 +96,9 @@ export function findFaultPrompt(
 }
 
 /**
- * Returns a prompt about the first reason why the cluster is not healthy, or undefined if it is healthy. A healthy cluster has no
- * fault (see {@link findFaultPrompt}) and at least three voters, and all running voters follow the same leader.
+ * Returns a prompt about the first reason why the cluster is not healthy, or undefined if it is healthy. A healthy
+ * cluster has no fault (see {@link findFaultPrompt}) and at least three voters, and all running voters follow the same
+ * leader.
  */
 export function findUnhealthyClusterPrompt(
   input: TourInput,

@@ -1,6 +1,7 @@
 /**
- * The steps of the tour. Each step ends with an explanation of what happened. The explanation states only facts that follow from
- * comparing two views of the cluster, and cites the relevant rules from the Raft paper (§) or from Ongaro's thesis.
+ * The steps of the tour. Each step ends with an explanation of what happened. The explanation states only facts that
+ * follow from comparing two views of the cluster, and cites the relevant rules from the Raft paper (§) or from Ongaro's
+ * thesis.
  */
 import type { NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
@@ -19,28 +20,31 @@ import {
 } from './tour-prompts.ts';
 
 /**
- * The state of a step. It is a prompt until the cluster shows the effect of the action, and then an explanation. Each page of the
- * explanation fits into five lines of 75 columns.
+ * The state of a step. It is a prompt until the cluster shows the effect of the action, and then an explanation. Each
+ * page of the explanation fits into five lines of 75 columns.
  */
 export type StepProgress = { readonly pages: readonly string[] } | Prompt;
 
 /** A step that starts from a healthy cluster. */
 interface ExperimentStep {
   readonly title: string;
-  /** Returns a prompt about a precondition that is not met, or undefined if the cluster is ready. By default it must be healthy. */
+  /**
+   * Returns a prompt about a precondition that is not met, or undefined if the cluster is ready. By default it must be
+   * healthy.
+   */
   readonly checkPreconditions?: (input: TourInput) => Prompt | undefined;
   /** Returns what the step shows once the cluster is ready, which is usually a prompt for the user's action. */
   readonly introduce: (input: TourInput) => StepProgress;
   /**
-   * Compares the cluster with the last view before the user's action. Returns undefined until the effect of the action is
-   * visible.
+   * Compares the cluster with the last view before the user's action. Returns undefined until the effect of the action
+   * is visible.
    */
   readonly checkEffect: (previousView: ClusterViewWithTime, input: TourInput) => StepProgress | undefined;
 }
 
 /**
- * A step that undoes the fault of the previous step, for example by restarting a node. `previousView` is the view in which the
- * previous step saw the effect of its fault.
+ * A step that undoes the fault of the previous step, for example by restarting a node. `previousView` is the view in
+ * which the previous step saw the effect of its fault.
  */
 interface RecoveryStep {
   readonly title: string;
@@ -48,7 +52,8 @@ interface RecoveryStep {
 }
 
 /**
- * A view contains the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is applied.
+ * A view contains the last 16 entries of a log. Above this load, the user's entry may drop out of the view before it is
+ * applied.
  */
 const WRITES_PER_SECOND_MAX = 5;
 /** A view and each of its nodes read the clock separately, so their timestamps may differ by this much. */
@@ -202,8 +207,8 @@ function checkRestart(previousView: ClusterViewWithTime, input: TourInput): Step
 }
 
 function promptToPartition({ view, executor }: TourInput): Prompt {
-  // The isolated leader steps down within about an election timeout. The load must be high enough that writes reach it before
-  // then, because only those writes become uncommitted entries.
+  // The isolated leader steps down within about an election timeout. The load must be high enough that writes reach it
+  // before then, because only those writes become uncommitted entries.
   const timeoutMs = at(listFollowers(view), 0).status?.local.timerTotalMs ?? 0;
   if (executor.workload.rate < 20 && executor.workload.rate * timeoutMs < 3000) {
     const text = 'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
@@ -219,8 +224,8 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
 function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findNode(view, previousView.leader);
   if (oldLeader?.status === undefined || !isInMinority(view, oldLeader)) return undefined;
-  // A leader also loses its role when it restarts or sees a later term. This step explains check-quorum, so it ignores those
-  // cases.
+  // A leader also loses its role when it restarts or sees a later term. This step explains check-quorum, so it ignores
+  // those cases.
   const { role, term, commit, last } = oldLeader.status.raft;
   const hasKeptRunning =
     oldLeader.state === 'running' && oldLeader.stateMs + CLOCK_SLACK_MS >= view.atMs - previousView.atMs;
@@ -275,7 +280,8 @@ function checkHeal(previousView: ClusterViewWithTime, input: TourInput): StepPro
 }
 
 /**
- * Describes which entries of a node have been overwritten between two views. Returns undefined if the two logs show no conflict.
+ * Describes which entries of a node have been overwritten between two views. Returns undefined if the two logs show no
+ * conflict.
  */
 function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefined): string | undefined {
   if (nodeBefore.status === undefined || nodeAfter?.status === undefined) return undefined;
@@ -321,7 +327,8 @@ function promptToLeaveFollowerBehind(input: TourInput): Prompt | undefined {
   const preconditionPrompt = findUnhealthyClusterPrompt(input, follower?.status === undefined ? [] : [follower]);
   if (preconditionPrompt !== undefined) return preconditionPrompt;
   if (follower?.status === undefined) {
-    // For a minute, a leader keeps the entries that a follower needs after installing a snapshot, so prefer another follower.
+    // For a minute, a leader keeps the entries that a follower needs after installing a snapshot, so prefer another
+    // follower.
     const followers = listFollowers(view);
     const { id } = followers.find(({ status }) => status?.raft.first === 1) ?? at(followers, 0);
     return createNodePrompt(`Crash a follower, n${id}, so that it falls behind.`, `crash n${id}`, id, 'c');
@@ -343,12 +350,14 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
   const node = findNode(input.view, id);
   if (statusBefore === undefined || (node?.state !== 'starting' && node?.state !== 'running')) return undefined;
   const lastIndex = statusBefore.raft.last.index;
-  // The follower may have stored a few more entries after its last report, so a longer log alone does not mean it has caught up.
+  // The follower may have stored a few more entries after its last report, so a longer log alone does not mean it has
+  // caught up.
   const compactedIndex = defined(findLeader(previousView), 'the leader of a healthy cluster').raft.first - 1;
   if (node.status === undefined || node.status.raft.last.index < compactedIndex) {
     return findFaultPrompt(input) ?? { text: `Waiting for n${id} to catch up.` };
   }
-  // Another node may have become the leader and sent the entries from its own log. They would then be in the follower's log.
+  // Another node may have become the leader and sent the entries from its own log. They would then be in the follower's
+  // log.
   const { first } = node.status.raft;
   if (first <= lastIndex + 1) return findUnhealthyClusterPrompt(input);
   return {

@@ -1,5 +1,6 @@
 /**
- * The guided tour. It only compares views of the cluster. It never acts on the cluster, and never learns which keys were pressed.
+ * The guided tour. It only compares views of the cluster. It never acts on the cluster, and never learns which keys
+ * were pressed.
  */
 import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../sim/script/executor.ts';
@@ -11,7 +12,10 @@ import { type StepProgress, STEPS } from './tour-steps.ts';
 export interface TourPage extends Prompt {
   /** For example `Tour 3/10: Crash the leader`. */
   readonly title: string;
-  /** What {@link Tour.turnPage} will do on this page. The value is `skip` if the step has not yet reached its explanation. */
+  /**
+   * What {@link Tour.turnPage} will do on this page. The value is `skip` if the step has not yet reached its
+   * explanation.
+   */
   readonly nextAction: 'skip' | 'next' | 'finish';
 }
 
@@ -41,8 +45,8 @@ export class Tour {
   }
 
   /**
-   * Shows the next page of the explanation. If no explanation is shown yet, the current step is skipped, together with its
-   * recovery step if it has one.
+   * Shows the next page of the explanation. If no explanation is shown yet, the current step is skipped, together with
+   * its recovery step if it has one.
    */
   turnPage(): void {
     if (this.#stepIndex === undefined) return;
@@ -52,8 +56,8 @@ export class Tour {
   }
 
   /**
-   * Compares the cluster with earlier views, and returns the current page. Call it several times a second, because a view
-   * contains only the newest entries.
+   * Compares the cluster with earlier views, and returns the current page. Call it several times a second, because a
+   * view contains only the newest entries.
    */
   observe(): TourPage | undefined {
     if (this.#stepIndex === undefined) return undefined;
@@ -88,8 +92,8 @@ export class Tour {
     if ('checkRepair' in step) return step.checkRepair(this.#viewBeforeAction ?? view, input);
     const progress = this.#viewBeforeAction && step.checkEffect(this.#viewBeforeAction, input);
     if (progress !== undefined) {
-      // The recovery step that follows compares the cluster with this view, even if the user repairs the fault while still
-      // reading the explanation.
+      // The recovery step that follows compares the cluster with this view, even if the user repairs the fault while
+      // still reading the explanation.
       if ('pages' in progress) this.#viewBeforeAction = view;
       return progress;
     }

@@ -91,13 +91,13 @@ export function App({ player }: { readonly player: Player }): ReactNode {
 }
 
 /**
- * Returns the content of the space-time diagram (undefined while the diagram is hidden), and a function that shows or hides the
- * diagram.
+ * Returns the content of the space-time diagram (undefined while the diagram is hidden), and a function that shows or
+ * hides the diagram.
  */
 function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefined, (isShown: boolean) => void] {
   const { scene, trace, violation, isPlaying } = view;
-  // A violation opens the diagram automatically, unless the level goes on. If the student opens or closes the diagram, that
-  // choice applies until the scene or the violation changes.
+  // A violation opens the diagram automatically, unless the level goes on. If the student opens or closes the diagram,
+  // that choice applies until the scene or the violation changes.
   const isRunningOn = scene !== undefined && runsOnAfterViolation(scene.lesson) && !view.isSolved;
   const finalViolation = isRunningOn ? undefined : violation;
   const sceneAndViolationKey = `${scene?.urlFragment} ${finalViolation?.text}`;
@@ -131,7 +131,9 @@ function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
   );
 }
 
-/** The space-time diagram. In Figure 8, the logs at each step and the cause stand above it, and it has no final logs. */
+/**
+ * The space-time diagram. In Figure 8, the logs at each step and the cause stand above it, and it has no final logs.
+ */
 function DiagramPane(props: PanelProps & { diagram: DiagramContent; viewToggle: ReactNode }): ReactNode {
   const isFigure8 = props.scene.name === FIGURE_8_NAME;
   return (
@@ -209,7 +211,10 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
   );
 }
 
-/** Registers keyboard shortcuts. Keys are identified by the character that they type, so that every keyboard layout works. */
+/**
+ * Registers keyboard shortcuts. Keys are identified by the character that they type, so that every keyboard layout
+ * works.
+ */
 export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
   const onKey = useEffectEvent((event: KeyboardEvent) => {
     const { key, target, ctrlKey, altKey, metaKey } = event;

@@ -1,4 +1,6 @@
-/** Finds in a trace why the logs of a figure change: the requests and replies, the entries they compare, and the client. */
+/**
+ * Finds in a trace why the logs of a figure change: the requests and replies, the entries they compare, and the client.
+ */
 import { at } from '../../lib/assert.ts';
 import type { Frame, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import { readField } from '../lessons/delivery-preview.ts';
@@ -96,7 +98,9 @@ export function listExchanges(trace: Trace, firstIndex: number): readonly Exchan
   });
 }
 
-/** Our leader may send a heartbeat together with an AppendEntries. In the paper, and in a figure, they are one message. */
+/**
+ * Our leader may send a heartbeat together with an AppendEntries. In the paper, and in a figure, they are one message.
+ */
 function listRequests(messages: readonly Message[]): readonly Message[] {
   const requests = messages.filter(({ kind }) => kind === 'request');
   const appends = requests.filter(({ rpc }) => rpc === 'AppendEntries');
@@ -144,7 +148,9 @@ export function listFlights(frame: Frame, exchanges: readonly Exchange[], nowMs:
   });
 }
 
-/** Returns what to draw at a moment. Cells are compared only for `checkedRpcs`, whose checks the text has introduced. */
+/**
+ * Returns what to draw at a moment. Cells are compared only for `checkedRpcs`, whose checks the text has introduced.
+ */
 export function findCauses(
   trace: Trace,
   exchanges: readonly Exchange[],

@@ -45,8 +45,8 @@ function getStudentId(): string | undefined {
 }
 
 /**
- * Sends a request whenever its URL changes, and repeats it after a failure and for as long as `shouldRepeat` says so. Returns
- * the latest body, the number of failures since then, and whether the latest failure was a 403.
+ * Sends a request whenever its URL changes, and repeats it after a failure and for as long as `shouldRepeat` says so.
+ * Returns the latest body, the number of failures since then, and whether the latest failure was a 403.
  */
 function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boolean) {
   const [state, setState] = useState<{ body?: T; failureCount: number; isDenied?: boolean }>({ failureCount: 0 });
@@ -73,15 +73,18 @@ function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boole
   return state;
 }
 
-/** What a class changes about one question. `vote` is the vote that counts, for a student who comes back to an open question. */
+/**
+ * What a class changes about one question. `vote` is the vote that counts, for a student who comes back to an open
+ * question.
+ */
 interface QuestionState {
   readonly isWithheld: boolean;
   readonly vote: string | undefined;
 }
 
 /**
- * Reports the student's progress whenever it changes, and asks again for as long as the answer of one of `shownLessons` is withheld.
- * Returns a function that gives the state of a lesson's question.
+ * Reports the student's progress whenever it changes, and asks again for as long as the answer of one of `shownLessons`
+ * is withheld. Returns a function that gives the state of a lesson's question.
  */
 export function useClassroom(report: ProgressReport, shownLessons: readonly string[]): (name: string) => QuestionState {
   const url = hasServer() && report.currentLesson !== '' ? `report?${encodeReport(report)}` : undefined;
@@ -89,7 +92,8 @@ export function useClassroom(report: ProgressReport, shownLessons: readonly stri
     shownLessons.some((name) => lessons.includes(name)),
   );
   return (name) => {
-    // An answer is also withheld until the server's first response. If the server has gone, nobody could reveal it any more.
+    // An answer is also withheld until the server's first response. If the server has gone, nobody could reveal it any
+    // more.
     const mayBeWithheld = hasServer() && LESSONS_BY_NAME.get(name)?.question !== undefined;
     const isWithheld = (body?.includes(name) ?? mayBeWithheld) && failureCount < FAILURES_MAX;
     return { isWithheld, vote: isWithheld && body !== undefined ? report.answers.get(name) : undefined };

@@ -36,7 +36,10 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
   );
 }
 
-/** Says how the servers differ from the paper if a follower in `frame` has turned to the leader since the latest request. */
+/**
+ * Says how the servers differ from the paper if a follower in `frame` has turned to the leader since the latest
+ * request.
+ */
 export function findForwardingNote(trace: Trace, frame: Frame): string | undefined {
   const frames = trace.slice(0, trace.lastIndexOf(frame) + 1);
   const requestIndex = frames.findLastIndex(({ events }) => events.some(({ kind }) => kind === 'request'));

@@ -1,4 +1,6 @@
-/** The geometry of the cluster picture. Servers are placed on a ring, and messages at free positions along their links. */
+/**
+ * The geometry of the cluster picture. Servers are placed on a ring, and messages at free positions along their links.
+ */
 import type { PendingMessage } from '../../sim/time-travel/trace.ts';
 import type { Point } from './glyphs.tsx';
 
@@ -78,8 +80,8 @@ export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount:
 }
 
 /**
- * Places each message where it is at `nowMs`, or at the nearest free position. If `nowMs` is undefined, messages are drawn in the
- * middle of their links.
+ * Places each message where it is at `nowMs`, or at the nearest free position. If `nowMs` is undefined, messages are
+ * drawn in the middle of their links.
  */
 export function placeMessages(
   pending: readonly PendingMessage[],
@@ -112,8 +114,8 @@ export function placeMessages(
       const [along, right] = [preferredDistance + forwardOffset - slot * MESSAGE_SPACING, 8 + sidewaysOffset];
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
-    // A slot is a distance behind the message, in units of `MESSAGE_SPACING`. All slots must be free. The first slot is for the
-    // arrowhead, and the others are for the message, its entries and its "+N" label.
+    // A slot is a distance behind the message, in units of `MESSAGE_SPACING`. All slots must be free. The first slot is
+    // for the arrowhead, and the others are for the message, its entries and its "+N" label.
     const slots = [
       -0.45,
       ...Array.from({ length: drawnEntryCount + (each.hiddenIds.length > 0 ? 2 : 1) }, (_, slot) => slot),
@@ -147,8 +149,9 @@ function measureProgress({ message, status }: PendingMessage, nowMs: number | un
 }
 
 /**
- * Limits the number of messages that are drawn on each link, and hides heartbeats before other messages. The last visible message
- * on a link represents the hidden ones. If the selected message would be hidden, it becomes that representative.
+ * Limits the number of messages that are drawn on each link, and hides heartbeats before other messages. The last
+ * visible message on a link represents the hidden ones. If the selected message would be hidden, it becomes that
+ * representative.
  *
  * Held messages come first in the result, so they are placed first and moving messages do not displace them.
  */

@@ -36,7 +36,10 @@ interface ClusterProps {
   readonly onSelect?: ((selection: Selection) => void) | undefined;
 }
 
-/** Draws the cluster and its legend. If the user prefers reduced motion, nothing is animated between the frames of the trace. */
+/**
+ * Draws the cluster and its legend. If the user prefers reduced motion, nothing is animated between the frames of the
+ * trace.
+ */
 export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterProps): ReactNode {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
@@ -76,7 +79,9 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   );
 }
 
-/** Returns the time that a full circle stands for. All election timers share this scale, so the shortest arc ends first. */
+/**
+ * Returns the time that a full circle stands for. All election timers share this scale, so the shortest arc ends first.
+ */
 function findLongestTimeoutMs(trace: Trace): number {
   let longestMs = 0;
   for (const { servers } of trace) {
@@ -90,8 +95,8 @@ function findLongestTimeoutMs(trace: Trace): number {
 type SelectionProps = Pick<ClusterProps, 'selection' | 'onSelect'>;
 
 /**
- * Returns the props that turn a server or a message in the picture into a button. The button acts on pointer down, because a
- * moving message is no longer under the pointer by the time of pointer up.
+ * Returns the props that turn a server or a message in the picture into a button. The button acts on pointer down,
+ * because a moving message is no longer under the pointer by the time of pointer up.
  */
 function createButtonProps(
   item: NonNullable<Selection>,
@@ -116,8 +121,8 @@ function createButtonProps(
 }
 
 /**
- * Draws the link between two servers. A cut is marked near the server that has more faulty links. If one direction still works,
- * an arrowhead points in that direction.
+ * Draws the link between two servers. A cut is marked near the server that has more faulty links. If one direction
+ * still works, an arrowhead points in that direction.
  */
 function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring: Ring }): ReactNode {
   const listFaults = (id: number): Frame['links'] => frame.links.filter(({ from, to }) => from === id || to === id);

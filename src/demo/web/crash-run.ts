@@ -55,7 +55,9 @@ export class CrashRun {
   }
 }
 
-/** Says whether the cluster can work. A leader that has lost its majority keeps its crown, so the picture cannot tell. */
+/**
+ * Says whether the cluster can work. A leader that has lost its majority keeps its crown, so the picture cannot tell.
+ */
 export function describeAvailability(frame: Frame): string {
   const running = listRunning(frame);
   const leader = running.find(({ role }) => role === 'leader');

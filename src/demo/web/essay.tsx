@@ -86,7 +86,9 @@ function Contents({ place }: { readonly place: string }): ReactNode {
   );
 }
 
-/** Draws the frame and the text of a section. The address follows the reader, so that Back returns here from a level. */
+/**
+ * Draws the frame and the text of a section. The address follows the reader, so that Back returns here from a level.
+ */
 function Place(props: {
   index: number;
   onEnter: (name: string) => void;

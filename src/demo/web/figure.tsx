@@ -15,8 +15,8 @@ import { createStillFragment, type Recording, recordSection, type Still, STILL_M
 const departureIndexes = new Map<Section, number>();
 
 /**
- * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the figure comes
- * near the screen. `onEnd` is called when the reader has seen the end of the run, or has taken the slider.
+ * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the
+ * figure comes near the screen. `onEnd` is called when the reader has seen the end of the run, or has taken the slider.
  * With `startsAtEnd`, it opens at the end of the run and does not play.
  */
 export function Figure(props: {
@@ -29,7 +29,8 @@ export function Figure(props: {
   const ref = useRef<HTMLElement>(null);
   const [recording, setRecording] = useState<Recording>();
   const [error, setError] = useState<string>();
-  // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking at.
+  // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking
+  // at.
   const isWanted = useIsInView(ref, '0px 0px 50%') || (isOpen && !startsAtEnd);
   useEffect(() => {
     if (isWanted) recordSection(section).then(setRecording, (cause: unknown) => setError(getErrorMessage(cause)));
@@ -102,8 +103,9 @@ export function useIsInView(ref: { readonly current: Element | null }, rootMargi
 }
 
 /**
- * Counts from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. The position follows
- * the real clock, so scrolling does not change a run, and a figure that is out of view needs only one timer, for its end.
+ * Counts from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. The
+ * position follows the real clock, so scrolling does not change a run, and a figure that is out of view needs only one
+ * timer, for its end.
  */
 function usePlayback(
   section: Section,

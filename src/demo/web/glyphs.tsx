@@ -1,6 +1,6 @@
 /**
- * The shapes that all pictures share. A colour always means a term: `createTermStyle` sets the CSS variable `--c`, and the shapes
- * inside that element paint with it.
+ * The shapes that all pictures share. A colour always means a term: `createTermStyle` sets the CSS variable `--c`, and
+ * the shapes inside that element paint with it.
  */
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
@@ -11,12 +11,17 @@ export type Selection = { readonly kind: 'server' | 'message'; readonly id: numb
 /** A position in the coordinates of an SVG picture. */
 export type Point = readonly [x: number, y: number];
 
-/** Returns the style that gives an element and its children the colour of a term. Six colours repeat, and term 0 is grey. */
+/**
+ * Returns the style that gives an element and its children the colour of a term. Six colours repeat, and term 0 is
+ * grey.
+ */
 export function createTermStyle(term: number): CSSProperties & { readonly '--c': string } {
   return { '--c': term > 0 ? `var(--t${((term - 1) % 6) + 1})` : 'var(--muted)' };
 }
 
-/** Evaluates a media query, and evaluates it again whenever the window is resized. Outside a browser, no query matches. */
+/**
+ * Evaluates a media query, and evaluates it again whenever the window is resized. Outside a browser, no query matches.
+ */
 export function useMedia(query: string): boolean {
   return useSyncExternalStore(
     subscribeToResize,

@@ -16,8 +16,8 @@ interface InspectorProps {
   readonly actions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
   /**
-   * Whether the servers run a student's code. If so, the inspector does not predict their behaviour, and `lastApplied` is
-   * unknown.
+   * Whether the servers run a student's code. If so, the inspector does not predict their behaviour, and `lastApplied`
+   * is unknown.
    */
   readonly isStudentCode?: boolean;
   readonly hasPreVote?: boolean;

@@ -1,4 +1,7 @@
-/** The panel beside a failing run of the student's Raft node (`oxide-kv lab`). It explains the failure and the current step. */
+/**
+ * The panel beside a failing run of the student's Raft node (`oxide-kv lab`). It explains the failure and the current
+ * step.
+ */
 import type { ReactNode } from 'react';
 import { unreachable } from '../../lib/assert.ts';
 import { listChanges } from '../lab/diagram.ts';

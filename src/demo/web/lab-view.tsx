@@ -1,6 +1,6 @@
 /**
- * Shows, step by step, a failing run of the node that the student wrote (`oxide-kv lab`). The run is a recording, so nothing can
- * change it.
+ * Shows, step by step, a failing run of the node that the student wrote (`oxide-kv lab`). The run is a recording, so
+ * nothing can change it.
  */
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../sim/time-travel/trace.ts';
@@ -27,8 +27,8 @@ const DIAGRAM_EVENTS_MAX = 60;
 const DIAGRAM_ENTRIES_MAX = 12;
 
 /**
- * Shows a failing run, initially as a space-time diagram and at the end of the run. A position is the number of steps executed so
- * far: 0 is the start, and 1 is after the first step.
+ * Shows a failing run, initially as a space-time diagram and at the end of the run. A position is the number of steps
+ * executed so far: 0 is the start, and 1 is after the first step.
  */
 export function LabView({ failure }: { readonly failure: EmbeddedFailure }): ReactNode {
   const trace = useMemo(() => createTrace(failure), [failure]);
@@ -102,8 +102,8 @@ function formatPosition({ steps }: EmbeddedFailure, position: number): string {
 }
 
 /**
- * Shows the cluster, the logs and the inspector. Until the student selects something, the inspector follows the node that takes
- * the step.
+ * Shows the cluster, the logs and the inspector. Until the student selects something, the inspector follows the node
+ * that takes the step.
  */
 function ClusterPane(props: {
   trace: Trace;
@@ -142,9 +142,9 @@ function ClusterPane(props: {
 }
 
 /**
- * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks only that position and the
- * step that the lab reports as the cause. `buildDiagramContent` is not used because it interprets messages, and the student's message
- * format is unknown.
+ * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks only that
+ * position and the step that the lab reports as the cause. `buildDiagramContent` is not used because it interprets
+ * messages, and the student's message format is unknown.
  */
 function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number): DiagramContent {
   const { property, definition, steps, cause, index, error } = failure;

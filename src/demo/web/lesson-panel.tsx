@@ -13,7 +13,9 @@ import type { Scene } from './scene.ts';
 import { DiagramSteps } from './space-time.tsx';
 import { Toolbox } from './toolbox.tsx';
 
-/** Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task. */
+/**
+ * Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task.
+ */
 export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
   const { view, scene, diagram, solvedLessons } = props;
   const { isSolved, notice, lastOutcome, hintCount } = view;
@@ -24,7 +26,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const isWon = isSolved && scene.kind === 'level';
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been solved.
+    // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been
+    // solved.
     if (isSolved && notice === '') {
       scrollTo(0, 0);
     } else if (!isDiagramShown && (notice !== '' || hintCount > 0)) {
@@ -106,8 +109,8 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
 }
 
 /**
- * Shows all choices until the student picks one, and then only the picked choice. Once the scene is solved, it also shows the
- * correct choice.
+ * Shows all choices until the student picks one, and then only the picked choice. Once the scene is solved, it also
+ * shows the correct choice.
  */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
   const { answer, isAnswerWithheld } = view;

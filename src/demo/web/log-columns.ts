@@ -25,8 +25,8 @@ export function findCompactedIndex({ log, snapshot }: ServerState): number {
 }
 
 /**
- * Finds the entries that were removed shortly before a frame. For each server and index, only the most recently removed entry is
- * returned.
+ * Finds the entries that were removed shortly before a frame. For each server and index, only the most recently removed
+ * entry is returned.
  */
 export function findRemovedEntries(trace: Trace, frameIndex: number): readonly RemovedEntry[] {
   const { servers = [], atMs = 0 } = trace[frameIndex] ?? {};
@@ -53,9 +53,9 @@ function lacksEntry(server: ServerState, entry: LogEntry): boolean {
 }
 
 /**
- * Chooses about `capacity` columns. Some indexes are always shown, even beyond that capacity: the end of each log and snapshot,
- * each commitIndex, the first index at which any two logs conflict, and `markedIndexes`. The newest indexes fill the remaining
- * columns.
+ * Chooses about `capacity` columns. Some indexes are always shown, even beyond that capacity: the end of each log and
+ * snapshot, each commitIndex, the first index at which any two logs conflict, and `markedIndexes`. The newest indexes
+ * fill the remaining columns.
  */
 export function chooseColumns(
   servers: readonly ServerState[],

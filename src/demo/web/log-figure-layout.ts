@@ -53,7 +53,9 @@ export function measureRoute(route: Route): number {
   return measureSegments(route).reduce((sum, length) => sum + length, 0);
 }
 
-/** Returns the point at a distance from the start of a route, and the direction there. The end segments extend forever. */
+/**
+ * Returns the point at a distance from the start of a route, and the direction there. The end segments extend forever.
+ */
 export function followRoute(route: Route, distance: number): { point: Point; degrees: number } {
   const lengths = measureSegments(route);
   let index = 0;

@@ -144,7 +144,9 @@ function Link({ a, b, frame }: { a: number; b: number; frame: Frame }): ReactNod
   );
 }
 
-/** Marks a cut in the middle of its link. Any other fault is named further on, where a slow message does not hide it. */
+/**
+ * Marks a cut in the middle of its link. Any other fault is named further on, where a slow message does not hide it.
+ */
 function Fault({ link: { from, to, fault }, frame }: { link: Frame['links'][number]; frame: Frame }): ReactNode {
   const route = routeLink(from, to);
   const { point } = followRoute(route, measureRoute(route) * (fault === 'cut' ? 0.5 : 0.72));

@@ -30,7 +30,8 @@ export function Logs(props: LogsProps): ReactNode {
   const isPhone = useIsPhone();
   const capacity = isPhone ? 5 : 6;
   const frame = trace[frameIndex];
-  // Both results depend only on the frames up to `frame`. Those frames never change, so `frame` is the only dependency needed.
+  // Both results depend only on the frames up to `frame`. Those frames never change, so `frame` is the only dependency
+  // needed.
   const removedEntries = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;

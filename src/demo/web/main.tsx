@@ -14,7 +14,10 @@ const root = createRoot(rootElement);
 const player = new Player();
 let isAnimating = false;
 
-/** Returns the fragment of the URL. In a page from the classroom server, the `data-address` attribute provides a default. */
+/**
+ * Returns the fragment of the URL. In a page from the classroom server, the `data-address` attribute provides a
+ * default.
+ */
 function readFragment(): string {
   // Some chat programs escape the characters of a fragment.
   const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');

@@ -1,5 +1,6 @@
 /**
- * The browser build imports this file in place of the `node:` modules. Browsers provide nearly everything that the store needs.
+ * The browser build imports this file in place of the `node:` modules. Browsers provide nearly everything that the
+ * store needs.
  */
 import { crc32 as computeCrc32 } from '../../lib/crc32.ts';
 
@@ -17,7 +18,10 @@ channel.port1.addEventListener('message', () => {
 });
 channel.port1.start();
 
-/** Replaces `setImmediate` of `node:timers`. It uses a message channel, because browsers delay timers by a few milliseconds. */
+/**
+ * Replaces `setImmediate` of `node:timers`. It uses a message channel, because browsers delay timers by a few
+ * milliseconds.
+ */
 export function setImmediate(callback: () => void): void {
   pendingCallbacks.push(callback);
   channel.port2.postMessage(undefined);
@@ -29,8 +33,8 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
 }
 
 /**
- * Replaces `AsyncLocalStorage` of `node:async_hooks`. Simulated processes run one after the other, and each runs until its
- * promises have settled. A stored value therefore only has to last for one turn of the event loop.
+ * Replaces `AsyncLocalStorage` of `node:async_hooks`. Simulated processes run one after the other, and each runs until
+ * its promises have settled. A stored value therefore only has to last for one turn of the event loop.
  */
 export class AsyncLocalStorage<T> {
   #store: T | undefined;

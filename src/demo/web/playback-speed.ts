@@ -3,17 +3,23 @@ import type { Frame, Message, Trace } from '../../sim/time-travel/trace.ts';
 import { summarizeProgress } from '../lessons/dead-end.ts';
 
 /**
- * A speed is the ratio of virtual time to real time. The speed that the student chooses is a base value. It is multiplied by
- * `EMPTY_NETWORK_FACTOR` while no message is in flight, or by `QUIET_FACTOR` if the cluster is also quiet (see `QUIET_AFTER_MS`).
+ * A speed is the ratio of virtual time to real time. The speed that the student chooses is a base value. It is
+ * multiplied by `EMPTY_NETWORK_FACTOR` while no message is in flight, or by `QUIET_FACTOR` if the cluster is also quiet
+ * (see `QUIET_AFTER_MS`).
  */
 export const DEFAULT_SPEED = 0.02;
 const EMPTY_NETWORK_FACTOR = 6;
 const QUIET_FACTOR = 20;
 /** At the default speed, any message other than a heartbeat takes this much real time to cross its link. */
 const FLIGHT_MS = 700;
-/** The cluster counts as quiet, and playback speeds up, once there have been only heartbeats for this much virtual time. */
+/**
+ * The cluster counts as quiet, and playback speeds up, once there have been only heartbeats for this much virtual time.
+ */
 const QUIET_AFTER_MS = 120;
-/** Playback skips ahead, at `SKIP_FACTOR` times the chosen speed, once the cluster has only repeated itself for this long. */
+/**
+ * Playback skips ahead, at `SKIP_FACTOR` times the chosen speed, once the cluster has only repeated itself for this
+ * long.
+ */
 const SKIP_AFTER_MS = 400;
 const SKIP_FACTOR = 100;
 /** Skipping ends this long before an election timer fires, so that the student sees the election begin. */

@@ -1,6 +1,7 @@
 /**
- * Holds the state of the page and implements all of the student's actions, without using the DOM. The player has no clock of its
- * own. Its owner calls `tick` for every animation frame during playback, so a paused page does no work at all.
+ * Holds the state of the page and implements all of the student's actions, without using the DOM. The player has no
+ * clock of its own. Its owner calls `tick` for every animation frame during playback, so a paused page does no work at
+ * all.
  */
 import { at, defined } from '../../lib/assert.ts';
 import { getErrorMessage, OxideError } from '../../lib/errors.ts';
@@ -29,8 +30,8 @@ import { isAllowed } from './tools.ts';
 /** The state that the page draws. */
 export interface PlayerView {
   /**
-   * The scene is undefined until the first scene has been opened. It is also undefined if a link cannot be opened, in which case
-   * `notice` gives the reason.
+   * The scene is undefined until the first scene has been opened. It is also undefined if a link cannot be opened, in
+   * which case `notice` gives the reason.
    */
   readonly scene: Scene | undefined;
   readonly trace: Trace;
@@ -46,7 +47,10 @@ export interface PlayerView {
   readonly isOwnRun: boolean;
   /** The number of moves so far. A move is a command that the student has run, such as a crash or a write. */
   readonly moveCount: number;
-  /** The number of hints shown. Once the level's hints are used up, each revealed move of the solution counts as one more. */
+  /**
+   * The number of hints shown. Once the level's hints are used up, each revealed move of the solution counts as one
+   * more.
+   */
   readonly hintCount: number;
   /** The key of the choice that the student picked in the lesson's prediction question. */
   readonly answer: string | undefined;
@@ -67,8 +71,8 @@ const LOAD_MS_MAX = 30_000;
 /** A slow animation frame counts as at most this much real time. */
 const TICK_MS_MAX = 100;
 /**
- * Playback advances in slices of this much virtual time, and recomputes its speed after each. A slice is shorter than any message
- * delay.
+ * Playback advances in slices of this much virtual time, and recomputes its speed after each. A slice is shorter than
+ * any message delay.
  */
 const SLICE_MS = 1.5;
 const SPEED_MIN = DEFAULT_SPEED / 8;
@@ -118,7 +122,10 @@ export class Player {
     return () => void this.#listeners.delete(listener);
   };
 
-  /** Opens the scene that a URL fragment names. Like all methods here, it reports a failure in the view and does not reject. */
+  /**
+   * Opens the scene that a URL fragment names. Like all methods here, it reports a failure in the view and does not
+   * reject.
+   */
   open(fragment: string, canAutoplay = true): Promise<void> {
     this.#loadController.abort(new OxideError('closed', 'Another page was opened'));
     return this.#enqueue(async () => {
@@ -140,8 +147,8 @@ export class Player {
   }
 
   /**
-   * Restarts the scene. If `replayWithRuleOn` has restored the Raft rule that the level disables, the rule is disabled again. The
-   * hints are kept, and so is the prediction.
+   * Restarts the scene. If `replayWithRuleOn` has restored the Raft rule that the level disables, the rule is disabled
+   * again. The hints are kept, and so is the prediction.
    */
   reset(): Promise<void> {
     return this.#withRun(async (_, { urlFragment }) => {
@@ -150,7 +157,9 @@ export class Player {
     });
   }
 
-  /** Executes a command at the moment that is shown. If that moment is in the past, the rest of the run is discarded. */
+  /**
+   * Executes a command at the moment that is shown. If that moment is in the past, the rest of the run is discarded.
+   */
   runCommand(command: string): Promise<void> {
     return this.#withRun(async (currentRun, scene) => {
       const action = parseStudentCommand(command);
@@ -228,8 +237,8 @@ export class Player {
   }
 
   /**
-   * Replays the moves with the Raft rule that the level disables switched back on, and shows the first moment at which the rule
-   * changes the run.
+   * Replays the moves with the Raft rule that the level disables switched back on, and shows the first moment at which
+   * the rule changes the run.
    */
   replayWithRuleOn(): Promise<void> {
     return this.#withRun(async ({ commands, nowMs, executor }, scene) => {
@@ -238,8 +247,8 @@ export class Player {
       const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + EVENT_MARGIN_MS;
       const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
       await this.#load(restoreDisabledRule(scene), { commands, endMs }, { notice, isOwnRun: false });
-      // The student may have made a move `EVENT_MARGIN_MS` after the event that the notice describes, and that move would hide
-      // the event's effect. The view therefore stops halfway between the event and the move.
+      // The student may have made a move `EVENT_MARGIN_MS` after the event that the notice describes, and that move
+      // would hide the event's effect. The view therefore stops halfway between the event and the move.
       if (ruleEffect !== undefined) {
         this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + EVENT_MARGIN_MS / 2) });
       }
@@ -305,7 +314,10 @@ export class Player {
     });
   }
 
-  /** Plays for the length of one animation frame, given in real time. It falls behind rather than compute for more than `budgetMs`. */
+  /**
+   * Plays for the length of one animation frame, given in real time. It falls behind rather than compute for more than
+   * `budgetMs`.
+   */
   tick(elapsedMs: number, budgetMs = TICK_MS_MAX / 4): Promise<void> {
     return this.#withRun(async (run, scene) => {
       this.#idleMs += elapsedMs;
@@ -328,8 +340,8 @@ export class Player {
   }
 
   /**
-   * Advances by `ms`. If the view has been rewound, this only moves the view through the recorded trace. Otherwise it continues
-   * the simulation.
+   * Advances by `ms`. If the view has been rewound, this only moves the view through the recorded trace. Otherwise it
+   * continues the simulation.
    */
   async #advance(run: Run, scene: Scene, ms: number): Promise<void> {
     const { nowMs, endMs, isSolved } = this.view;
@@ -341,7 +353,8 @@ export class Player {
       this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
     }
     let reason: string | undefined;
-    // Evaluating goals is slow. They were unmet when the present state was shown, unless a stop has held that state back.
+    // Evaluating goals is slow. They were unmet when the present state was shown, unless a stop has held that state
+    // back.
     const mayBeSolved = (): boolean => !isSolved && (run.nowMs > endMs || this.view.stop !== undefined);
     await run.advance(ms, () => {
       reason ??= this.#findPauseReason?.();
@@ -356,7 +369,10 @@ export class Player {
     );
   }
 
-  /** Shows the effect of a move that was made while time is paused. Returns the feedback on the state that this leads to. */
+  /**
+   * Shows the effect of a move that was made while time is paused. Returns the feedback on the state that this leads
+   * to.
+   */
   async #advanceToEffect(run: Run, scene: Scene, action: Action): Promise<string> {
     const findPauseReason = this.#findPauseReason;
     await run.advanceToEffect(action, () => findPauseReason !== undefined && this.#meetsGoals(run, scene));
@@ -372,8 +388,9 @@ export class Player {
   }
 
   /**
-   * Pauses if a message that the lesson is about has just arrived, and returns whether it did. The view goes back to just before
-   * the arrival. A win or a violation that the message causes is therefore published only when playback continues.
+   * Pauses if a message that the lesson is about has just arrived, and returns whether it did. The view goes back to
+   * just before the arrival. A win or a violation that the message causes is therefore published only when playback
+   * continues.
    */
   #stopAtMessage(run: Run): boolean {
     const stop = this.#findStop(run);

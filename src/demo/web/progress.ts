@@ -4,8 +4,8 @@ import { encodeReport, parseReport, type ProgressReport } from '../lessons/class
 const fallbackStorage = new Map<string, string>();
 
 /**
- * Stores `value` if it is given, and returns the stored value. If the browser denies access to `localStorage`, values are kept in
- * memory until the page is closed.
+ * Stores `value` if it is given, and returns the stored value. If the browser denies access to `localStorage`, values
+ * are kept in memory until the page is closed.
  */
 export function getOrSetStoredValue(name: 'progress' | 'student' | 'teacher', value?: string): string | undefined {
   try {
@@ -17,7 +17,10 @@ export function getOrSetStoredValue(name: 'progress' | 'student' | 'teacher', va
   }
 }
 
-/** Adds the result of one lesson to the stored progress, and returns all progress. Damaged parts of the storage are dropped. */
+/**
+ * Adds the result of one lesson to the stored progress, and returns all progress. Damaged parts of the storage are
+ * dropped.
+ */
 export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): ProgressReport {
   const storedReport = parseReport(new URLSearchParams(getOrSetStoredValue('progress')));
   const solved = new Set(storedReport.solvedLessons);

@@ -1,4 +1,7 @@
-/** Renders the minimal markup that lesson texts use. Texts may come from an untrusted link, so they are never treated as HTML. */
+/**
+ * Renders the minimal markup that lesson texts use. Texts may come from an untrusted link, so they are never treated as
+ * HTML.
+ */
 import type { ReactNode } from 'react';
 import { PROPERTIES } from '../lessons/rules.ts';
 import { createTermStyle } from './glyphs.tsx';
@@ -15,8 +18,8 @@ export function PaperReference(): ReactNode {
 }
 
 /**
- * Renders a text inline. It formats `code` and **bold**, shows a phrase such as "term 3" in the colour of that Raft term, and links
- * a citation such as "§5.2" to its source.
+ * Renders a text inline. It formats `code` and **bold**, shows a phrase such as "term 3" in the colour of that Raft
+ * term, and links a citation such as "§5.2" to its source.
  */
 export function formatText(text: string): ReactNode {
   return text.split(MARKUP).map((part, i) => {

@@ -1,4 +1,7 @@
-/** Simulates the script of a section once, and cuts the run into the stills that its figure plays. A recording needs no simulator. */
+/**
+ * Simulates the script of a section once, and cuts the run into the stills that its figure plays. A recording needs no
+ * simulator.
+ */
 import { at } from '../../lib/assert.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
 import type { Trace } from '../../sim/time-travel/trace.ts';

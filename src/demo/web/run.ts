@@ -1,8 +1,8 @@
 /**
  * A run is one simulated cluster that plays a scene. The student changes the run with commands such as `crash n1`.
  *
- * To undo a command, to insert a command in the past or to open a shared link, the page starts a new run and replays the
- * commands. Replaying also restores the clients that were waiting for a response.
+ * To undo a command, to insert a command in the past or to open a shared link, the page starts a new run and replays
+ * the commands. Replaying also restores the clients that were waiting for a response.
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -18,14 +18,17 @@ import { startLesson } from '../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 
 /**
- * When a run pauses at an event, it advances this much further. Otherwise, a command given during the pause could be replayed
- * before that event, because times are rounded.
+ * When a run pauses at an event, it advances this much further. Otherwise, a command given during the pause could be
+ * replayed before that event, because times are rounded.
  */
 export const EVENT_MARGIN_MS = 0.001;
 /** A replay checks whether it was aborted each time this much virtual time has passed. */
 const REPLAY_SLICE_MS = 250;
 
-/** A move gets this much virtual time to show its effect. That is enough for a follower to forward a write to the leader. */
+/**
+ * A move gets this much virtual time to show its effect. That is enough for a follower to forward a write to the
+ * leader.
+ */
 const EFFECT_MS_MAX = 10;
 /** A server takes longer than that to start, or to write a snapshot. */
 const SLOW_EFFECT_MS_MAX = 100;
@@ -51,8 +54,8 @@ export class Run {
   /** The student's commands that took effect, oldest first. */
   commands: readonly TimedCommand[] = [];
   /**
-   * The time at which the prelude (the lesson's setup script) ended. The student can view earlier moments, but cannot run
-   * commands at those moments.
+   * The time at which the prelude (the lesson's setup script) ended. The student can view earlier moments, but cannot
+   * run commands at those moments.
    */
   preludeEndMs = 0;
   readonly #cluster: VirtualCluster;
@@ -63,8 +66,8 @@ export class Run {
   }
 
   /**
-   * Plays the prelude of a scene, and then the commands of `playthrough`. Rejects with the signal's reason if the signal is
-   * aborted.
+   * Plays the prelude of a scene, and then the commands of `playthrough`. Rejects with the signal's reason if the
+   * signal is aborted.
    */
   static async start(scene: RunSource, playthrough: Playthrough, signal: AbortSignal): Promise<Run> {
     const setup = { engine: 'memory', ...scene.lesson } as const;
@@ -98,6 +101,7 @@ export class Run {
 
   /**
    * Executes a student's command. The response to the command may arrive later.
+   *
    * @throws OxideError if the command is not possible in the current state
    */
   async runCommand(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
@@ -107,14 +111,19 @@ export class Run {
     return { result: pendingResult };
   }
 
-  /** Advances virtual time by `ms`, or until `isDone` returns true. Returns true if it stopped early because of `isDone`. */
+  /**
+   * Advances virtual time by `ms`, or until `isDone` returns true. Returns true if it stopped early because of
+   * `isDone`.
+   */
   async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
     const hasStopped = await this.executor.time.runFor(ms, isDone);
     if (hasStopped) await this.executor.time.runFor(EVENT_MARGIN_MS, () => false);
     return hasStopped;
   }
 
-  /** Advances until the trace shows the effect of the command that was just executed, or until `isDone` returns true. */
+  /**
+   * Advances until the trace shows the effect of the command that was just executed, or until `isDone` returns true.
+   */
   async advanceToEffect(action: Action, isDone: () => boolean): Promise<void> {
     const { time } = this.executor;
     const isSlow = action.kind === 'restart' || action.kind === 'restartAll' || action.kind === 'change';
@@ -123,7 +132,8 @@ export class Run {
       const frames = time.trace().slice(time.trace().findLastIndex(({ events }) => events[0]?.kind === 'command'));
       return isDone() || showsEffect(action, frames);
     };
-    // The clock does not call `shouldStop` after routine steps, such as the heartbeats for a read, so it advances in slices.
+    // The clock does not call `shouldStop` after routine steps, such as the heartbeats for a read, so it advances in
+    // slices.
     do await this.advance(EFFECT_SLICE_MS, shouldStop);
     while (!shouldStop() && this.nowMs < endMs);
   }
@@ -159,8 +169,8 @@ export class Run {
     for (const { atMs, text } of playthrough.commands) {
       const action = parseStudentCommand(text);
       await advanceTo(atMs);
-      // A replayed command may fail. A link also contains the commands that were rejected, and a command may become impossible
-      // once the disabled Raft rule is enabled again.
+      // A replayed command may fail. A link also contains the commands that were rejected, and a command may become
+      // impossible once the disabled Raft rule is enabled again.
       await this.runCommand(action).catch((error: unknown) => {
         if (!(error instanceof OxideError)) throw error;
       });

@@ -18,7 +18,10 @@ export interface Scene {
   /** Whether this scene replays a solved level with its disabled Raft rule enabled again. */
   readonly isRuleRestored?: true;
   readonly lesson: LessonSetup;
-  /** A run that belongs to no lesson, such as one from the dashboard. It is played instead of the lesson's prelude (its setup script). */
+  /**
+   * A run that belongs to no lesson, such as one from the dashboard. It is played instead of the lesson's prelude (its
+   * setup script).
+   */
   readonly recording?: RecordedRun;
 }
 
@@ -32,7 +35,9 @@ export interface Playthrough {
 export const COMMANDS_MAX = 500;
 export const RUN_MS_MAX = 900_000;
 
-/** Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. A moment may follow as a third part. */
+/**
+ * Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. A moment may follow as a third part.
+ */
 export const RUN_SEPARATOR = '&';
 
 const FREE_PLAY: LessonSetup = {
@@ -49,6 +54,7 @@ const FREE_PLAY: LessonSetup = {
 
 /**
  * Returns the scene that a fragment names, and the recorded run if the fragment contains one.
+ *
  * @throws OxideError that says what is wrong with the link
  */
 export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
@@ -102,8 +108,8 @@ function cutPlaythrough(playthrough: Playthrough, moment: string | undefined): P
 }
 
 /**
- * Returns the fields of a leader that a scene hides, because neither its text nor that of an earlier level has introduced them.
- * Free play and a teacher's level hide nothing.
+ * Returns the fields of a leader that a scene hides, because neither its text nor that of an earlier level has
+ * introduced them. Free play and a teacher's level hide nothing.
  */
 export function listHiddenParts({ kind, name }: Scene): readonly string[] {
   if (kind === 'free' || name === LINKED_LEVEL_NAME) return [];

@@ -1,7 +1,7 @@
 /**
- * Computes the layout of the space-time diagram for a `DiagramContent`, which holds the steps, messages and entries that explain
- * a run. Each server has a lane along the time axis. The axis preserves only the order of events: each event gets the space that
- * its label needs, regardless of how much time has passed. Lengths are in SVG units.
+ * Computes the layout of the space-time diagram for a `DiagramContent`, which holds the steps, messages and entries
+ * that explain a run. Each server has a lane along the time axis. The axis preserves only the order of events: each
+ * event gets the space that its label needs, regardless of how much time has passed. Lengths are in SVG units.
  */
 import type { Frame, LogEntry } from '../../sim/time-travel/trace.ts';
 import { type Delivery, isLeading, listEvents } from '../lessons/run-history.ts';
@@ -9,8 +9,8 @@ import type { Step } from '../lessons/diagram-steps.ts';
 import type { DiagramContent } from '../lessons/diagram-content.ts';
 
 /**
- * A section of a server's lane during which the server keeps its role and term. Consecutive terms that have no message or step in
- * the diagram share one band, from `firstTerm` to `lastTerm`.
+ * A section of a server's lane during which the server keeps its role and term. Consecutive terms that have no message
+ * or step in the diagram share one band, from `firstTerm` to `lastTerm`.
  */
 export interface Band {
   readonly kind: 'follower' | 'leader' | 'crashed';
@@ -19,18 +19,21 @@ export interface Band {
 }
 
 /**
- * What is drawn on one server's lane for one frame of the trace. `start` and `end` are positions on the time axis: the band
- * begins at `start`, and the last entry box is at `end`.
+ * What is drawn on one server's lane for one frame of the trace. `start` and `end` are positions on the time axis: the
+ * band begins at `start`, and the last entry box is at `end`.
  */
 interface LaneEvent {
   readonly frameIndex: number;
   readonly serverId: number;
   band?: Band;
-  /** The peers that this server is cut off from, starting at this frame. It is set only in frames in which the list changes. */
+  /**
+   * The peers that this server is cut off from, starting at this frame. It is set only in frames in which the list
+   * changes.
+   */
   cutPeers?: readonly number[];
   /**
-   * The entries that the server appends in this frame. Each is drawn as a small box whose centre is at `position` on the time
-   * axis.
+   * The entries that the server appends in this frame. Each is drawn as a small box whose centre is at `position` on
+   * the time axis.
    */
   readonly entryBoxes: { readonly entry: LogEntry; position: number }[];
   start: number;
@@ -45,8 +48,8 @@ export interface Layout {
   readonly laneEvents: readonly LaneEvent[];
   readonly arrows: readonly (Delivery & { readonly from: LaneEvent; readonly to: LaneEvent })[];
   /**
-   * A callout shows the letter and the label of a step. It is drawn outside the lanes: `side` is -1 for a callout before the
-   * first lane, and 1 for a callout after the last lane.
+   * A callout shows the letter and the label of a step. It is drawn outside the lanes: `side` is -1 for a callout
+   * before the first lane, and 1 for a callout after the last lane.
    */
   readonly callouts: readonly (Step & { readonly laneEvent: LaneEvent; readonly side: number })[];
 }
@@ -68,8 +71,8 @@ export function formatTerms({ firstTerm, lastTerm }: Band): string {
 }
 
 /**
- * Returns the peers whose cut links are drawn on the lane of server `id`. A cut link is drawn for only one of its two servers:
- * the server that has more cut links or, in a tie, the server with the lower id.
+ * Returns the peers whose cut links are drawn on the lane of server `id`. A cut link is drawn for only one of its two
+ * servers: the server that has more cut links or, in a tie, the server with the lower id.
  */
 function listCuts({ links }: Frame, id: number): readonly number[] {
   const cuts = links.filter(({ fault }) => fault === 'cut');
@@ -130,8 +133,8 @@ function collectLaneEvents(
   const serverIds = [...bands.keys()].toSorted((a, b) => a - b);
   const callouts = steps.map((step, i) => {
     const nearestSide = Math.sign(serverIds.indexOf(step.server.id) - (serverIds.length - 1) / 2);
-    // A callout goes on the side that is nearest to its lane. Callouts of the middle lane alternate between the two sides.
-    // Callouts that share a frame alternate too, because they could otherwise overlap.
+    // A callout goes on the side that is nearest to its lane. Callouts of the middle lane alternate between the two
+    // sides. Callouts that share a frame alternate too, because they could otherwise overlap.
     const shouldAlternate =
       nearestSide === 0 || steps.some((other) => other !== step && other.frameIndex === step.frameIndex);
     return {
@@ -155,15 +158,16 @@ function measureBandLabel(band: Band, isVertical: boolean): number {
 }
 
 /**
- * Moves each event to the earliest position that its labels and messages allow, plus a spacing that is proportional to `gap`.
- * Returns the length of the axis.
+ * Moves each event to the earliest position that its labels and messages allow, plus a spacing that is proportional to
+ * `gap`. Returns the length of the axis.
  */
 function placeLaneEvents(
   { laneEvents, arrows, callouts }: Omit<Layout, 'length'>,
   gap: number,
   isVertical: boolean,
 ): number {
-  // For each lane and for each side with callouts, these maps hold the position on the axis at which the free space begins.
+  // For each lane and for each side with callouts, these maps hold the position on the axis at which the free space
+  // begins.
   const [laneEnds, sideEnds] = [new Map<number, number>(), new Map<number, number>()];
   let latestEnd = 0;
   for (const laneEvent of laneEvents) {

@@ -1,6 +1,6 @@
 /**
- * The parts of the space-time diagram. They are positioned by lane and time, so they work with a horizontal or a vertical time
- * axis.
+ * The parts of the space-time diagram. They are positioned by lane and time, so they work with a horizontal or a
+ * vertical time axis.
  */
 import type { ReactNode, SVGProps } from 'react';
 import type { Message } from '../../sim/time-travel/trace.ts';
@@ -20,7 +20,10 @@ export interface DiagramGeometry extends Layout {
   readonly logIndexes: readonly number[];
   readonly cellLength: number;
   readonly bottomRight: Point;
-  /** Returns the point on a server's lane at a `position` on the time axis, shifted by `laneOffset` towards the next lane. */
+  /**
+   * Returns the point on a server's lane at a `position` on the time axis, shifted by `laneOffset` towards the next
+   * lane.
+   */
   readonly toPoint: (serverId: number | undefined, position: number, laneOffset?: number) => Point;
 }
 
@@ -167,8 +170,8 @@ export function Arrows({ toPoint, serverIds, laneSpacing, arrows }: DiagramGeome
 }
 
 /**
- * Draws the letters of the steps beside the lanes. If the last step violates a property, it also shades the time after that step
- * in red.
+ * Draws the letters of the steps beside the lanes. If the last step violates a property, it also shades the time after
+ * that step in red.
  */
 export function Callouts({ content, callouts, length, serverIds, toPoint, isPhone }: DiagramGeometry): ReactNode {
   return callouts.map(({ laneEvent: { serverId, end }, side, label, symbol }, i) => {

@@ -9,8 +9,8 @@ import { Arrows, Callouts, type DiagramGeometry, FinalLogs, Lane, SmallGlyph } f
 /** "Show all" draws at most this many of the latest messages. */
 const MESSAGES_MAX = 150;
 /**
- * The design size of the diagram: `length` is along the time axis, `breadth` is across it, and `laneSpan` is the distance between
- * the outer lanes. A run with many events makes the diagram longer.
+ * The design size of the diagram: `length` is along the time axis, `breadth` is across it, and `laneSpan` is the
+ * distance between the outer lanes. A run with many events makes the diagram longer.
  */
 const WIDE_SIZE = { length: 928, breadth: 452, laneSpan: 304 };
 const PHONE_SIZE = { length: 710, breadth: 390, laneSpan: 270 };
@@ -24,7 +24,8 @@ function computeGeometry(
 ): DiagramGeometry {
   const size = isPhone ? PHONE_SIZE : WIDE_SIZE;
   const entries = content.history.trace.at(-1)?.servers.flatMap(({ log }) => log) ?? [];
-  // The final logs show their last three indexes. If the logs conflict, they show up to five indexes around the conflicts.
+  // The final logs show their last three indexes. If the logs conflict, they show up to five indexes around the
+  // conflicts.
   const maxIndex = entries.reduce((max, { index }) => Math.max(max, index), Math.max(0, ...content.conflictIndexes));
   const first = Math.max(1, Math.min(maxIndex - 1, ...content.conflictIndexes) - 1);
   const last = Math.min(maxIndex, Math.max(first + 2, ...content.conflictIndexes), first + 4);

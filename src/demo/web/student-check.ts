@@ -1,7 +1,7 @@
 /**
- * Checks what a student reads while playing a level. It plays through the page's own player: it makes moves, presses Run, and
- * waits at the normal speed until time stops. The statements in every notice, and in the explanation of a win, are then compared
- * with the servers on the screen, without the conditions that chose the text.
+ * Checks what a student reads while playing a level. It plays through the page's own player: it makes moves, presses
+ * Run, and waits at the normal speed until time stops. The statements in every notice, and in the explanation of a win,
+ * are then compared with the servers on the screen, without the conditions that chose the text.
  */
 import { Random } from '../../lib/random.ts';
 import type { ServerState } from '../../sim/time-travel/trace.ts';
@@ -13,10 +13,16 @@ import { isLeading } from '../lessons/run-history.ts';
 import { Player } from './player.ts';
 import { listOfferedCommands } from './tools.ts';
 
-/** The longest wait between a move and its verdict in the solution or a typical attempt, and for a notice in any other run. */
+/**
+ * The longest wait between a move and its verdict in the solution or a typical attempt, and for a notice in any other
+ * run.
+ */
 const WAIT_MS_MAX = 15_000;
 const SILENCE_MS_MAX = 25_000;
-/** The length of a simulated animation frame. The player gets all the time it needs for one, so the machine has no influence. */
+/**
+ * The length of a simulated animation frame. The player gets all the time it needs for one, so the machine has no
+ * influence.
+ */
 const FRAME_MS = 100;
 /** A dead end is tested by running on for this much virtual time. */
 const RUN_ON_MS = 3000;
@@ -40,7 +46,10 @@ const CLAIMS = new Map<RegExp, (server: ServerState, detail: string | undefined)
 const STATEMENT = /(?<!\b(?:as|if|once|until|when|while) )\bn(\d) (?=([^.,:]+))/gi;
 
 interface StudentCheckOptions {
-  /** The share of the sequences of offered moves that is played, from 0 to 1. A seed chooses them. By default all are played. */
+  /**
+   * The share of the sequences of offered moves that is played, from 0 to 1. A seed chooses them. By default all are
+   * played.
+   */
   readonly share?: number;
   readonly onProgress?: (text: string) => void;
 }
@@ -110,8 +119,8 @@ export async function* checkAsStudent(
 }
 
 /**
- * Plays script lines. For `run until`, the student presses Run until time stops by itself at a moment when the condition
- * holds. The lines must lead to the `feedback`, or else to a win.
+ * Plays script lines. For `run until`, the student presses Run until time stops by itself at a moment when the
+ * condition holds. The lines must lead to the `feedback`, or else to a win.
  */
 async function playScript(player: Player, level: Level, lines: readonly string[], feedback?: string): Promise<string> {
   let longestWaitMs = 0;
@@ -154,7 +163,10 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
   return `${feedback === undefined ? 'wins' : 'gets its feedback'}, with waits of at most ${(longestWaitMs / 1000).toFixed(1)} s`;
 }
 
-/** Plays `moves`, and then presses Run until the run has ended. If `moves` is empty, random moves are added to it and played. */
+/**
+ * Plays `moves`, and then presses Run until the run has ended. If `moves` is empty, random moves are added to it and
+ * played.
+ */
 async function playMoves(player: Player, level: Level, moves: string[], random: Random): Promise<string> {
   const runOnce = async (): Promise<void> => {
     if ((await pressRun(player)) > SILENCE_MS_MAX) {
@@ -187,7 +199,10 @@ function hasEnded({ view: { notice } }: Player): boolean {
   return notice.endsWith(DEAD_END_REASON) || notice.endsWith(LONG_RUN_REASON);
 }
 
-/** Presses Run, and returns the real time that the student watches. The student stops watching at the virtual time `pauseAtMs`, or after `SILENCE_MS_MAX`. */
+/**
+ * Presses Run, and returns the real time that the student watches. The student stops watching at the virtual time
+ * `pauseAtMs`, or after `SILENCE_MS_MAX`.
+ */
 async function pressRun(player: Player, pauseAtMs = Infinity): Promise<number> {
   let waitMs = 0;
   for (

@@ -12,8 +12,8 @@ interface TimelineProps {
   readonly violation: Pick<Violation, 'frameIndex'> | undefined;
   readonly isPlaying: boolean;
   /**
-   * The ratio of virtual time to real time. It is omitted for a run that advances in discrete steps and has no clock. Such a run
-   * passes `formatTime` to label the positions on the timeline.
+   * The ratio of virtual time to real time. It is omitted for a run that advances in discrete steps and has no clock.
+   * Such a run passes `formatTime` to label the positions on the timeline.
    */
   readonly speed?: number;
   readonly formatTime?: (ms: number) => string;
@@ -32,8 +32,8 @@ interface EventMarker {
 const SPEEDS = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1];
 
 /**
- * The time span of the track grows in steps of this size. If it grew continuously, its contents would keep shifting under the
- * pointer.
+ * The time span of the track grows in steps of this size. If it grew continuously, its contents would keep shifting
+ * under the pointer.
  */
 const TRACK_GROWTH_STEP_MS = 250;
 
@@ -76,8 +76,8 @@ function formatSeconds(ms: number): string {
 }
 
 /**
- * Draws the terms and events along the time axis. An invisible range input covers the track, and handles the pointer and the
- * keys.
+ * Draws the terms and events along the time axis. An invisible range input covers the track, and handles the pointer
+ * and the keys.
  */
 function Track(props: TimelineProps): ReactNode {
   const { trace, nowMs, endMs, violation, onSeek, formatTime = formatSeconds } = props;
@@ -160,8 +160,8 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
 }
 
 /**
- * Moves a marker to the right if it would cover the previous marker. A marker that would move too far, or beyond `maxMs`, is merged
- * into the previous one instead.
+ * Moves a marker to the right if it would cover the previous marker. A marker that would move too far, or beyond
+ * `maxMs`, is merged into the previous one instead.
  */
 function spreadMarkers(
   markers: readonly EventMarker[],

@@ -1,4 +1,6 @@
-/** The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands. */
+/**
+ * The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands.
+ */
 import { type ReactNode, useState } from 'react';
 import type { PanelProps } from './dialogs.tsx';
 import {

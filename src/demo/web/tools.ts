@@ -1,4 +1,7 @@
-/** Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole cluster. */
+/**
+ * Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole
+ * cluster.
+ */
 import { at, defined } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import { matchesCommand } from '../../sim/script/commands.ts';
@@ -26,7 +29,10 @@ export function healsNothing(command: string, { links }: Frame): boolean {
   return command.startsWith('heal') && !usefulCommands.includes(command);
 }
 
-/** Returns the commands of a level's solution and wrong attempts, sorted so that their order does not give the solution away. */
+/**
+ * Returns the commands of a level's solution and wrong attempts, sorted so that their order does not give the solution
+ * away.
+ */
 function listLevelCommands({ lesson }: Scene): readonly string[] {
   if (!isLevel(lesson)) return [];
   const lines = [...lesson.solution, ...lesson.wrongAttempts.flatMap(({ actions }) => actions)];
@@ -39,8 +45,8 @@ function listRetriedRequests(scene: Scene): readonly string[] {
 }
 
 /**
- * Returns the client requests to offer: the writes and reads that the level uses, plus default requests. The default write has a
- * new value each time, so that entries can be told apart.
+ * Returns the client requests to offer: the writes and reads that the level uses, plus default requests. The default
+ * write has a new value each time, so that entries can be told apart.
  */
 function listRequests(scene: Scene, commandCount: number): readonly ToolAction[] {
   const levelRequests = listLevelCommands(scene).filter((command) => parseAction(command).kind === 'request');
@@ -60,7 +66,8 @@ function listRequests(scene: Scene, commandCount: number): readonly ToolAction[]
 }
 
 /**
- * Returns the actions that are possible on a server in its current state. The result is not yet filtered by {@link isAllowed}.
+ * Returns the actions that are possible on a server in its current state. The result is not yet filtered by
+ * {@link isAllowed}.
  */
 export function listServerActions(
   scene: Scene,
@@ -105,7 +112,10 @@ export function listServerActions(
   ];
 }
 
-/** Removes the ordinal (`next`, `2nd`) from a message selector, so that it selects all messages of that type on that link. */
+/**
+ * Removes the ordinal (`next`, `2nd`) from a message selector, so that it selects all messages of that type on that
+ * link.
+ */
 function dropOrdinal(text = ''): string {
   return text.replace(/^(?:next|\d+\w\w) /, '');
 }
@@ -131,8 +141,8 @@ export function listMessageActions({ pending }: Frame, id: number): readonly Too
 
 /** Returns the actions that need no selection. */
 export function listClusterActions(scene: Scene): readonly ToolAction[] {
-  // The inspector offers buttons only for the selected message. A command therefore needs its own button here if it applies to
-  // future messages, or to several types of message at once.
+  // The inspector offers buttons only for the selected message. A command therefore needs its own button here if it
+  // applies to future messages, or to several types of message at once.
   const multiMessageCommands = listLevelCommands(scene).filter((command) => {
     const action = parseAction(command);
     if (action.kind !== 'message' || action.action === 'release') return false;
@@ -161,8 +171,8 @@ export function listLinkActions(from: number, to: number): readonly ToolAction[]
 }
 
 /**
- * Returns the command that separates the chosen servers from the rest. If one of the level's commands is the same partition, the
- * two groups are listed in the order of that command.
+ * Returns the command that separates the chosen servers from the rest. If one of the level's commands is the same
+ * partition, the two groups are listed in the order of that command.
  */
 export function createPartitionCommand(scene: Scene, ids: readonly number[], chosenIds: readonly number[]): string {
   const groups = [ids.filter((id) => chosenIds.includes(id)), ids.filter((id) => !chosenIds.includes(id))];

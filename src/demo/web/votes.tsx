@@ -11,8 +11,8 @@ interface Tally {
 }
 
 /**
- * Returns the tallies of the last two terms if the vote is split, which means that one of those terms has several candidates.
- * Otherwise it returns an empty list. A term is ignored if it or a later term has elected a leader.
+ * Returns the tallies of the last two terms if the vote is split, which means that one of those terms has several
+ * candidates. Otherwise it returns an empty list. A term is ignored if it or a later term has elected a leader.
  */
 export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[] {
   const newestTerm = Math.max(...(trace[frameIndex]?.servers ?? []).map(({ currentTerm }) => currentTerm));
@@ -35,15 +35,18 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[
   return undecidedTallies.some(({ term }, i) => term === undecidedTallies[i - 1]?.term) ? undecidedTallies : [];
 }
 
-/** Returns the groups of voters in which a server needs a majority, by name. Only those of joint consensus (§6) have a name. */
+/**
+ * Returns the groups of voters in which a server needs a majority, by name. Only those of joint consensus (§6) have a
+ * name.
+ */
 export function listVoterGroups(servers: readonly ServerState[], id: number): [string, readonly number[]][] {
   const groups = servers.find((each) => each.id === id)?.voterGroups ?? [servers.map((each) => each.id)];
   return groups.map((members, i) => [groups.length === 1 ? '' : i === 0 ? 'C-old' : 'C-new', members]);
 }
 
 /**
- * Draws a table with one row for each candidate, or two during joint consensus, and one cell for each voter. A vertical line marks
- * how many votes make a majority.
+ * Draws a table with one row for each candidate, or two during joint consensus, and one cell for each voter. A vertical
+ * line marks how many votes make a majority.
  */
 export function Votes(props: { tallies: readonly Tally[]; servers: readonly ServerState[] }): ReactNode {
   const rows = props.tallies.flatMap(({ term, candidate, voters }) =>

@@ -24,8 +24,8 @@ const flag: AnyBinaryEncoding = {
 };
 
 /**
- * Adds `bytesMin` to an encoding. The properties are listed rather than spread, so that all encodings have the same hidden class
- * in V8, which is faster.
+ * Adds `bytesMin` to an encoding. The properties are listed rather than spread, so that all encodings have the same
+ * hidden class in V8, which is faster.
  */
 const withBytesMin = (bytesMin: number, { write, read }: Omit<AnyBinaryEncoding, 'bytesMin'>): AnyBinaryEncoding => ({
   bytesMin,

@@ -7,7 +7,10 @@ interface FieldDescriptor {
   /** The Protobuf field number, starting at 1. */
   readonly number: number;
   readonly valueSchema: SchemaNode;
-  /** The array schema, if this is a repeated field in Protobuf. For such a field, an empty list is the same as a missing one. */
+  /**
+   * The array schema, if this is a repeated field in Protobuf. For such a field, an empty list is the same as a missing
+   * one.
+   */
   readonly repeatedSchema: SchemaNodeOfKind<'array'> | undefined;
   /** The default value, which is omitted from the encoding. It is undefined if the field has no default. */
   readonly defaultValue: unknown;
@@ -46,8 +49,8 @@ function getDefaultValue(schema: SchemaNode): unknown {
 }
 
 /**
- * Wraps a union or an array in a struct in which one field is set. Protobuf needs this wrapper, because a `oneof` or a repeated
- * field can exist only inside a message.
+ * Wraps a union or an array in a struct in which one field is set. Protobuf needs this wrapper, because a `oneof` or a
+ * repeated field can exist only inside a message.
  */
 export function wrapInStruct(schema: SchemaNodeOfKind<'variants' | 'array'>): SchemaNodeOfKind<'converted'> {
   const isUnion = schema.kind === 'variants';

@@ -104,8 +104,8 @@ const compile: (schema: SchemaNode) => Encoding = createCompiler({
 });
 
 /**
- * Parses an integer from a JSON number or string. A number beyond the safe integers is rejected: `JSON.parse` may have rounded
- * it, and a rounded id would refer to a different lease or member.
+ * Parses an integer from a JSON number or string. A number beyond the safe integers is rejected: `JSON.parse` may have
+ * rounded it, and a rounded id would refer to a different lease or member.
  */
 function parseInteger(json: unknown, name: string): number | bigint {
   if (typeof json === 'number' && Number.isSafeInteger(json)) return json;

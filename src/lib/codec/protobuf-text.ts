@@ -10,8 +10,8 @@ interface Scope {
 }
 
 /**
- * Adds the declarations that a type needs to the scope, and returns the name of the type. The parameter `name` is the name of the
- * field that has this type.
+ * Adds the declarations that a type needs to the scope, and returns the name of the type. The parameter `name` is the
+ * name of the field that has this type.
  */
 type TypeDeclarer = (name: string, scope: Scope) => string;
 

@@ -1,20 +1,23 @@
-/** Encodes single values in Protobuf. protobuf.ts composes messages from these values, and reader-writer.ts decodes them. */
+/**
+ * Encodes single values in Protobuf. protobuf.ts composes messages from these values, and reader-writer.ts decodes
+ * them.
+ */
 import { assert } from '../assert.ts';
 import { writeLatin1 } from '../bytes.ts';
 
 const CAPACITY_BYTES = 16_384;
 
 /**
- * Writes a message backwards, so that the length of a nested message is already known when its length prefix is written, and no
- * bytes have to be moved. Callers write a value first, then its length, then its tag.
+ * Writes a message backwards, so that the length of a nested message is already known when its length prefix is
+ * written, and no bytes have to be moved. Callers write a value first, then its length, then its tag.
  */
 export class ProtobufWriter {
   /** The current nesting depth of recursive schemas. */
   depth = 0;
   #bytes: Uint8Array = new Uint8Array(CAPACITY_BYTES);
   /**
-   * The current message is `#bytes[#start..#end)`. The bytes after `#end` are earlier messages that {@link takeMessage} has
-   * returned, and must not be overwritten.
+   * The current message is `#bytes[#start..#end)`. The bytes after `#end` are earlier messages that {@link takeMessage}
+   * has returned, and must not be overwritten.
    */
   #start = CAPACITY_BYTES;
   #end = CAPACITY_BYTES;
@@ -62,7 +65,10 @@ export class ProtobufWriter {
     writeLatin1(value, this.#bytes, offset);
   }
 
-  /** Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share one buffer. */
+  /**
+   * Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share one
+   * buffer.
+   */
   takeMessage(headroom: number): Uint8Array {
     const start = this.#reserve(headroom);
     const message = this.#bytes.subarray(start, this.#end);
@@ -74,6 +80,7 @@ export class ProtobufWriter {
 
   /**
    * Writes the lowest `7 * count` bits of `value` as `count` bytes of a varint.
+   *
    * @param continuationBit 0x80 if the varint continues after these bytes, and otherwise 0
    */
   #writeVarintBytes(value: number, count: number, continuationBit: 0 | 0x80): void {

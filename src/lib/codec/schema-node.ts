@@ -1,11 +1,13 @@
 /**
- * A schema is a tree of plain data. This file has the types of its nodes, which schema.ts creates, and helpers that the compilers
- * of schemas share.
+ * A schema is a tree of plain data. This file has the types of its nodes, which schema.ts creates, and helpers that the
+ * compilers of schemas share.
  */
 import { assert } from '../assert.ts';
 import type { BinaryReader, BinaryWriter } from './reader-writer.ts';
 
-/** The kinds of schema nodes, each with its parameters. schema.ts documents each kind at the function that creates it. */
+/**
+ * The kinds of schema nodes, each with its parameters. schema.ts documents each kind at the function that creates it.
+ */
 interface Kinds {
   readonly natural: { readonly min: number; readonly max: number };
   readonly integer: { readonly isClamped: boolean };
@@ -20,8 +22,8 @@ interface Kinds {
   readonly enumeration: { readonly names: readonly string[]; readonly isOpen: boolean };
   readonly array: { readonly item: SchemaNode; readonly max: number };
   /**
-   * If the struct is a variant of a union, `variant` is the `kind` of its values. `name` is the name of its Protobuf message (see
-   * `named`).
+   * If the struct is a variant of a union, `variant` is the `kind` of its values. `name` is the name of its Protobuf
+   * message (see `named`).
    */
   readonly struct: {
     readonly fields: Fields;
@@ -30,8 +32,8 @@ interface Kinds {
     readonly customDecoder?: StructDecoder<Fields, object> | undefined;
   };
   /**
-   * A union. `inner` maps the `kind` of each variant to its schema. Protobuf and JSON encode a union as an object whose only
-   * field is the variant.
+   * A union. `inner` maps the `kind` of each variant to its schema. Protobuf and JSON encode a union as an object whose
+   * only field is the variant.
    */
   readonly variants: {
     readonly inner: Readonly<Record<string, OptionalField & { readonly number: number }>>;
@@ -61,7 +63,10 @@ export type SchemaNodeOfKind<K extends keyof Kinds> = {
 }[K];
 export type SchemaNode = SchemaNodeOfKind<keyof Kinds>;
 
-/** An optional property. `missingAs` says how an object represents a missing value: the property is absent, or undefined. */
+/**
+ * An optional property. `missingAs` says how an object represents a missing value: the property is absent, or
+ * undefined.
+ */
 export interface OptionalField<S = SchemaNode, Missing = 'absent' | 'undefined'> {
   readonly kind: 'optional';
   readonly value: S;
@@ -74,8 +79,9 @@ export type Fields = Readonly<Record<string, Field>>;
 /** The schema of values of type `T`. The type checker requires it to declare exactly the variants and fields of `T`. */
 export type Schema<T, AllFields = Required<T>> = SchemaNode & {
   /**
-   * This phantom property exists only at compile time. `input` and `output` make the schema invariant in `T`. `allFields` forces
-   * the schema to declare the optional fields of `T` too, because their values would otherwise be lost in encoding.
+   * This phantom property exists only at compile time. `input` and `output` make the schema invariant in `T`.
+   * `allFields` forces the schema to declare the optional fields of `T` too, because their values would otherwise be
+   * lost in encoding.
    */
   readonly type?: { readonly input: (value: T) => void; readonly output: T; readonly allFields: AllFields };
 };
@@ -84,10 +90,11 @@ export type Schema<T, AllFields = Required<T>> = SchemaNode & {
 export type TypeOf<S> = [S] extends [{ readonly type?: { readonly output: infer T } }] ? T : unknown;
 
 /**
- * A hand-written decoder that reads the fields of a struct in order. It is twice as fast as the generic decoder, which matters
- * for structs that are decoded in large batches.
+ * A hand-written decoder that reads the fields of a struct in order. It is twice as fast as the generic decoder, which
+ * matters for structs that are decoded in large batches.
  *
- * @param presentBits a bit mask that tells which optional fields are present. The lowest bit belongs to the first optional field.
+ * @param presentBits a bit mask that tells which optional fields are present. The lowest bit belongs to the first
+ *   optional field.
  */
 export type StructDecoder<F extends Fields, T> = (fields: Readers<F>, reader: BinaryReader, presentBits: number) => T;
 
@@ -114,6 +121,7 @@ export interface AnyBinaryEncoding {
 
 /**
  * Creates a compiler that caches its result for each schema node.
+ *
  * @param compilersByKind a function for each kind of schema node
  */
 export function createCompiler<F>(compilersByKind: {

@@ -1,11 +1,12 @@
 /**
- * Functions that declare the schemas of messages and stored data. A schema is plain data, from which four compilers generate
- * encoders and decoders: binary.ts for the log ({@link createCodec}), protobuf.ts, json.ts and tuples.ts. Limits are enforced
- * when a message is decoded. The sender is expected to have checked them before encoding.
+ * Functions that declare the schemas of messages and stored data. A schema is plain data, from which four compilers
+ * generate encoders and decoders: binary.ts for the log ({@link createCodec}), protobuf.ts, json.ts and tuples.ts.
+ * Limits are enforced when a message is decoded. The sender is expected to have checked them before encoding.
  *
- * The encodings identify fields, variants and enum values by number. Fields are numbered by their position in the struct,
- * starting at 1, and enum values by their position in the list, starting at 0. A variant declares its number, which is called its
- * code. Protobuf uses `code + 1`, because it has no field 0. Numbers must never change, so new items must be appended.
+ * The encodings identify fields, variants and enum values by number. Fields are numbered by their position in the
+ * struct, starting at 1, and enum values by their position in the list, starting at 0. A variant declares its number,
+ * which is called its code. Protobuf uses `code + 1`, because it has no field 0. Numbers must never change, so new
+ * items must be appended.
  */
 import { assert } from '../assert.ts';
 import { compileBinaryEncoding } from './binary.ts';
@@ -26,8 +27,8 @@ import { OxideError } from '../errors.ts';
 export type { Schema, TypeOf } from './schema-node.ts';
 
 /**
- * A `T` in which any property may be missing, at any depth. When a missing property is decoded, it gets its default value if it
- * has one.
+ * A `T` in which any property may be missing, at any depth. When a missing property is decoded, it gets its default
+ * value if it has one.
  */
 export type DeepPartial<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
   ? T
@@ -66,7 +67,8 @@ export function float(min: number = -Infinity): Schema<number> {
 export const integer: Schema<number> = { kind: 'integer', isClamped: false, defaultValue: 0 };
 
 /**
- * An integer from other programs, which may use all 64 bits. A value outside the range of safe integers is clamped to that range.
+ * An integer from other programs, which may use all 64 bits. A value outside the range of safe integers is clamped to
+ * that range.
  */
 export const clampedInteger: Schema<number> = { kind: 'integer', isClamped: true, defaultValue: 0 };
 
@@ -113,7 +115,9 @@ export function optional<T>(value: Schema<T>): OptionalField<Schema<T>, 'absent'
   return { kind: 'optional', value, missingAs: 'absent' };
 }
 
-/** A property of type `T | undefined`. If the value is missing, the decoded object has the key with the value undefined. */
+/**
+ * A property of type `T | undefined`. If the value is missing, the decoded object has the key with the value undefined.
+ */
 export function orUndefined<T>(value: Schema<T>): OptionalField<Schema<T>, 'undefined'> {
   return { kind: 'optional', value, missingAs: 'undefined' };
 }
@@ -123,21 +127,28 @@ export function numbered<F extends Field>(number: number, field: F): F {
   return { ...field, number };
 }
 
-/** @param max the maximum number of items. The decoder also rejects an item count that is too large for the remaining input. */
+/**
+ * @param max the maximum number of items. The decoder also rejects an item count that is too large for the remaining
+ *   input.
+ */
 export function array<T>(item: Schema<T>, max = 0xffff_ffff): Schema<readonly T[]> {
   return { kind: 'array', item, max, defaultValue: [] };
 }
 
 /**
- * An object. Its binary encoding has three parts: a byte that tells which optional properties are present, the fields in order,
- * and a byte with the values of the {@link packedBool} fields. Each of the two bytes is left out if there are no such fields.
+ * An object. Its binary encoding has three parts: a byte that tells which optional properties are present, the fields
+ * in order, and a byte with the values of the {@link packedBool} fields. Each of the two bytes is left out if there are
+ * no such fields.
  */
 export function struct<F extends Fields>(fields: F, customDecoder?: StructDecoder<F, RecordOf<F>>): Schema<RecordOf<F>>;
 export function struct(fields: Fields, customDecoder?: StructDecoder<Fields, object>): SchemaNode {
   return { kind: 'struct', fields, customDecoder };
 }
 
-/** A union of structs that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the struct. */
+/**
+ * A union of structs that differ in `kind`. Its binary encoding is the variant's code in one byte, followed by the
+ * struct.
+ */
 export function taggedUnion<V extends Variants>(
   members: V,
   customDecoders?: StructDecoders<V>,
@@ -175,15 +186,16 @@ export function named<S extends SchemaNode>(name: string, schema: S): S {
 }
 
 /**
- * Adds a condition that the type cannot express. `findProblem` describes an invalid value, and returns undefined for a valid one.
+ * Adds a condition that the type cannot express. `findProblem` describes an invalid value, and returns undefined for a
+ * valid one.
  */
 export function checked<T>(inner: Schema<T>, findProblem: (value: T) => string | undefined): Schema<T> {
   return { kind: 'checked', inner, findProblem };
 }
 
 /**
- * Encodes a value as another type. `fromInner` is the inverse of `toInner`, and returns undefined for any value that `toInner`
- * cannot produce.
+ * Encodes a value as another type. `fromInner` is the inverse of `toInner`, and returns undefined for any value that
+ * `toInner` cannot produce.
  */
 export function converted<T, U>(
   inner: Schema<U>,
@@ -194,8 +206,8 @@ export function converted<T, U>(
 }
 
 /**
- * A recursive schema, at most `depthMax` levels deep. The caller provides `bytesMin`, the length of the shortest encoding,
- * because it cannot be computed before the inner schema exists.
+ * A recursive schema, at most `depthMax` levels deep. The caller provides `bytesMin`, the length of the shortest
+ * encoding, because it cannot be computed before the inner schema exists.
  */
 export function recursive<T>(inner: () => Schema<T>, bytesMin: number, depthMax: number): Schema<T> {
   return { kind: 'recursive', inner, bytesMin, depthMax };
@@ -215,7 +227,10 @@ export function custom<T>(inner: Schema<T>, encoding: BinaryEncoding<T>): Schema
 export interface Codec<T> {
   /** The result has an ArrayBuffer of its own. */
   readonly encode: (value: T) => OwnedBytes;
-  /** Like `encode`, but several times as fast. Short results share a buffer of a few kilobytes, and keep that buffer alive. */
+  /**
+   * Like `encode`, but several times as fast. Short results share a buffer of a few kilobytes, and keep that buffer
+   * alive.
+   */
   readonly encodeShared: (value: T) => Uint8Array;
   /**
    * Byte strings in the result are views of `input`. They keep it alive, and it must not change while they are in use.

@@ -1,9 +1,10 @@
 /**
- * Compiles schemas (schema.ts) to functions that convert values to and from plain arrays (tuples). net/msgpack.ts serializes
- * these arrays as MessagePack.
+ * Compiles schemas (schema.ts) to functions that convert values to and from plain arrays (tuples). net/msgpack.ts
+ * serializes these arrays as MessagePack.
  *
- * A struct becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An enum name
- * becomes its number. Text becomes bytes, because MessagePack decoders silently repair malformed UTF-8, which we must reject.
+ * A struct becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An
+ * enum name becomes its number. Text becomes bytes, because MessagePack decoders silently repair malformed UTF-8, which
+ * we must reject.
  */
 import { assert, defined } from '../assert.ts';
 import { fromLatin1, isBytes, toLatin1, decodeUtf8, encodeUtf8 } from '../bytes.ts';
@@ -11,8 +12,8 @@ import { OxideError } from '../errors.ts';
 import { type SchemaNode, type SchemaNodeOfKind, type Schema, createCompiler } from './schema-node.ts';
 
 /**
- * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` is the current nesting depth of
- * recursive schemas.
+ * Converts values of type `T` to arrays, numbers, booleans, `null` and bytes, and back. `depth` is the current nesting
+ * depth of recursive schemas.
  */
 interface TupleEncoding<T = unknown> {
   write(this: void, value: T): unknown;
@@ -59,8 +60,8 @@ const FLAG: TupleEncoding = {
 const LATIN1: TupleEncoding = { write: fromLatin1, read: (tuple) => toLatin1(readBytes(tuple, Infinity)) };
 
 const compile: (schema: SchemaNode) => TupleEncoding = createCompiler<TupleEncoding>({
-  // As in the binary encoding, only the receiver checks limits. If a value exceeds its limit, the receiver rejects the frame, but
-  // the sender does not crash.
+  // As in the binary encoding, only the receiver checks limits. If a value exceeds its limit, the receiver rejects the
+  // frame, but the sender does not crash.
   natural: ({ min, max }) => ({
     write(value) {
       assert(isInteger(value) && value >= 0, 'Not a natural number');

@@ -1,10 +1,10 @@
 /**
  * The subset of HTTP/2 (RFC 9113) that gRPC needs, for clients and servers, over any byte stream. It has no push and no
- * priorities. `node:http2` is not used because it rejects requests whose `:authority` is a URL, which etcd's clients send, and
- * because it takes several times the CPU.
+ * priorities. `node:http2` is not used because it rejects requests whose `:authority` is a URL, which etcd's clients
+ * send, and because it takes several times the CPU.
  *
- * A peer that violates the protocol loses its connection, even where the RFC would only reset a stream. Therefore no client can
- * make the server reset streams whose work has begun (CVE-2025-8671).
+ * A peer that violates the protocol loses its connection, even where the RFC would only reset a stream. Therefore no
+ * client can make the server reset streams whose work has begun (CVE-2025-8671).
  */
 import type { Duplex } from 'node:stream';
 import { FIELDS_BYTES_MAX, FieldReader, TABLE_BYTES_MAX } from './hpack.ts';
@@ -30,21 +30,24 @@ const EMPTY_BUFFER = Buffer.alloc(0);
 /** The highest stream identifier, and the largest flow-control window. The bit above it is reserved. */
 const UINT31_MAX = 0x7fff_ffff;
 /**
- * This value serves two purposes. It is the connection's flow-control window for receiving, and it limits the bytes that wait in
- * the socket for the peer to read them.
+ * This value serves two purposes. It is the connection's flow-control window for receiving, and it limits the bytes
+ * that wait in the socket for the peer to read them.
  */
 const UNREAD_BYTES_MAX = 16_777_216;
 const STREAMS_MAX = 10_000;
 /** The time that the peer has to read the GOAWAY frame. */
 const LINGER_MS = 1_000;
 /**
- * Limits the frames that a peer could cheaply flood the connection with. Each such frame uses up part of this budget. The budget
- * refills by one unit per millisecond, and by four units for each DATA or HEADERS frame sent.
+ * Limits the frames that a peer could cheaply flood the connection with. Each such frame uses up part of this budget.
+ * The budget refills by one unit per millisecond, and by four units for each DATA or HEADERS frame sent.
  */
 const FLOOD_BUDGET_MAX = 10_000;
 /** The cost of a frame, by type. SETTINGS costs more, since it affects all streams. */
 const FRAME_COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
-/** The extra cost of a stream that is reset before its response, which wastes the server's work (Rapid Reset, CVE-2023-44487). */
+/**
+ * The extra cost of a stream that is reset before its response, which wastes the server's work (Rapid Reset,
+ * CVE-2023-44487).
+ */
 const RAPID_RESET_COST = 4;
 
 export interface Http2Options {
@@ -76,8 +79,8 @@ export class Http2Connection {
   #receivedBytes = 0;
   #floodBudget = FLOOD_BUDGET_MAX;
   /**
-   * The flood budget is refilled lazily. This is the cumulative refill (from elapsed time and frames sent) that has been applied
-   * so far.
+   * The flood budget is refilled lazily. This is the cumulative refill (from elapsed time and frames sent) that has
+   * been applied so far.
    */
   #appliedRefillTotal: number = performance.now();
 
@@ -114,8 +117,8 @@ export class Http2Connection {
   }
 
   /**
-   * A number that identifies the partly received preface, frame or field block, or undefined if there is none. If the number
-   * stays the same, the peer has stalled.
+   * A number that identifies the partly received preface, frame or field block, or undefined if there is none. If the
+   * number stays the same, the peer has stalled.
    */
   get partialFrameId(): number | undefined {
     const hasPartialFrame = this.#unparsedBytes.length > 0 || this.#partialBlock !== undefined;
@@ -123,8 +126,8 @@ export class Http2Connection {
   }
 
   /**
-   * Begins a request with headers from `encodeFields`. If the connection accepts no more streams, the returned stream is already
-   * closed.
+   * Begins a request with headers from `encodeFields`. If the connection accepts no more streams, the returned stream
+   * is already closed.
    */
   request(headers: Uint8Array, listener: StreamListener): Http2Stream {
     const stream = new Http2Stream(this.#host, this.#lastStreamId + 2, this.#peerInitialWindowBytes, false);
@@ -312,8 +315,8 @@ export class Http2Connection {
   }
 
   /**
-   * Returns undefined for a closed stream. The peer may not know yet that the stream is closed, so a frame on that stream is
-   * ignored rather than treated as an error.
+   * Returns undefined for a closed stream. The peer may not know yet that the stream is closed, so a frame on that
+   * stream is ignored rather than treated as an error.
    */
   #getStream(id: number): Http2Stream | undefined {
     checkProtocol(id % 2 === 1 && id <= this.#lastStreamId, Http2Code.protocol, 'Frame on an idle stream');

@@ -56,7 +56,10 @@ export function checkProtocol(condition: boolean, code: number, message: string)
 /** The fixed payload length of each frame type, or 0 if the length is variable. */
 const PAYLOAD_BYTES: readonly number[] = [0, 0, 5, 4, 0, 0, 8, 0, 4];
 
-/** Validates the length and stream id of a frame, and strips padding and priority from its payload. Unknown types are allowed. */
+/**
+ * Validates the length and stream id of a frame, and strips padding and priority from its payload. Unknown types are
+ * allowed.
+ */
 export function unwrapPayload(type: number, flags: number, streamId: number, payload: Buffer): Buffer {
   const hasValidLength = payload.length === (PAYLOAD_BYTES[type] || payload.length);
   checkProtocol(hasValidLength, Http2Code.frameSize, 'Invalid length for this frame type');
@@ -84,13 +87,13 @@ export interface HeaderField {
 }
 
 /**
- * Returns whether the fields of a request or of trailers are valid. `:authority` is not checked, because etcd's clients send a
- * URL or a list in it.
+ * Returns whether the fields of a request or of trailers are valid. `:authority` is not checked, because etcd's clients
+ * send a URL or a list in it.
  */
 export function areFieldsValid(fields: readonly HeaderField[], isRequest: boolean): boolean {
   /**
-   * Each pseudo-header field has its own bit. The sign bit stands for all regular fields, so the value is negative once a regular
-   * field has been seen.
+   * Each pseudo-header field has its own bit. The sign bit stands for all regular fields, so the value is negative once
+   * a regular field has been seen.
    */
   let seenBits = isRequest ? 0 : 1 << 31;
   for (const { name, value } of fields) {

@@ -1,6 +1,6 @@
 /**
- * HPACK, the header compression of HTTP/2 (RFC 7541). The reader keeps the dynamic table that the peer's encoder fills. The writer
- * refers to the static table only, so that a block can be encoded once and sent on any connection.
+ * HPACK, the header compression of HTTP/2 (RFC 7541). The reader keeps the dynamic table that the peer's encoder fills.
+ * The writer refers to the static table only, so that a block can be encoded once and sent on any connection.
  */
 import { defined } from '../../lib/assert.ts';
 import { equalBytes, readLatin1 } from '../../lib/bytes.ts';
@@ -8,8 +8,8 @@ import { type HeaderField, Http2Code, checkProtocol } from './frames.ts';
 import { decodeHuffman } from './huffman.ts';
 
 /**
- * SETTINGS_MAX_HEADER_LIST_SIZE. The limit applies to the decoded size of the fields (§4.1), since a short index can stand for a
- * large field.
+ * SETTINGS_MAX_HEADER_LIST_SIZE. The limit applies to the decoded size of the fields (§4.1), since a short index can
+ * stand for a large field.
  */
 export const FIELDS_BYTES_MAX = 65_536;
 /** The initial size of the dynamic table. This implementation never sends a setting that changes it. */
@@ -45,15 +45,18 @@ export class FieldReader {
   #tableBytesMax = TABLE_BYTES_MAX;
   #block: Uint8Array = new Uint8Array(0);
   /**
-   * Caches blocks that do not use the dynamic table, and therefore always decode to the same fields. Clients repeat a few such
-   * blocks.
+   * Caches blocks that do not use the dynamic table, and therefore always decode to the same fields. Clients repeat a
+   * few such blocks.
    */
   readonly #cache: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
   /** Whether the current block has been decoded without the dynamic table so far. */
   #isCacheable = true;
   #offset = 0;
 
-  /** Decodes a whole block. After an {@link Http2Error} the tables of both ends differ, and the connection must be closed. */
+  /**
+   * Decodes a whole block. After an {@link Http2Error} the tables of both ends differ, and the connection must be
+   * closed.
+   */
   read(block: Uint8Array): readonly HeaderField[] {
     for (const cached of this.#cache) if (equalBytes(cached.block, block)) return cached.fields;
     const fields = this.#decodeBlock(block);
@@ -106,8 +109,8 @@ export class FieldReader {
   }
 
   /**
-   * Reads a literal field, whose name may be an index into the tables. The field's characters are validated here, so that later
-   * references to it need no validation.
+   * Reads a literal field, whose name may be an index into the tables. The field's characters are validated here, so
+   * that later references to it need no validation.
    */
   #readLiteral(shouldIndex: boolean): HeaderField {
     const index = this.#readInteger(shouldIndex ? 6 : 4);
@@ -161,7 +164,10 @@ function getFieldSize({ name, value }: HeaderField): number {
   return 32 + name.length + value.length;
 }
 
-/** Encodes header fields without connection state, so that blocks can be cached and concatenated. Names must be in lower case. */
+/**
+ * Encodes header fields without connection state, so that blocks can be cached and concatenated. Names must be in lower
+ * case.
+ */
 export function encodeFields(fields: readonly HeaderField[]): Uint8Array {
   const bytes: number[] = [];
   for (const { name, value } of fields) {

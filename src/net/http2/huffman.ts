@@ -1,6 +1,6 @@
 /**
- * Decodes the Huffman code of HPACK (RFC 7541, appendix B). There is no Huffman encoder, because `encodeFields` writes plain
- * strings.
+ * Decodes the Huffman code of HPACK (RFC 7541, appendix B). There is no Huffman encoder, because `encodeFields` writes
+ * plain strings.
  */
 
 /** The code length of each byte, and of the end-of-string symbol, as digits of base 36. */
@@ -9,7 +9,10 @@ const CODE_LENGTHS =
   'skmkkmmmnmnnnnnonoomnonnnnlmnmnnomlkmmnnlnmmolmnnllmlnmnnkmmmnmmnqqkjmnmpqqqrrqopjlqrrqrollqqsrrrkoklmllnmmppooqnqrqqrrrrrsrrrrrqu';
 const END_OF_STRING = 256;
 
-/** Maps each code, as a string of 0 and 1, to its byte. The code is canonical, that is, ordered by length and then by byte. */
+/**
+ * Maps each code, as a string of 0 and 1, to its byte. The code is canonical, that is, ordered by length and then by
+ * byte.
+ */
 const BYTE_BY_CODE: Map<string, number> = new Map();
 let code = 0;
 for (let bits = 1; bits <= 30; bits++, code *= 2) {
@@ -23,8 +26,8 @@ for (let bits = 1; bits <= 30; bits++, code *= 2) {
 /** Each state of the decoder is an incomplete code. This maps the incomplete code to the number of its state. */
 const STATES: Map<string, number> = new Map([['', 0]]);
 /**
- * The decoder consumes four bits per step. The entry at `16 * state + bits` is `512 * next state + byte + 1`, or `512 * next
- * state` if no code is complete. Four bits never complete two codes.
+ * The decoder consumes four bits per step. The entry at `16 * state + bits` is `512 * next state + byte + 1`, or
+ * `512 * next state` if no code is complete. Four bits never complete two codes.
  */
 const TRANSITIONS: number[] = [];
 for (const prefix of STATES.keys()) {

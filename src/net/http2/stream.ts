@@ -92,8 +92,8 @@ export class Http2Stream {
   }
 
   /**
-   * Sends END_STREAM after the queued data, with these trailers. At a server this closes the stream, even if the client has more
-   * to send.
+   * Sends END_STREAM after the queued data, with these trailers. At a server this closes the stream, even if the client
+   * has more to send.
    */
   end(trailers: Uint8Array = new Uint8Array(0)): void {
     if (this.#isClosed || this.#trailers !== undefined) return;
@@ -190,8 +190,8 @@ export class Http2Stream {
   }
 
   /**
-   * Copies the remainder of a chunk that has mostly been sent. A view would keep the whole chunk in memory for as long as the
-   * peer withholds WINDOW_UPDATE frames.
+   * Copies the remainder of a chunk that has mostly been sent. A view would keep the whole chunk in memory for as long
+   * as the peer withholds WINDOW_UPDATE frames.
    */
   #copyRestOfFirstChunk(): void {
     const [firstChunk] = this.#unsentChunks;

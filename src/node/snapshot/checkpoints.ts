@@ -1,7 +1,7 @@
 /**
- * The checkpoints of a replica. A checkpoint is the storage engine's form of a Raft snapshot: it holds the state up to a log
- * position, and the cluster configuration at that position. The engine's {@link CheckpointStore} decides how checkpoints are
- * stored.
+ * The checkpoints of a replica. A checkpoint is the storage engine's form of a Raft snapshot: it holds the state up to
+ * a log position, and the cluster configuration at that position. The engine's {@link CheckpointStore} decides how
+ * checkpoints are stored.
  */
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { StoreReader } from '../../kv/store.ts';
@@ -22,13 +22,13 @@ import type { SnapshotFields } from '../../storage/snapshot-file.ts';
 import type { EngineKind, VersionEngine } from '../../storage/version-engine.ts';
 
 /**
- * While the store is small, checkpoints are spaced so that on average they write at most this many key versions per applied
- * entry.
+ * While the store is small, checkpoints are spaced so that on average they write at most this many key versions per
+ * applied entry.
  */
 const VERSIONS_PER_ENTRY = 4;
 /**
- * For a store with more versions than this, checkpoints are spaced so that they write one version per applied entry. Otherwise a
- * node would spend most of its time on checkpoints.
+ * For a store with more versions than this, checkpoints are spaced so that they write one version per applied entry.
+ * Otherwise a node would spend most of its time on checkpoints.
  */
 const SMALL_STORE_VERSIONS_MAX = 30_000;
 
@@ -38,7 +38,10 @@ const LINE_OVERHEAD_BYTES = 112;
 export class Checkpoints {
   readonly engine: VersionEngine;
   readonly kind: EngineKind;
-  /** The configuration in the checkpoint that was newest when the node started. It is undefined if there was no checkpoint. */
+  /**
+   * The configuration in the checkpoint that was newest when the node started. It is undefined if there was no
+   * checkpoint.
+   */
   readonly initialConfig: Config | undefined;
   readonly #store: CheckpointStore;
 
@@ -63,8 +66,8 @@ export class Checkpoints {
   }
 
   /**
-   * The minimum number of entries to apply between two checkpoints. The memory engine writes the whole store each time, so the
-   * number grows with the size of the store.
+   * The minimum number of entries to apply between two checkpoints. The memory engine writes the whole store each time,
+   * so the number grows with the size of the store.
    */
   get minEntriesBetweenCheckpoints(): number {
     const { stats } = this.engine;
@@ -94,8 +97,8 @@ export class Checkpoints {
   }
 
   /**
-   * Returns the maximum number of bytes that the next LSM compaction can write: the size of levels 0 and 1, but never more than
-   * the size of all data.
+   * Returns the maximum number of bytes that the next LSM compaction can write: the size of levels 0 and 1, but never
+   * more than the size of all data.
    */
   estimateMergeBytes({ liveBytes, historyBytes }: StoreReader): number {
     const { stats } = this.engine;
@@ -130,8 +133,8 @@ export class Checkpoints {
    * CheckpointStore.install} throws.
    */
   install(incoming: IncomingCheckpoint, machine: Readonly<StateMachine>): void {
-    // Installing deletes this node's own checkpoint, so the new state is first restored into a scratch state machine, which
-    // throws if it is invalid.
+    // Installing deletes this node's own checkpoint, so the new state is first restored into a scratch state machine,
+    // which throws if it is invalid.
     new StateMachine(new MemoryEngine()).restore(incoming.identity.index, incoming.state);
     const { state } = this.#store.install(incoming);
     machine.restore(incoming.identity.index, state);

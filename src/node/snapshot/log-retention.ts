@@ -1,7 +1,7 @@
 /**
- * Chooses how much of the log a leader keeps after it has saved a snapshot. A follower that installs an earlier snapshot needs
- * the entries after that snapshot. If those entries were compacted in the meantime, the follower would need another snapshot, and
- * this could repeat forever. So compaction waits for such followers, within limits.
+ * Chooses how much of the log a leader keeps after it has saved a snapshot. A follower that installs an earlier
+ * snapshot needs the entries after that snapshot. If those entries were compacted in the meantime, the follower would
+ * need another snapshot, and this could repeat forever. So compaction waits for such followers, within limits.
  */
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
@@ -9,9 +9,15 @@ import type { PeerProgress } from '../../raft/messages.ts';
 
 /** Compaction does not wait for a follower that has made no progress for this long. */
 const CATCH_UP_TIMEOUT_MS = 60_000;
-/** The retained log spans at most this many snapshot intervals. The leader may save several snapshots while it is sending one. */
+/**
+ * The retained log spans at most this many snapshot intervals. The leader may save several snapshots while it is
+ * sending one.
+ */
 const SNAPSHOTS_MAX = 4;
-/** The retained log is also held in memory, so its size is limited, both in bytes and as a multiple of the size of the store. */
+/**
+ * The retained log is also held in memory, so its size is limited, both in bytes and as a multiple of the size of the
+ * store.
+ */
 const RETAINED_BYTES_MAX = 2 ** 31;
 const RETAINED_RATIO_MAX = 4;
 /** The size limit of the retained log is never lower than this, however small the store is. */
@@ -72,8 +78,9 @@ export class LogRetention {
   }
 
   /**
-   * Records a snapshot. Returns the index of the snapshot that was saved {@link SNAPSHOTS_MAX} snapshots earlier, or 0 if there
-   * are not that many yet. The indexes must be recorded because the distance between snapshots grows with the store.
+   * Records a snapshot. Returns the index of the snapshot that was saved {@link SNAPSHOTS_MAX} snapshots earlier, or 0
+   * if there are not that many yet. The indexes must be recorded because the distance between snapshots grows with the
+   * store.
    */
   #recordSnapshot(snapshotIndex: LogIndex): LogIndex {
     this.#snapshotIndexes.push(snapshotIndex);

@@ -1,7 +1,7 @@
 /**
- * Receives a snapshot from the leader (§7) and writes it to disk part by part, in order. Each part and the whole snapshot are
- * verified before they are used; lost and damaged parts are requested again. Success is reported to the leader only when the
- * snapshot is installed durably.
+ * Receives a snapshot from the leader (§7) and writes it to disk part by part, in order. Each part and the whole
+ * snapshot are verified before they are used; lost and damaged parts are requested again. Success is reported to the
+ * leader only when the snapshot is installed durably.
  */
 import { type EnvelopeOf, LIMITS, type SnapshotOutcome } from '../../net/protocol.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
@@ -14,7 +14,10 @@ type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 
-/** A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.endTransfer} is called. */
+/**
+ * A complete, verified snapshot. The receiver owns it until it is installed or {@link SnapshotReceiver.endTransfer} is
+ * called.
+ */
 export interface VerifiedSnapshot {
   readonly from: NodeId;
   readonly term: Term;
@@ -88,7 +91,8 @@ export class SnapshotReceiver {
   /**
    * Verifies about 1 MiB more of the snapshot.
    *
-   * @returns the snapshot if this call completes its verification, or the response for the leader if the snapshot is unusable
+   * @returns the snapshot if this call completes its verification, or the response for the leader if the snapshot is
+   *   unusable
    */
   advance(view: ReceiverView): { readonly verified: VerifiedSnapshot } | TransferEnd | undefined {
     const incoming = this.incoming;
@@ -108,8 +112,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Ends the transfer, and returns the response for the leader. The outcome may be `installed` only if everything up to the
-   * snapshot's position is durable on this node.
+   * Ends the transfer, and returns the response for the leader. The outcome may be `installed` only if everything up to
+   * the snapshot's position is durable on this node.
    */
   endTransfer(outcome: SnapshotOutcome): TransferEnd | undefined {
     if (this.incoming === undefined) return undefined;
@@ -133,8 +137,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Returns the checkpoint that a part belongs to. Returns undefined if a newer snapshot is being received, or if a snapshot is
-   * waiting to be installed.
+   * Returns the checkpoint that a part belongs to. Returns undefined if a newer snapshot is being received, or if a
+   * snapshot is waiting to be installed.
    */
   #selectCheckpoint(from: NodeId, part: SnapshotPart): IncomingCheckpoint | undefined {
     const { term, transferId, position, totalBytes } = part;
@@ -162,7 +166,9 @@ export class SnapshotReceiver {
   }
 }
 
-/** Returns the outcome of a transfer that can be ended without receiving any part, or undefined if its parts are needed. */
+/**
+ * Returns the outcome of a transfer that can be ended without receiving any part, or undefined if its parts are needed.
+ */
 function findEarlyOutcome(part: SnapshotPart, view: ReceiverView): SnapshotOutcome | undefined {
   if (!view.needsSnapshot(part.position.index)) return 'installed';
   return part.totalBytes > LIMITS.snapshotBytesMax ? 'tooLarge' : undefined;

@@ -1,6 +1,7 @@
 /**
- * Sends snapshots to followers (§7), with at most one transfer per follower. Parts are sent in order, each in its own frame, and
- * only a few at a time, so that heartbeats pass between them. Parts that the receiver already has are skipped.
+ * Sends snapshots to followers (§7), with at most one transfer per follower. Parts are sent in order, each in its own
+ * frame, and only a few at a time, so that heartbeats pass between them. Parts that the receiver already has are
+ * skipped.
  *
  * ```text
  * verify ──► offer ──► send ──► wait for `snapshotEnd`, which the receiver sends after installing
@@ -8,8 +9,8 @@
  *              └─────────┘   after a loss, a timeout or a new connection: request the receiver's offset
  * ```
  *
- * A transfer is aborted if the follower does not respond or makes no progress for a long time. Then the Raft core probes the
- * follower again, and may request another snapshot.
+ * A transfer is aborted if the follower does not respond or makes no progress for a long time. Then the Raft core
+ * probes the follower again, and may request another snapshot.
  */
 import { crc32 } from '../../storage/checksum.ts';
 import type { EnvelopeOf, SnapshotOutcome } from '../../net/protocol.ts';
@@ -21,11 +22,13 @@ type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;
 type SnapshotEnd = EnvelopeOf<'snapshotEnd'>;
 
-/** The window of bytes in flight to one follower is limited, because heartbeats wait behind those bytes on a slow link. */
+/**
+ * The window of bytes in flight to one follower is limited, because heartbeats wait behind those bytes on a slow link.
+ */
 const IN_FLIGHT_BYTES_MAX = 2 ** 20;
 /**
- * The window shrinks to this size after a part is lost, since the receiver discards all parts that follow a lost one. The window
- * then grows by the number of bytes that are acknowledged.
+ * The window shrinks to this size after a part is lost, since the receiver discards all parts that follow a lost one.
+ * The window then grows by the number of bytes that are acknowledged.
  */
 const IN_FLIGHT_BYTES_MIN = 2 ** 17;
 /** The transfer is aborted if the follower sends nothing at all for this long. */
@@ -33,14 +36,14 @@ const IDLE_TIMEOUT_MS = 10_000;
 /** The transfer is aborted if the follower responds, but makes no progress for this long. */
 const PROGRESS_TIMEOUT_MS = 60_000;
 /**
- * The time limit for installing the snapshot, during which the follower need not respond. The limit grows with the size of the
- * snapshot.
+ * The time limit for installing the snapshot, during which the follower need not respond. The limit grows with the size
+ * of the snapshot.
  */
 const INSTALL_MS_MIN = 30_000;
 const INSTALL_MS_PER_MIB = 100;
 /**
- * After the follower rejects a snapshot, the sender waits this long before it ends the transfer, so that the core does not retry
- * at once.
+ * After the follower rejects a snapshot, the sender waits this long before it ends the transfer, so that the core does
+ * not retry at once.
  */
 const REJECTION_DELAY_MS = 10_000;
 /** A snapshot that arrives damaged this many times is treated as if the follower had rejected it. */
@@ -57,8 +60,8 @@ interface OutgoingTransfer {
   readonly term: Term;
   readonly snapshot: SharedSnapshot;
   /**
-   * The id of the current attempt. It changes whenever the transfer restarts, so that late responses to an earlier attempt are
-   * ignored.
+   * The id of the current attempt. It changes whenever the transfer restarts, so that late responses to an earlier
+   * attempt are ignored.
    */
   transferId: number;
   /** The number of bytes that the follower has acknowledged. */
@@ -97,17 +100,20 @@ export class SnapshotSender {
   readonly #resendMs: number;
   #nextTransferId = 1;
 
-  /** @param resendMs after this time without a response, the sender requests the follower's offset. Later probes wait twice as long */
+  /**
+   * @param resendMs after this time without a response, the sender requests the follower's offset. Later probes wait
+   *   twice as long
+   */
   constructor(resendMs: number) {
     this.#resendMs = resendMs;
   }
 
   /**
-   * Begins a transfer. If a transfer to this peer is already in progress, and the log still has the entries after its snapshot,
-   * that transfer continues instead. A slow transfer would never end if it restarted for each newer snapshot.
+   * Begins a transfer. If a transfer to this peer is already in progress, and the log still has the entries after its
+   * snapshot, that transfer continues instead. A slow transfer would never end if it restarted for each newer snapshot.
    *
-   * @param snapshot the snapshot to send. The sender opens it, unless it is already open for another transfer, and closes it
-   * later
+   * @param snapshot the snapshot to send. The sender opens it, unless it is already open for another transfer, and
+   *   closes it later
    * @param snapshot.logBase the index just before the first entry of the log
    * @returns whether a new transfer began
    */
@@ -198,9 +204,11 @@ export class SnapshotSender {
   /**
    * Continues all transfers.
    *
-   * @param isNeeded tells whether the transfer that began in `term` is still needed. If not, it is dropped and not returned
+   * @param isNeeded tells whether the transfer that began in `term` is still needed. If not, it is dropped and not
+   *   returned
    * @returns the parts to send, each in its own frame, and the finished transfers
-   * @throws CorruptionError or StorageError if this node's snapshot is damaged or unreadable; no damaged bytes are ever sent
+   * @throws CorruptionError or StorageError if this node's snapshot is damaged or unreadable; no damaged bytes are ever
+   *   sent
    */
   advance(
     nowMs: number,
@@ -250,8 +258,8 @@ export class SnapshotSender {
   }
 
   /**
-   * Closes the snapshots that no transfer uses, so that their disk space can be freed. The newest snapshot stays open, because a
-   * retry would otherwise have to verify it again, which is slow.
+   * Closes the snapshots that no transfer uses, so that their disk space can be freed. The newest snapshot stays open,
+   * because a retry would otherwise have to verify it again, which is slow.
    */
   closeUnused(newestIndex: LogIndex): void {
     const usedSnapshots = new Set([...this.#transfers.values()].map(({ snapshot }) => snapshot));

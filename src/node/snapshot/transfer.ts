@@ -1,7 +1,7 @@
 /**
- * Connects the snapshot sender and receiver to the node. It dispatches their messages, passes received snapshots to the Raft
- * core, tells the core when a follower has installed one, and chooses how much of the log to keep. An error thrown here means a
- * failed or corrupt disk, and stops the node.
+ * Connects the snapshot sender and receiver to the node. It dispatches their messages, passes received snapshots to the
+ * Raft core, tells the core when a follower has installed one, and chooses how much of the log to keep. An error thrown
+ * here means a failed or corrupt disk, and stops the node.
  */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionError, SnapshotDamageError } from '../../lib/errors.ts';
@@ -84,8 +84,8 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Installs the snapshot that the core has accepted. If the node runs out of a resource such as disk space, it retries the whole
-   * write later. So this method may be called again for a snapshot that is already installed.
+   * Installs the snapshot that the core has accepted. If the node runs out of a resource such as disk space, it retries
+   * the whole write later. So this method may be called again for a snapshot that is already installed.
    */
   install({ position }: SnapshotToInstall): void {
     const { index } = position;
@@ -98,7 +98,9 @@ export class SnapshotTransfer {
     raft.step(this.#node.nowMs, { kind: 'applied', index });
   }
 
-  /** Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected. */
+  /**
+   * Ends an incoming transfer once the core has no more output. By then, the snapshot is either durable or rejected.
+   */
   finishIncoming(): void {
     const { verified } = this.receiver;
     if (verified === undefined || this.#node.logWriter.hasPendingSnapshotInstall) return;
@@ -135,10 +137,11 @@ export class SnapshotTransfer {
   #send(nowMs: number): void {
     const { raft, env, checkpoints } = this.#node;
     const { term, peers } = raft.status;
-    // During a long transfer, the core may put the follower back into probe mode. The transfer continues until the follower
-    // accepts log entries (replicate mode).
+    // During a long transfer, the core may put the follower back into probe mode. The transfer continues until the
+    // follower accepts log entries (replicate mode).
     const laggingPeers = new Set(peers.filter(({ mode }) => mode !== 'replicate').map(({ id }) => id));
-    // A follower that accepts entries has installed its snapshot, even if its `snapshotEnd` message has not arrived yet.
+    // A follower that accepts entries has installed its snapshot, even if its `snapshotEnd` message has not arrived
+    // yet.
     for (const [peer, index] of this.sender.indexesBeingSent) {
       if (!laggingPeers.has(peer)) this.#retention.recordSnapshotInstalled(peer, index, nowMs);
     }
@@ -180,8 +183,8 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Runs a step of sending a snapshot. If a resource is exhausted, or until a damaged snapshot is replaced, all transfers end,
-   * and the core probes the followers again.
+   * Runs a step of sending a snapshot. If a resource is exhausted, or until a damaged snapshot is replaced, all
+   * transfers end, and the core probes the followers again.
    */
   #trySending(run: () => void): void {
     const { raft, quota, snapshotter, nowMs } = this.#node;
@@ -205,8 +208,8 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Passes a snapshot to the core. If its configuration is invalid, the local disk is not to blame, so the snapshot is treated as
-   * damaged in transit.
+   * Passes a snapshot to the core. If its configuration is invalid, the local disk is not to blame, so the snapshot is
+   * treated as damaged in transit.
    */
   #passToCore({ from, term, position, checkpoint }: VerifiedSnapshot, nowMs: number): void {
     let config: Config;

@@ -1,6 +1,7 @@
 /**
- * Implements etcd's `Alarm`. A node lists `NOSPACE` while its disk or its memory quota is full, and clears the alarm by itself. The
- * test server (`oxide-etcd`) also lets clients raise `NOSPACE`, so that they can test how they handle a full store.
+ * Implements etcd's `Alarm`. A node lists `NOSPACE` while its disk or its memory quota is full, and clears the alarm by
+ * itself. The test server (`oxide-etcd`) also lets clients raise `NOSPACE`, so that they can test how they handle a
+ * full store.
  */
 import { EtcdError } from '../../net/etcd-errors.ts';
 import * as m from '../../net/etcd-messages.ts';

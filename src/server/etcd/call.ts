@@ -1,5 +1,6 @@
 /**
- * Runs one call of a method, over gRPC or the JSON gateway. The request passes admission control, and errors become responses.
+ * Runs one call of a method, over gRPC or the JSON gateway. The request passes admission control, and errors become
+ * responses.
  */
 import { Deque } from '../../lib/deque.ts';
 import { type ConnectionAdmission, Permit } from '../admission.ts';
@@ -31,11 +32,14 @@ export function getOverloadError({ budget }: ConnectionAdmission): EtcdError {
 }
 
 /**
- * Processes the messages of a stream in order, at most {@link MESSAGES_PER_BATCH} each time the scheduler serves the connection.
+ * Processes the messages of a stream in order, at most {@link MESSAGES_PER_BATCH} each time the scheduler serves the
+ * connection.
  */
 class BatchRunner {
   readonly #scheduleTask: ClientState['scheduleTask'];
-  /** The queue needs no limit, because the connection delivers no further input while tasks are queued (backpressure). */
+  /**
+   * The queue needs no limit, because the connection delivers no further input while tasks are queued (backpressure).
+   */
   readonly #waitingTasks: Deque<() => void> = new Deque(Infinity);
   #remainingCount = MESSAGES_PER_BATCH;
 
@@ -63,8 +67,8 @@ class BatchRunner {
 }
 
 /**
- * Opens a call, and returns the `Input` that receives its requests. The methods of that `Input` never throw. Call its `close`
- * once the response is handed to the connection.
+ * Opens a call, and returns the `Input` that receives its requests. The methods of that `Input` never throw. Call its
+ * `close` once the response is handed to the connection.
  */
 export function openCall(
   method: Method<unknown, unknown>,

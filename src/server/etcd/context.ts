@@ -33,13 +33,15 @@ export interface Caller {
   fail(error: EtcdError): void;
 }
 
-/** Receives the responses of a call. Responses after {@link finish}, {@link fail} or the end of the call are dropped. */
+/**
+ * Receives the responses of a call. Responses after {@link finish}, {@link fail} or the end of the call are dropped.
+ */
 export interface Output<Res> extends Caller {
   /** Bytes of responses that the client has not read yet. */
   readonly unsentBytes: number;
   /**
-   * Reserves memory for the responses. The long-lived calls of a connection share one controller, and all other calls share
-   * another.
+   * Reserves memory for the responses. The long-lived calls of a connection share one controller, and all other calls
+   * share another.
    */
   readonly admission: AdmissionController;
   /** Calls `callback` once, as soon as all responses have been sent. That may be immediately. */
@@ -50,20 +52,23 @@ export interface Output<Res> extends Caller {
   readonly needsLeader?: boolean;
   send(message: DeepPartial<Res>): void;
   /**
-   * Adds the size of a part to the total length of the response. Only gRPC has this method, because it prefixes a message with
-   * its length. All parts must then be measured before any is sent.
+   * Adds the size of a part to the total length of the response. Only gRPC has this method, because it prefixes a
+   * message with its length. All parts must then be measured before any is sent.
    */
   measurePart?(part: DeepPartial<Res>): void;
   /**
-   * Sends a part of a unary call's response, which {@link finish} completes. If consecutive parts have the same list field, the
-   * lists are concatenated.
+   * Sends a part of a unary call's response, which {@link finish} completes. If consecutive parts have the same list
+   * field, the lists are concatenated.
    */
   sendPart(part: DeepPartial<Res>): void;
   /** Ends the call successfully. */
   finish(): void;
 }
 
-/** Receives the requests of a call. `end` means that the client will send no more requests, and `close` that the call is over. */
+/**
+ * Receives the requests of a call. `end` means that the client will send no more requests, and `close` that the call is
+ * over.
+ */
 export interface Input<Req> {
   /** @throws EtcdError if the request is rejected */
   receive(request: Req): void;
@@ -78,8 +83,8 @@ export interface Method<Req, Res> {
   /** Whether the method may send any number of responses. Otherwise it is unary. */
   readonly isStream: boolean;
   /**
-   * Set if the response may wait indefinitely for other clients, as a request for a lock does. Other requests must not queue
-   * behind such a call.
+   * Set if the response may wait indefinitely for other clients, as a request for a lock does. Other requests must not
+   * queue behind such a call.
    */
   readonly mayBlockIndefinitely?: true;
   /** Set if a call that requires a leader may still begin just after the node has lost it. See {@link lacksLeader}. */
@@ -93,8 +98,9 @@ export function isLongLived({ isStream, mayBlockIndefinitely }: Method<unknown, 
 }
 
 /**
- * Whether a new call with the header `hasleader` must fail at once. A node gives up a crashed leader much sooner than etcd
- * does, just when the clients of that leader open their watches again. An election that succeeds must not fail those.
+ * Whether a new call with the header `hasleader` must fail at once. A node gives up a crashed leader much sooner than
+ * etcd does, just when the clients of that leader open their watches again. An election that succeeds must not fail
+ * those.
  */
 export function lacksLeader({ mayBeginInElection }: Method<unknown, unknown>, { service }: Context): boolean {
   const { leader, hasJustLostLeader } = service.summary;
@@ -133,7 +139,10 @@ export class Context {
   readonly metrics: ServerMetrics;
   readonly service: NodeService;
   readonly forward: boolean;
-  /** The `Host` or `:authority` header of the last request. Behind port forwarding, it differs from the address of the socket. */
+  /**
+   * The `Host` or `:authority` header of the last request. Behind port forwarding, it differs from the address of the
+   * socket.
+   */
   authority: string | undefined;
   /** Whether the connection has carried a script of the test server. */
   hasSentScript = false;
@@ -196,8 +205,8 @@ export class Context {
     onResult: (result: OfKind<OperationResult, O['kind']>) => void,
   ): void {
     // etcd's API does not deduplicate requests (thesis §6.3), so its clients cannot retry a write safely. With
-    // `retryInNodeSession`, the node retries for them, in a deduplication session of its own. Otherwise the outcome of the write
-    // would be unknown after a leader change.
+    // `retryInNodeSession`, the node retries for them, in a deduplication session of its own. Otherwise the outcome of
+    // the write would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
     const options = { forward: this.forward, timeoutMs, retryInNodeSession: this.forward, isInternal };
     const onReply = (reply: Reply): void => {

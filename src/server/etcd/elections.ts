@@ -1,6 +1,6 @@
 /**
- * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with keys and
- * leases themselves.
+ * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with
+ * keys and leases themselves.
  */
 import { createDelete, createLockTokenCompare, createLeasedPut, createTxn } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
@@ -16,7 +16,10 @@ const NO_LEADER_KEY = new EtcdError('unknown', '"leader" field must be provided'
 const NOT_LEADER = new EtcdError('unknown', 'election: not leader');
 const NO_ELECTED_LEADER = new EtcdError('unknown', 'election: no leader');
 
-/** Defines a method that waits in the queue of a lock or an election, and responds when its client is first in that queue. */
+/**
+ * Defines a method that waits in the queue of a lock or an election, and responds when its client is first in that
+ * queue.
+ */
 function defineQueuedMethod<Req extends Parameters<QueueWaiter['receive']>[0], Res>(
   request: Codec<Req>,
   response: Codec<Res>,

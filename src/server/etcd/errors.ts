@@ -18,7 +18,8 @@ export const NO_KEY: EtcdError = new EtcdError('invalidArgument', 'etcdserver: k
 export const STOPPED: EtcdError = new EtcdError('unavailable', 'etcdserver: server stopped');
 export const NO_LEADER: EtcdError = new EtcdError('unavailable', 'etcdserver: no leader');
 /**
- * The node has lost contact with its cluster. This error makes clients fail over to another node, whereas "no leader" does not.
+ * The node has lost contact with its cluster. This error makes clients fail over to another node, whereas "no leader"
+ * does not.
  */
 export const UNHEALTHY: EtcdError = new EtcdError('unavailable', 'etcdserver: unhealthy cluster');
 /** The request has certainly had no effect, so the client may retry it. */
@@ -44,9 +45,9 @@ export const AUTH_NOT_ENABLED: EtcdError = new EtcdError(
 export const UNEXPECTED_REPLY: EtcdError = new EtcdError('unknown', 'etcdserver: unexpected reply from the store');
 
 /**
- * Converts an error to the one that etcd's lock and election services would return. In etcd, those services are themselves
- * clients of the other services, and pass on only the text of an error, with the code `unknown`. This function keeps the original
- * code only if a retry may succeed, either later or on another node.
+ * Converts an error to the one that etcd's lock and election services would return. In etcd, those services are
+ * themselves clients of the other services, and pass on only the text of an error, with the code `unknown`. This
+ * function keeps the original code only if a retry may succeed, either later or on another node.
  */
 export function toLockServiceError(error: EtcdError): EtcdError {
   const isPermanent = STATUS_CODES[error.code].http < 500 && error.code !== 'resourceExhausted';
@@ -54,14 +55,14 @@ export function toLockServiceError(error: EtcdError): EtcdError {
 }
 
 /**
- * The node's error messages that correspond to etcd's "request timed out". etcd reports that error whether or not there is a
- * leader.
+ * The node's error messages that correspond to etcd's "request timed out". etcd reports that error whether or not there
+ * is a leader.
  */
 const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEADER_REPLY.message]);
 
 /**
- * Converts a node's error to etcd's. Clients retry a read that fails with `unavailable`. They do not retry a write, because it
- * may have taken effect.
+ * Converts a node's error to etcd's. Clients retry a read that fails with `unavailable`. They do not retry a write,
+ * because it may have taken effect.
  */
 export function toEtcdError({ code, message }: ErrorReply): EtcdError {
   switch (code) {

@@ -15,9 +15,9 @@ const POLL_MS = 1000;
 const UNKNOWN_SERVICE = new EtcdError('notFound', 'unknown service');
 
 /**
- * Maps each service name to the request that checks it. etcd supports only the empty name. `liveness` checks only the node
- * itself, not the cluster. Kubernetes restarts a pod that is not live, and a restart would not help a node that is waiting for
- * its peers.
+ * Maps each service name to the request that checks it. etcd supports only the empty name. `liveness` checks only the
+ * node itself, not the cluster. Kubernetes restarts a pod that is not live, and a restart would not help a node that is
+ * waiting for its peers.
  */
 const SERVICES: ReadonlyMap<string, ProbeKind> = new Map([
   ['', 'ready'],
@@ -66,7 +66,9 @@ export function findHealthProblem(reply: Reply): string | undefined {
   return reply.status.problems[0] ?? 'It has stopped';
 }
 
-/** Checks a node at intervals while there are listeners, and notifies them of changes. All listeners share each check. */
+/**
+ * Checks a node at intervals while there are listeners, and notifies them of changes. All listeners share each check.
+ */
 class HealthMonitor {
   readonly #service: NodeService;
   readonly #probe: ProbeKind;

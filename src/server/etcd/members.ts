@@ -31,8 +31,8 @@ const LEARNER_NOT_READY = new EtcdError(
   'etcdserver: can only promote a learner member which is in sync with leader',
 );
 /**
- * How long a change waits for the previous change to complete, and how long a promotion waits for the learner to catch up. The
- * wait is at most half of the client's timeout.
+ * How long a change waits for the previous change to complete, and how long a promotion waits for the learner to catch
+ * up. The wait is at most half of the client's timeout.
  */
 const CHANGE_WAIT_MS = 2500;
 const RETRY_MS = 100;
@@ -45,8 +45,8 @@ export const Cluster = {
   MemberList: unary(m.Empty, m.MembersResponse, (context, _request, output) =>
     listMembers(context, output, (members) => respond(output, { header: context.createHeader(0), members })),
   ),
-  // In etcd the cluster chooses a new member's id. Here the member gets the next free id, and its node must be started with that
-  // id.
+  // In etcd the cluster chooses a new member's id. Here the member gets the next free id, and its node must be started
+  // with that id.
   MemberAdd: unary(m.MemberAddRequest, m.MemberAddResponse, (context, { peerURLs, isLearner: asLearner }, output) => {
     const address = parsePeerUrls(peerURLs);
     readStatus(context, output, (status) => {
@@ -98,8 +98,8 @@ function listMembers(context: Context, caller: Caller, onMembers: (members: read
 }
 
 function toEtcdMember(context: Context, { id, role, address, client }: MemberStatus): Member {
-  // The nodes of the test server have no peer address, and all of them use the server's client URLs. A member that was added
-  // through MemberAdd does have a peer address, but the test server runs no node for it.
+  // The nodes of the test server have no peer address, and all of them use the server's client URLs. A member that was
+  // added through MemberAdd does have a peer address, but the test server runs no node for it.
   const testControls = address === '' ? context.service.testControls : undefined;
   const ownUrls = client === '' ? [] : [context.buildUrl(client)];
   // A wildcard address is of no use to a client.

@@ -1,7 +1,7 @@
 /**
- * The queue that implements locks and elections. Each client in the queue has the key `NAME/LEASE`. The client whose key was
- * created first holds the lock or is the leader of the election. Clients that implement locks themselves, as `etcdctl` does,
- * create the same keys and wait in the same queue.
+ * The queue that implements locks and elections. Each client in the queue has the key `NAME/LEASE`. The client whose
+ * key was created first holds the lock or is the leader of the election. Clients that implement locks themselves, as
+ * `etcdctl` does, create the same keys and wait in the same queue.
  */
 import {
   createDelete,
@@ -18,8 +18,8 @@ import { EtcdError } from '../../net/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /**
- * The TTL of the lease that the server grants for a client that supplies no lease. The client does not know this lease, so it
- * cannot renew it.
+ * The TTL of the lease that the server grants for a client that supplies no lease. The client does not know this lease,
+ * so it cannot renew it.
  */
 const DEFAULT_TTL_SECONDS = 60;
 const SESSION_EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
@@ -50,8 +50,8 @@ export interface QueueEntry {
 }
 
 /**
- * One lock or campaign call that waits to reach the front of the queue. The call watches its own key and the preceding key, so
- * waiting costs nothing until one of the two is deleted.
+ * One lock or campaign call that waits to reach the front of the queue. The call watches its own key and the preceding
+ * key, so waiting costs nothing until one of the two is deleted.
  */
 export class QueueWaiter implements Input<JoinRequest> {
   readonly #context: Context;
@@ -63,8 +63,8 @@ export class QueueWaiter implements Input<JoinRequest> {
   #endWait: () => void = () => undefined;
 
   /**
-   * @param onReachedFront called with the current revision when the key reaches the front of the queue. The key stays there until
-   * it is deleted or its lease expires.
+   * @param onReachedFront called with the current revision when the key reaches the front of the queue. The key stays
+   *   there until it is deleted or its lease expires.
    */
   constructor(context: Context, output: Output<never>, onReachedFront: (entry: QueueEntry, revision: number) => void) {
     this.#context = context;
@@ -87,15 +87,15 @@ export class QueueWaiter implements Input<JoinRequest> {
     const entry = this.#entry;
     this.#entry = undefined;
     if (entry === undefined) return;
-    // Another call with the same lease, perhaps at another node, may have taken over the key by rewriting it. So the key is
-    // deleted only if it is unchanged.
+    // Another call with the same lease, perhaps at another node, may have taken over the key by rewriting it. So the
+    // key is deleted only if it is unchanged.
     const ownershipCompare = createModRevisionCompare(entry.key, entry.enqueueRevision);
     this.#context.write(createTxn([ownershipCompare], [createDelete(entry.key)]), CLEANUP_CALLER, () => undefined);
   }
 
   /**
-   * Puts the client's key into the queue. Each lease has at most one key in the queue. If the client asks again with the same
-   * lease, the key keeps its position.
+   * Puts the client's key into the queue. Each lease has at most one key in the queue. If the client asks again with
+   * the same lease, the key keeps its position.
    */
   #enqueue(name: string, lease: bigint, value: string): void {
     const key = `${name}/${lease.toString(16)}`;
@@ -106,8 +106,8 @@ export class QueueWaiter implements Input<JoinRequest> {
       const keyValue = ownKeyResult?.kind === 'range' ? ownKeyResult.keyValues[0] : undefined;
       const createRevision = keyValue?.createRevision ?? revision;
       const entry = { name, key, lease, createRevision, enqueueRevision: revision };
-      // Only a key that this call has created is deleted on cancellation. A key that already existed may hold the lock from an
-      // earlier call.
+      // Only a key that this call has created is deleted on cancellation. A key that already existed may hold the lock
+      // from an earlier call.
       if (createRevision === revision) this.#entry = entry;
       if (this.#output.isEnded) this.close();
       else if (isFirst) this.#finish(entry, revision);
@@ -174,8 +174,8 @@ export class QueueWaiter implements Input<JoinRequest> {
 }
 
 /**
- * Generates a random lease id. The id is a safe integer, because gateway clients write ids as JSON numbers, which lose precision
- * from 2^53 on. The highest of the id's 53 bits is set, so that all ids have the same length in hexadecimal.
+ * Generates a random lease id. The id is a safe integer, because gateway clients write ids as JSON numbers, which lose
+ * precision from 2^53 on. The highest of the id's 53 bits is set, so that all ids have the same length in hexadecimal.
  */
 export function generateLeaseId(): bigint {
   const [id = 0n] = crypto.getRandomValues(new BigUint64Array(1));

@@ -1,7 +1,7 @@
 /**
- * Reads ranges of any length. A query result must fit into one frame between nodes, so a larger range is read in pages, all at
- * the same revision. The next page is read only after the client has consumed the previous one, so only one page is in memory at
- * a time.
+ * Reads ranges of any length. A query result must fit into one frame between nodes, so a larger range is read in pages,
+ * all at the same revision. The next page is read only after the client has consumed the previous one, so only one page
+ * is in memory at a time.
  */
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
@@ -62,7 +62,8 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
           const lastKey = keyValues.at(-1)?.key;
           const remainingCount = keysLeft - keyValues.length;
           if (lastKey === undefined || remainingCount === 0) onDone();
-          // This uses `bind`, because a closure would retain the key-values of this page until the client has read them.
+          // This uses `bind`, because a closure would retain the key-values of this page until the client has read
+          // them.
           else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));
         });
       };
@@ -75,8 +76,8 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
         (part) => output.sendPart(part),
         () => output.finish(),
       );
-    // gRPC sends the length of a message before the message. So the pages are read twice, first to measure them and then to send
-    // them, which avoids keeping them all in memory.
+    // gRPC sends the length of a message before the message. So the pages are read twice, first to measure them and
+    // then to send them, which avoids keeping them all in memory.
     if (output.measurePart === undefined) send();
     else readParts((part) => output.measurePart?.(part), send);
   });

@@ -31,12 +31,13 @@
  * "Compact" | {"Compact":{}}                             {"status":"ok","index":14}
  * ```
  *
- * Names on the wire are snake_case. `"ttl_ms":30000` in a Set or Cas makes the key expire; without it, a Set makes the key
- * permanent, and a Cas keeps its remaining time. `"session":{"id":17,"seq":3,"acked_below":2}` in a write makes a retry harmless.
- * `"encoding":"base64"` means that `key`, `prefix`, `value`, `expected` and the reply's data are base64. Without it, only data
- * that is not UTF-8 comes back as base64. A reply with base64 in it says `"encoding":"base64"`. `"serializable":true` in a Get or
- * Scan reads this node's own state, which may be stale, even without a leader. A request about keys waits for the requests
- * that were sent before it, unless it has `"concurrent":true`. Other requests never wait.
+ * Names on the wire are snake_case. `"ttl_ms":30000` in a Set or Cas makes the key expire; without it, a Set makes the
+ * key permanent, and a Cas keeps its remaining time. `"session":{"id":17,"seq":3,"acked_below":2}` in a write makes a
+ * retry harmless. `"encoding":"base64"` means that `key`, `prefix`, `value`, `expected` and the reply's data are
+ * base64. Without it, only data that is not UTF-8 comes back as base64. A reply with base64 in it says
+ * `"encoding":"base64"`. `"serializable":true` in a Get or Scan reads this node's own state, which may be stale, even
+ * without a leader. A request about keys waits for the requests that were sent before it, unless it has
+ * `"concurrent":true`. Other requests never wait.
  */
 import { toLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError } from '../../lib/errors.ts';
@@ -348,8 +349,8 @@ const OPERATIONS = {
  * Decodes a request. The result shares no memory with `line`.
  *
  * @param line a line without its line terminator
- * @throws OxideError `bad_request` if the line is malformed, after which the sender's further input must be ignored; `too_large`
- * if the request is well-formed but exceeds a limit
+ * @throws OxideError `bad_request` if the line is malformed, after which the sender's further input must be ignored;
+ *   `too_large` if the request is well-formed but exceeds a limit
  */
 export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const json = decodeUtf8(line);
@@ -379,7 +380,10 @@ function lookUp<T>(table: Readonly<Record<string, T>>, name: string): T | undefi
   return Object.hasOwn(table, name) ? table[name] : undefined;
 }
 
-/** Splits `{"Get":{…}}` into the name of the operation and its body. A plain string such as `"Status"` has an empty body. */
+/**
+ * Splits `{"Get":{…}}` into the name of the operation and its body. A plain string such as `"Status"` has an empty
+ * body.
+ */
 function splitTag(value: unknown): { readonly operation: string; readonly body: unknown } {
   if (typeof value === 'string') return { operation: value, body: {} };
   if (!isObject(value)) return reject('expected an object with one operation');

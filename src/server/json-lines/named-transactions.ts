@@ -1,7 +1,7 @@
 /**
- * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and stores the decision (committed or
- * aborted) for a day under the key `\0tx\0NAME`. A retry with the same name therefore gets the same response and changes nothing.
- * A name that `DecideTx` has aborted cannot be committed later.
+ * Implements named transactions. `BeginTx` commits a transaction in a single log entry, and stores the decision
+ * (committed or aborted) for a day under the key `\0tx\0NAME`. A retry with the same name therefore gets the same
+ * response and changes nothing. A name that `DecideTx` has aborted cannot be committed later.
  */
 import { toLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createSingleKeyRange } from '../../lib/key-range.ts';
@@ -70,8 +70,8 @@ export function decideTx(id: string, requestedDecision: Decision): ParsedRequest
 }
 
 /**
- * Implements `AbortTx`. No transaction is ever pending, so this request changes nothing. It only confirms that `DecideTx` has
- * aborted the transaction.
+ * Implements `AbortTx`. No transaction is ever pending, so this request changes nothing. It only confirms that
+ * `DecideTx` has aborted the transaction.
  */
 export function abortTx(id: string): ParsedRequest {
   return createDecisionRequest(id, undefined, [], (recorded, revision) =>

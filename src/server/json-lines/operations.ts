@@ -151,8 +151,8 @@ export function createWatchRequest(
 }
 
 /**
- * Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, the key and both values are encoded
- * in base64.
+ * Encodes a change, with the previous value if requested. If the key or a value is not UTF-8, the key and both values
+ * are encoded in base64.
  */
 function encodeChange(change: Change, isBase64: boolean, includePrevious: boolean): string {
   const { version, previous } = change;

@@ -5,8 +5,8 @@ import { type PageResult, toKeyMetadata } from '../../kv/operation.ts';
 import type { NodeStatus, Reply } from '../../net/protocol.ts';
 
 /**
- * Encodes a reply as one line without its newline. The result of a read or write is omitted, because each kind of request has its
- * own encoder for the result.
+ * Encodes a reply as one line without its newline. The result of a read or write is omitted, because each kind of
+ * request has its own encoder for the result.
  */
 export function encodeReply(reply: Reply): string {
   switch (reply.kind) {

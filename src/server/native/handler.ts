@@ -1,7 +1,7 @@
 /**
- * The server side of the native protocol for one client, over any transport. The handler passes the client's requests and watches
- * to the node, and collects the node's replies and watch events. An "item" is any one of these messages. The client side is in
- * client/multiplexer.ts.
+ * The server side of the native protocol for one client, over any transport. The handler passes the client's requests
+ * and watches to the node, and collects the node's replies and watch events. An "item" is any one of these messages.
+ * The client side is in client/multiplexer.ts.
  */
 import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
 import {

@@ -1,11 +1,12 @@
 /**
- * The clocks of a simulation. Each node has a monotonic clock, which starts at an arbitrary value and drifts. Nodes use no wall
- * clock, so wall-clock jumps need no simulation.
+ * The clocks of a simulation. Each node has a monotonic clock, which starts at an arbitrary value and drifts. Nodes use
+ * no wall clock, so wall-clock jumps need no simulation.
  */
 import type { Random } from '../../lib/random.ts';
 
 /**
- * Returns how far a clock's rate may deviate from 1 if the rates of any two clocks may differ by at most the fraction `drift`.
+ * Returns how far a clock's rate may deviate from 1 if the rates of any two clocks may differ by at most the fraction
+ * `drift`.
  */
 export function computeClockDriftMax(drift: number): number {
   return (0.9999 * drift) / (2 - drift);

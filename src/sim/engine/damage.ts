@@ -1,5 +1,6 @@
 /**
- * Damages the disk of a stopped node: flips a bit that a checksum covers, or truncates the log, which no checksum can detect.
+ * Damages the disk of a stopped node: flips a bit that a checksum covers, or truncates the log, which no checksum can
+ * detect.
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -16,8 +17,8 @@ import type { CrashFileSystem } from './disk.ts';
 const TAIL_SIZES_BYTES: readonly number[] = [100, 400, 1500];
 
 /**
- * Flips one bit in a file below `directory`. The last records of the log are never damaged. Recovery would treat damage there as
- * a torn write, because no later record proves that those bytes were durable.
+ * Flips one bit in a file below `directory`. The last records of the log are never damaged. Recovery would treat damage
+ * there as a torn write, because no later record proves that those bytes were durable.
  *
  * @param fs must not inject faults during this call
  * @returns a description of what was done

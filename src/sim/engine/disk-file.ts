@@ -9,8 +9,8 @@ export interface FileContent {
   bytes: Uint8Array;
   size: number;
   /**
-   * The offset at which the sparse end of the file begins. That region reads as zeros and takes no space. If the file is not
-   * sparse, this equals `size`.
+   * The offset at which the sparse end of the file begins. That region reads as zeros and takes no space. If the file
+   * is not sparse, this equals `size`.
    */
   holeStart: number;
 }
@@ -54,7 +54,8 @@ export function changeFile(file: DiskFile, change: DataChange): void {
 }
 
 /**
- * Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. Returns these changes, oldest first.
+ * Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. Returns these changes,
+ * oldest first.
  */
 export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'dropped'): readonly DataChange[] {
   const resolvedChanges: DataChange[] = [];
@@ -68,8 +69,8 @@ export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'droppe
 }
 
 /**
- * Computes the content of a file after a power cut. `applySurviving` is called for each pending change, oldest first, and applies
- * whatever part of it survives. By default all pending changes are lost.
+ * Computes the content of a file after a power cut. `applySurviving` is called for each pending change, oldest first,
+ * and applies whatever part of it survives. By default all pending changes are lost.
  */
 export function computeContentAfterPowerCut(
   file: DiskFile,

@@ -1,9 +1,9 @@
 /**
- * A simulated disk that loses data like a real one. Every write, truncation and change of a directory entry is *pending* until it
- * is synced, by `File.sync()` for data and size, and by `syncDirectory()` for directory entries. At a power cut, each pending
- * operation is kept or lost, and a write may also be torn. This happens independently for each operation, regardless of order, as
- * operating systems allow (Pillai et al., "All File Systems Are Not Created Equal", 2014). Faults can also be injected into
- * individual calls.
+ * A simulated disk that loses data like a real one. Every write, truncation and change of a directory entry is
+ * *pending* until it is synced, by `File.sync()` for data and size, and by `syncDirectory()` for directory entries. At
+ * a power cut, each pending operation is kept or lost, and a write may also be torn. This happens independently for
+ * each operation, regardless of order, as operating systems allow (Pillai et al., "All File Systems Are Not Created
+ * Equal", 2014). Faults can also be injected into individual calls.
  */
 import { SYNC_UNSUPPORTED_CODES, StorageError } from '../../lib/errors.ts';
 import type { Random } from '../../lib/random.ts';
@@ -67,7 +67,10 @@ export type Fault =
   | { readonly kind: 'error'; readonly errno: Errno }
   /** A write fails after the first `bytes` bytes. */
   | { readonly kind: 'shortWrite'; readonly errno: Errno; readonly bytes: number }
-  /** A sync fails and drops the unwritten pages: reads still return them, and the next sync succeeds without writing them. */
+  /**
+   * A sync fails and drops the unwritten pages: reads still return them, and the next sync succeeds without writing
+   * them.
+   */
   | { readonly kind: 'dropPages'; readonly errno: Errno }
   /** A sync reports success and does nothing. */
   | { readonly kind: 'ignoreSync' };
@@ -76,8 +79,8 @@ export type Fault =
 export type CallInterceptor = (call: Call) => Fault | undefined;
 
 /**
- * A fault that is scheduled for call number `atCall`, counted from the moment of scheduling. If `kind` is set, the fault is
- * injected into the first call of that kind whose number is at least `atCall`.
+ * A fault that is scheduled for call number `atCall`, counted from the moment of scheduling. If `kind` is set, the
+ * fault is injected into the first call of that kind whose number is at least `atCall`.
  */
 export interface DiskFault {
   readonly atCall: number;
@@ -122,7 +125,10 @@ export interface Directory {
 /** The contents of a disk with all pending operations, as plain data. */
 export interface DiskImage {
   readonly root: Directory;
-  /** The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is atomic. */
+  /**
+   * The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is
+   * atomic.
+   */
   readonly pendingDirectoryChanges: readonly (readonly DirectoryChange[])[];
 }
 
@@ -216,7 +222,10 @@ export class CrashFileSystem implements FileSystem {
     return readAll(this.#getFile(path, 'read').content);
   }
 
-  /** Durably replaces or creates a file without the program noticing. It is used to inject damage or to restore an old copy. */
+  /**
+   * Durably replaces or creates a file without the program noticing. It is used to inject damage or to restore an old
+   * copy.
+   */
   overwriteFile(path: string, bytes: Uint8Array): void {
     const { directory, name } = this.#getParent(path, 'write');
     const inode = createFile(new Uint8Array(bytes));
@@ -306,8 +315,8 @@ export class CrashFileSystem implements FileSystem {
   }
 
   /**
-   * Runs the operation, unless an error is injected into the call. If a power cut is injected, the operation runs first, and its
-   * change stays pending.
+   * Runs the operation, unless an error is injected into the call. If a power cut is injected, the operation runs
+   * first, and its change stays pending.
    */
   #runCall<T>(kind: CallKind, path: string, operation: () => T): T {
     const fault = this.#interceptCall(kind, path);
@@ -359,8 +368,8 @@ export class CrashFileSystem implements FileSystem {
       size: () => this.#runCall(checkAllowed('size'), path, () => inode.content.size),
       truncate: (size) =>
         this.#runCall(checkAllowed('truncate'), path, () => {
-          // Truncating to the current size is a no-op, as in a real operating system. This is so even if a failed sync kept that
-          // size from reaching the disk.
+          // Truncating to the current size is a no-op, as in a real operating system. This is so even if a failed sync
+          // kept that size from reaching the disk.
           if (size !== inode.content.size) changeFile(inode, { kind: 'truncate', size });
         }),
       sync: () => {
@@ -399,8 +408,8 @@ export class CrashFileSystem implements FileSystem {
   }
 
   /**
-   * Simulates a torn write by applying only a prefix of the write, or only some of its sectors. The file may still grow to the
-   * end of the write, with zeros in place of the missing bytes.
+   * Simulates a torn write by applying only a prefix of the write, or only some of its sectors. The file may still grow
+   * to the end of the write, with zeros in place of the missing bytes.
    */
   #applyTornWrite(
     content: FileContent,

@@ -19,7 +19,9 @@ export class EventQueue<T> {
   #sequence = 0;
   #pruneAtLength = PRUNE_LENGTH_MIN;
 
-  /** @param random decides the order of simultaneous events; without it, they run in the order in which they were added */
+  /**
+   * @param random decides the order of simultaneous events; without it, they run in the order in which they were added
+   */
   constructor(random: Random | undefined) {
     this.#random = random;
   }
@@ -38,8 +40,8 @@ export class EventQueue<T> {
   }
 
   /**
-   * Adds an event that runs before any event that `push` adds for the same time. Events added this way keep their order, and
-   * consume no random numbers.
+   * Adds an event that runs before any event that `push` adds for the same time. Events added this way keep their
+   * order, and consume no random numbers.
    */
   pushFirst(atMs: number, event: T): void {
     this.#insert({ atMs, tieBreaker: this.#sequence++ - Number.MAX_SAFE_INTEGER, event });

@@ -1,6 +1,6 @@
 /**
- * The interface between the scheduler and the nodes. Each event is one synchronous call, whose argument and result are plain
- * data.
+ * The interface between the scheduler and the nodes. Each event is one synchronous call, whose argument and result are
+ * plain data.
  */
 import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeOptions } from '../../node/env.ts';
@@ -13,8 +13,8 @@ import type { StorageChoice } from '../../storage/open-store.ts';
 import type { CrashMode, DiskFault } from './disk.ts';
 
 /**
- * Returns the Raft rules and safety hooks, with one of them replaced by the named mutant (a deliberately broken version). If
- * `name` is undefined, nothing is replaced.
+ * Returns the Raft rules and safety hooks, with one of them replaced by the named mutant (a deliberately broken
+ * version). If `name` is undefined, nothing is replaced.
  */
 export type MutantRegistry = (name: string | undefined) => {
   readonly rules: Rules;
@@ -55,7 +55,9 @@ export type HostCall =
       readonly nowMs: number;
       readonly clockRate: number;
     }
-  /** Runs one turn of the node (one iteration of its main loop), with the input that has arrived since the last turn. */
+  /**
+   * Runs one turn of the node (one iteration of its main loop), with the input that has arrived since the last turn.
+   */
   | {
       readonly kind: 'turn';
       /** The time at the beginning of the turn. */
@@ -63,8 +65,8 @@ export type HostCall =
       /** The rate of the node's clock, which applies to the time that passes within the turn. */
       readonly clockRate: number;
       /**
-       * How long the node's thread stalled after reading `nowMs`. `requests` may include requests that arrived during the stall.
-       * `frames` (the messages from peers) holds only what arrived before the stall.
+       * How long the node's thread stalled after reading `nowMs`. `requests` may include requests that arrived during
+       * the stall. `frames` (the messages from peers) holds only what arrived before the stall.
        */
       readonly stalledMs: number;
       /** Whether the turn includes all input that has arrived so far. See `Node.turn`. */
@@ -87,8 +89,8 @@ export type HostCall =
   /** Sets the faults to inject into the disk, replacing the previous ones. */
   | { readonly kind: 'disk'; readonly state: DiskFaultSettings }
   /**
-   * Damages the disk of a stopped node. `flip` inverts one bit of durable data that a checksum covers, and `flipRecent` does so
-   * in the newest log records. `cut` truncates the log, which no checksum can detect.
+   * Damages the disk of a stopped node. `flip` inverts one bit of durable data that a checksum covers, and `flipRecent`
+   * does so in the newest log records. `cut` truncates the log, which no checksum can detect.
    */
   | { readonly kind: 'damage'; readonly method: 'flip' | 'flipRecent' | 'cut' }
   /** Makes a copy of the disk. */
@@ -124,8 +126,8 @@ export const HEALTHY_DISK: DiskFaultSettings = {
 export type DownCause = 'requested' | 'powerCut' | 'storage' | 'corruption' | 'bug';
 
 /**
- * The messages and replies that a call produces. Each one is sent only when the syncs that precede it have finished. `afterMs` is
- * that delay, measured from the start of the call.
+ * The messages and replies that a call produces. Each one is sent only when the syncs that precede it have finished.
+ * `afterMs` is that delay, measured from the start of the call.
  */
 export interface NodeOutput {
   readonly sentFrames: readonly {
@@ -169,7 +171,9 @@ export interface SentVote {
   readonly candidate: NodeId;
 }
 
-/** The state of a node after a turn. Instead of the whole log, it has only the changes to the log since the last turn. */
+/**
+ * The state of a node after a turn. Instead of the whole log, it has only the changes to the log since the last turn.
+ */
 export interface Observation extends ReturnType<Node['getInvariantState']> {
   /** The index after which the log was truncated, or undefined if it was not truncated. */
   readonly truncatedAfter: LogIndex | undefined;

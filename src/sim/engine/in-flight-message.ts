@@ -22,8 +22,8 @@ export interface Frame {
 }
 
 /**
- * Caches the envelopes of decoded frames. An envelope therefore stays the same object from sender to receiver, and can be tracked
- * by identity.
+ * Caches the envelopes of decoded frames. An envelope therefore stays the same object from sender to receiver, and can
+ * be tracked by identity.
  */
 const envelopeCache: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 

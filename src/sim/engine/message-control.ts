@@ -1,6 +1,6 @@
 /**
- * Control over individual messages of a simulated cluster. Scripts, tests and the demo use it to drop, hold, copy and deliver
- * messages. A held message is taken out of the network and has no arrival time.
+ * Control over individual messages of a simulated cluster. Scripts, tests and the demo use it to drop, hold, copy and
+ * deliver messages. A held message is taken out of the network and has no arrival time.
  */
 
 export type MessageFilter<M> = (message: M) => boolean;
@@ -95,8 +95,8 @@ export class MessageControl<M> {
   }
 
   /**
-   * Holds the selected messages and returns them. The selection applies to the messages in flight first, and then to those that
-   * are already held.
+   * Holds the selected messages and returns them. The selection applies to the messages in flight first, and then to
+   * those that are already held.
    */
   selectAndHold(filter: MessageFilter<M>, selection: MatchSelection): readonly M[] {
     if (typeof selection === 'number') {

@@ -1,7 +1,8 @@
 /**
- * The network between simulated nodes, which decides whether, when and how often each frame (a batch of messages) arrives. The
- * latency of a directed link has a heavy-tailed distribution. A link may be cut, and may lose, duplicate, replay, reorder and
- * delay frames. Like the real transports, it never duplicates forwarded requests or handshakes (see net/protocol.ts).
+ * The network between simulated nodes, which decides whether, when and how often each frame (a batch of messages)
+ * arrives. The latency of a directed link has a heavy-tailed distribution. A link may be cut, and may lose, duplicate,
+ * replay, reorder and delay frames. Like the real transports, it never duplicates forwarded requests or handshakes (see
+ * net/protocol.ts).
  */
 import { assert, defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -48,7 +49,8 @@ interface FrameArrival {
 /** How many old frames a link keeps for replaying. */
 const REPLAY_FRAMES_MAX = 16;
 /**
- * The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see `NodeTiming.isInstant`).
+ * The minimum time between the arrivals of two ordered frames. A link without latency has no gap (see
+ * `NodeTiming.isInstant`).
  */
 const ARRIVAL_GAP_MS = 0.001;
 
@@ -137,7 +139,10 @@ export class Network {
     return this.#getLink(from, to).cutCount > 0;
   }
 
-  /** Sends a frame. Returns its arrivals, including duplicates and replays, and the frame number to pass to {@link recordArrival}. */
+  /**
+   * Sends a frame. Returns its arrivals, including duplicates and replays, and the frame number to pass to
+   * {@link recordArrival}.
+   */
   send(
     from: NodeId,
     to: NodeId,
@@ -167,8 +172,8 @@ export class Network {
   }
 
   /**
-   * Must be called when a frame arrives. Returns false if the frame is lost because its link has been cut or reset in the
-   * meantime.
+   * Must be called when a frame arrives. Returns false if the frame is lost because its link has been cut or reset in
+   * the meantime.
    */
   recordArrival(from: NodeId, to: NodeId, frameNumber: number): boolean {
     const link = this.#getLink(from, to);
@@ -214,8 +219,8 @@ function rememberForReplay(link: SimulatedLink, bytes: Uint8Array): void {
 }
 
 /**
- * Returns a frame with only the messages that a transport may duplicate, or undefined if there are none. These are the Raft and
- * snapshot messages, whose term lets the receiver detect a stale copy.
+ * Returns a frame with only the messages that a transport may duplicate, or undefined if there are none. These are the
+ * Raft and snapshot messages, whose term lets the receiver detect a stale copy.
  */
 function extractDuplicableMessages(bytes: Uint8Array): Uint8Array | undefined {
   const envelopes = ENVELOPES_CODEC.decode(bytes);

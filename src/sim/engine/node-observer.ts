@@ -1,5 +1,6 @@
 /**
- * Observes a node after each turn (event loop iteration). The cost is proportional to the changes of the log, not to its length.
+ * Observes a node after each turn (event loop iteration). The cost is proportional to the changes of the log, not to
+ * its length.
  */
 import { at } from '../../lib/assert.ts';
 import { crc32 } from '../../lib/crc32.ts';
@@ -23,7 +24,10 @@ export class NodeObserver {
     this.#node = node;
   }
 
-  /** Returns the state of the node, with the changes to its log since the last call. The first call returns the whole log. */
+  /**
+   * Returns the state of the node, with the changes to its log since the last call. The first call returns the whole
+   * log.
+   */
   observe(): Observation {
     const state = this.#node.getInvariantState();
     const { raft } = state;
@@ -70,8 +74,9 @@ export class NodeObserver {
   }
 
   /**
-   * Finds the last index up to which the log is unchanged. Entries are compared by their location in memory, which changes only
-   * when the Raft core replaces the entry. The search runs backwards, because the core only ever replaces a suffix of the log.
+   * Finds the last index up to which the log is unchanged. Entries are compared by their location in memory, which
+   * changes only when the Raft core replaces the entry. The search runs backwards, because the core only ever replaces
+   * a suffix of the log.
    */
   #findLastUnchanged(first: LogIndex, last: LogIndex, lastSharedIndex: LogIndex): LogIndex {
     let lastUnchangedIndex = lastSharedIndex;

@@ -11,8 +11,8 @@ export interface NodeTiming {
   /** Whether the frames in flight on a connection are lost when one of its nodes restarts. */
   readonly dropsFramesOnRestart: boolean;
   /**
-   * Whether any number of requests can be served without virtual time passing. Simultaneous events then run in the order in which
-   * they were queued, and cancelled timers are removed from the queue.
+   * Whether any number of requests can be served without virtual time passing. Simultaneous events then run in the
+   * order in which they were queued, and cancelled timers are removed from the queue.
    */
   readonly isInstant?: boolean;
 }

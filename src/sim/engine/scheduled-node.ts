@@ -1,4 +1,7 @@
-/** The scheduler's state of each node: its clock, its input for the next turn (event loop iteration), and when that turn is due. */
+/**
+ * The scheduler's state of each node: its clock, its input for the next turn (event loop iteration), and when that turn
+ * is due.
+ */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -10,7 +13,8 @@ import type { HostCall, NodeOutput, Observation, QueuedRequest } from './host.ts
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;
 
 /**
- * The input that a node reads at the beginning of a turn: the current time, its new connections and the frames from its peers.
+ * The input that a node reads at the beginning of a turn: the current time, its new connections and the frames from its
+ * peers.
  */
 interface TurnInput {
   /** The time on the node's own clock. */
@@ -20,7 +24,8 @@ interface TurnInput {
 }
 
 /**
- * Frames and replies that a node sends together once the preceding sync has finished. They are lost if the node crashes first.
+ * Frames and replies that a node sends together once the preceding sync has finished. They are lost if the node crashes
+ * first.
  */
 export interface OutputBatch {
   /** Delay from the beginning of the call. */
@@ -44,7 +49,9 @@ export function groupOutputBatches({ sentFrames, replies }: Omit<OutputBatch, 'a
     }));
 }
 
-/** The scheduler's state of one node. Times are on the scheduler's clock, not on the node's, unless stated otherwise. */
+/**
+ * The scheduler's state of one node. Times are on the scheduler's clock, not on the node's, unless stated otherwise.
+ */
 export class ScheduledNode {
   readonly id: NodeId;
   readonly random: Random;
@@ -162,7 +169,9 @@ export class ScheduledNodes {
   readonly #nodesById: Map<NodeId, ScheduledNode> = new Map();
   currentNodes: readonly ScheduledNode[] = [];
 
-  /** @param bootIdOffset boot ids begin above this value, so that they exceed those of earlier runs on the same disks */
+  /**
+   * @param bootIdOffset boot ids begin above this value, so that they exceed those of earlier runs on the same disks
+   */
   constructor(seed: string, bootIdOffset: number) {
     this.#seed = seed;
     this.#bootIdOffset = bootIdOffset;
@@ -204,8 +213,8 @@ export class ScheduledNodes {
   }
 
   /**
-   * The leader's configuration. Without a leader, this is the newest configuration among the running nodes, or undefined if no
-   * running node has a configuration.
+   * The leader's configuration. Without a leader, this is the newest configuration among the running nodes, or
+   * undefined if no running node has a configuration.
    */
   get config(): Config | undefined {
     const { leader } = this;

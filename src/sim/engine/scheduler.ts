@@ -1,7 +1,7 @@
 /**
- * The scheduler of a simulation: one queue of events in virtual time. The scheduler delivers frames between nodes and requests
- * from clients, runs the nodes' turns (event loop iterations), and injects faults. All randomness comes from one seed. The
- * scheduler checks nothing itself, but reports everything to an observer.
+ * The scheduler of a simulation: one queue of events in virtual time. The scheduler delivers frames between nodes and
+ * requests from clients, runs the nodes' turns (event loop iterations), and injects faults. All randomness comes from
+ * one seed. The scheduler checks nothing itself, but reports everything to an observer.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
@@ -61,8 +61,8 @@ export class Scheduler {
   /** The number of events so far that had an effect. */
   eventCount = 0;
   /**
-   * The number of events taken from the queue so far, including those without an effect. Timers set with {@link setExternalTimer}
-   * do not count, because two runs that are otherwise identical may set different timers.
+   * The number of events taken from the queue so far, including those without an effect. Timers set with
+   * {@link setExternalTimer} do not count, because two runs that are otherwise identical may set different timers.
    */
   stepCount = 0;
   readonly transit: Transit;
@@ -142,8 +142,8 @@ export class Scheduler {
   }
 
   /**
-   * Adds a node with an empty disk, without starting it. The node is not an initial member, so it joins the cluster only through
-   * a membership change.
+   * Adds a node with an empty disk, without starting it. The node is not an initial member, so it joins the cluster
+   * only through a membership change.
    */
   add(id: NodeId): void {
     if (this.#nodes.has(id)) this.#host.call(id, { kind: 'wipe' });
@@ -170,15 +170,17 @@ export class Scheduler {
   }
 
   /**
-   * Sets a timer for code outside the simulated cluster, such as a client. The timer fires before all other events at the same
-   * time. It consumes no random numbers and does not count as a step, so setting it does not change the run.
+   * Sets a timer for code outside the simulated cluster, such as a client. The timer fires before all other events at
+   * the same time. It consumes no random numbers and does not count as a step, so setting it does not change the run.
    */
   setExternalTimer(delayMs: number, run: () => void, isStopped: () => boolean = () => false): void {
     if (this.#timing.isInstant === true) this.#queue.prune(isCancelled);
     this.#queue.pushFirst(this.nowMs + delayMs, { kind: 'externalTimer', run, isCancelled: isStopped });
   }
 
-  /** Runs events up to `untilMs`, or until `isDone` returns true after an event. Returns the last result of `isDone`. */
+  /**
+   * Runs events up to `untilMs`, or until `isDone` returns true after an event. Returns the last result of `isDone`.
+   */
   run(untilMs: number, isDone: () => boolean = () => false): boolean {
     while (this.#queue.nextMs <= untilMs) {
       this.#step();
@@ -189,7 +191,8 @@ export class Scheduler {
   }
 
   /**
-   * Replays up to a point of an earlier run, given by its step count and time. Stops early if `isDone` returns true after a step.
+   * Replays up to a point of an earlier run, given by its step count and time. Stops early if `isDone` returns true
+   * after a step.
    *
    * @returns whether the point was reached. The caller must compare the hashes, because the run may have diverged.
    */
@@ -202,7 +205,10 @@ export class Scheduler {
     return true;
   }
 
-  /** Sends a request to a node, and calls `onResponse` with the response. Returns the id under which the observer sees the request. */
+  /**
+   * Sends a request to a node, and calls `onResponse` with the response. Returns the id under which the observer sees
+   * the request.
+   */
   submit(
     node: NodeId,
     request: Request,
@@ -264,8 +270,8 @@ export class Scheduler {
   }
 
   /**
-   * Ends the process of a node and deletes its data directory. If `isReplaced` is true, the node next starts as a new node that
-   * waits to be added, and not as an initial member.
+   * Ends the process of a node and deletes its data directory. If `isReplaced` is true, the node next starts as a new
+   * node that waits to be added, and not as an initial member.
    */
   wipe(id: NodeId, isReplaced: boolean): void {
     this.node(id).joinedLater ||= isReplaced;
@@ -302,8 +308,9 @@ export class Scheduler {
   }
 
   /**
-   * Pauses a node in the middle of a turn, as a garbage collection would. The node has already read its clock, so it continues
-   * with a stale time. Requests that arrive during the pause are still handled in that turn (see `Node.turn`).
+   * Pauses a node in the middle of a turn, as a garbage collection would. The node has already read its clock, so it
+   * continues with a stale time. Requests that arrive during the pause are still handled in that turn (see
+   * `Node.turn`).
    */
   pauseMidTurn(id: NodeId, durationMs: number): void {
     const node = this.node(id);
@@ -321,7 +328,9 @@ export class Scheduler {
     this.#scheduleTurn(node);
   }
 
-  /** Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later. */
+  /**
+   * Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later.
+   */
   setClockRate(id: NodeId, rate: number): void {
     const node = this.node(id);
     const deadlineMs = node.clock.read(node.timerMs);
@@ -346,7 +355,10 @@ export class Scheduler {
     this.#connect(one, other);
   }
 
-  /** Reports to a node that `peer` refuses connections. The report may be false. A crash alone is silent, and causes no report. */
+  /**
+   * Reports to a node that `peer` refuses connections. The report may be false. A crash alone is silent, and causes no
+   * report.
+   */
   reportRefusal(id: NodeId, peer: NodeId): void {
     const node = this.node(id);
     if (!node.isUp) return;
@@ -444,8 +456,8 @@ export class Scheduler {
 
   #scheduleTurn(node: ScheduledNode): void {
     const turnMs = node.computeNextTurnMs(this.nowMs);
-    // If the next turn is now due later than the queued one, the queued turn is kept, and reschedules itself when it comes up.
-    // This saves queue operations, because most timers are reset before they fire.
+    // If the next turn is now due later than the queued one, the queued turn is kept, and reschedules itself when it
+    // comes up. This saves queue operations, because most timers are reset before they fire.
     if (turnMs >= node.queuedTurnMs) return;
     node.queuedTurnMs = turnMs;
     this.#queue.push(turnMs, { kind: 'turn', node, turnSeq: (node.turnSeq += 1) });

@@ -1,4 +1,6 @@
-/** Parses node ids, partition groups and message selectors. The demo's command prompt and all scripts share this syntax. */
+/**
+ * Parses node ids, partition groups and message selectors. The demo's command prompt and all scripts share this syntax.
+ */
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Message } from '../../raft/messages.ts';
@@ -73,8 +75,8 @@ export function getEnvelopeKindName(envelope: Envelope): string {
 }
 
 /**
- * Parses a selector such as `append n1>n2`, `vote 1>`, `next votes from n2` or `2nd append n1>n2 in term 3`. A plural selects
- * all related kinds: `votes` matches `vote`, `preVote`, and the replies to both.
+ * Parses a selector such as `append n1>n2`, `vote 1>`, `next votes from n2` or `2nd append n1>n2 in term 3`. A plural
+ * selects all related kinds: `votes` matches `vote`, `preVote`, and the replies to both.
  *
  * @returns undefined if the text contains a token that is not a link, a kind of message, or a position such as `next`
  */

@@ -44,7 +44,8 @@ export class SimDisk {
 
   /**
    * @param options.seed a seed that is used for this disk only
-   * @param options.mirror the real directory that mirrors the disk; by default the disk is empty and exists only in memory
+   * @param options.mirror the real directory that mirrors the disk; by default the disk is empty and exists only in
+   *   memory
    */
   constructor(options: { readonly seed: string; readonly mirror?: DiskMirror | undefined }) {
     const { seed, mirror } = options;

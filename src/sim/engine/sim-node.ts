@@ -1,6 +1,6 @@
 /**
- * A simulated node: the real `Node` class, running on a simulated disk that survives crashes. It executes the scheduler's calls
- * and returns everything that the node outputs.
+ * A simulated node: the real `Node` class, running on a simulated disk that survives crashes. It executes the
+ * scheduler's calls and returns everything that the node outputs.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionAlarmError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
@@ -39,7 +39,9 @@ export class SimNode {
   #lastStart: StartCall | undefined;
   #bootId = 0;
   #needsTurn = false;
-  /** The time and rate of the node's clock at the beginning of this call, and how long the thread has been paused since. */
+  /**
+   * The time and rate of the node's clock at the beginning of this call, and how long the thread has been paused since.
+   */
   #clock: Pick<TurnCall, 'nowMs' | 'clockRate' | 'stalledMs'> = { nowMs: 0, clockRate: 1, stalledMs: 0 };
   #output = createEmptyOutput();
   /** The ids of the requests that have no reply yet. */
@@ -63,13 +65,18 @@ export class SimNode {
     return this.#node;
   }
 
-  /** Returns {@link dumpKeyValues}, or undefined if that would read the disk, which could trigger a fault and change the run. */
+  /**
+   * Returns {@link dumpKeyValues}, or undefined if that would read the disk, which could trigger a fault and change the
+   * run.
+   */
   peekKeyValues(keysMax: number): string | undefined {
     if (this.#lastStart?.settings.storage.kind !== 'memory') return undefined;
     return this.#node === undefined ? '' : this.dumpKeyValues(keysMax);
   }
 
-  /** Returns the keys and values of the running node as one string. A `…` stands for all keys after the first `keysMax`. */
+  /**
+   * Returns the keys and values of the running node as one string. A `…` stands for all keys after the first `keysMax`.
+   */
   dumpKeyValues(keysMax: number = Infinity): string {
     const pairs: string[] = [];
     for (const { key, value } of defined(this.#store, 'store').engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)) {
@@ -80,8 +87,8 @@ export class SimNode {
   }
 
   /**
-   * Recovers a node from a copy of the disk, to show what a restart would find. Returns undefined if the node never ran or cannot
-   * start.
+   * Recovers a node from a copy of the disk, to show what a restart would find. Returns undefined if the node never ran
+   * or cannot start.
    */
   recoverCopy(): Node | undefined {
     if (this.#lastStart === undefined) return undefined;

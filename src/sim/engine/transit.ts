@@ -31,7 +31,10 @@ interface FrameQueue {
   list(): readonly FrameInFlight[];
 }
 
-/** Lost frames are kept for display, for about as long as they would have travelled. `LOST_FRAMES_MAX` limits their number. */
+/**
+ * Lost frames are kept for display, for about as long as they would have travelled. `LOST_FRAMES_MAX` limits their
+ * number.
+ */
 const LOST_FRAME_MS = 5;
 const LOST_FRAMES_MAX = 40;
 

@@ -1,6 +1,6 @@
 /**
- * Checks that the cluster is available while only a minority has faults, and that the number of messages is bounded. liveness.ts
- * decides when the checks apply.
+ * Checks that the cluster is available while only a minority has faults, and that the number of messages is bounded.
+ * liveness.ts decides when the checks apply.
  */
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
@@ -46,8 +46,8 @@ export class TrafficMeter {
   }
 
   /**
-   * Throws if the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages. For each peer, an entry needs an
-   * append, an acknowledgement and an update of the commit index. A read needs a round of heartbeats.
+   * Throws if the nodes sent more than {@link TRAFFIC_FACTOR} times the necessary messages. For each peer, an entry
+   * needs an append, an acknowledgement and an update of the commit index. A read needs a round of heartbeats.
    */
   check(nowMs: number): void {
     const durationMs = nowMs - this.#startMs;

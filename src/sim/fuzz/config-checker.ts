@@ -1,6 +1,7 @@
 /**
- * Checks configuration safety: configurations change one at a time, and voters change only through joint consensus (§6, thesis
- * §4.3). This file also counts majorities for the other checks, in the simplest way and independently of the Raft core.
+ * Checks configuration safety: configurations change one at a time, and voters change only through joint consensus (§6,
+ * thesis §4.3). This file also counts majorities for the other checks, in the simplest way and independently of the
+ * Raft core.
  */
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
@@ -12,8 +13,8 @@ export type VoterConfig = Pick<Config, 'voters' | 'outgoing'>;
 
 export class ConfigChecker {
   /**
-   * The configuration at each observed log position, as text. A position is an index together with the hash of the log up to that
-   * index.
+   * The configuration at each observed log position, as text. A position is an index together with the hash of the log
+   * up to that index.
    */
   readonly #configsByPosition: Map<string, string> = new Map();
   /** The newest committed configuration. */
@@ -53,8 +54,9 @@ export class ConfigChecker {
     if (raft.role === 'leader' && raft.term >= this.leaderConfig.term) {
       this.leaderConfig = { term: raft.term, config: raft.config };
     }
-    // A node may commit one configuration and append the next in the same turn, so the previous configuration is considered too.
-    // It is skipped if a snapshot has replaced its entry, because that entry may never have been committed.
+    // A node may commit one configuration and append the next in the same turn, so the previous configuration is
+    // considered too. It is skipped if a snapshot has replaced its entry, because that entry may never have been
+    // committed.
     const isInLog =
       previous !== undefined &&
       isConfigStillInLog(previous, observation) &&
@@ -107,8 +109,8 @@ function isConfigStillInLog(previous: Observation, { truncatedAfter = Infinity }
 }
 
 /**
- * Whether `after` may directly follow `before`. Voters change only through a joint configuration (C_old,new), and a joint
- * configuration must be followed by C_new.
+ * Whether `after` may directly follow `before`. Voters change only through a joint configuration (C_old,new), and a
+ * joint configuration must be followed by C_new.
  */
 function canFollow(before: VoterConfig, after: VoterConfig): boolean {
   if (before.outgoing.length > 0) return after.outgoing.length === 0 && haveSameNodes(after.voters, before.voters);

@@ -1,12 +1,13 @@
 /**
  * Injects disk faults: failed calls, full and slow disks, disks that ignore syncs, bit rot, and wiped disks.
  *
- * So that the cluster can survive them, faults that destroy data affect at most a minority of the disks. For the same reason, a
- * run either loses data or corrupts data, but never does both. Only runs with `mayDamageMajority` corrupt more disks.
+ * So that the cluster can survive them, faults that destroy data affect at most a minority of the disks. For the same
+ * reason, a run either loses data or corrupts data, but never does both. Only runs with `mayDamageMajority` corrupt
+ * more disks.
  *
- * A "lying" disk acknowledges syncs without writing. When it loses power, its node loses votes and acknowledged entries without
- * noticing, and could become part of a majority that lacks an acknowledged write. The node is therefore restarted in isolation,
- * only to check that it either starts or cleanly refuses to start. Then its disk is wiped.
+ * A "lying" disk acknowledges syncs without writing. When it loses power, its node loses votes and acknowledged entries
+ * without noticing, and could become part of a majority that lacks an acknowledged write. The node is therefore
+ * restarted in isolation, only to check that it either starts or cleanly refuses to start. Then its disk is wiped.
  */
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
@@ -36,8 +37,8 @@ export class DiskFaults {
   /** Nodes with damaged data. Such a node may refuse to start, and its peers may reject it. */
   readonly damagedNodes: Set<NodeId> = new Set();
   /**
-   * Nodes that have lost their votes and the entries that they had acknowledged. They no longer count as members, and are not
-   * checked.
+   * Nodes that have lost their votes and the entries that they had acknowledged. They no longer count as members, and
+   * are not checked.
    */
   readonly wipedNodes: Set<NodeId> = new Set();
   readonly injectors: Readonly<Record<DataLossFault | TransientFault, InjectFault>>;
@@ -45,8 +46,8 @@ export class DiskFaults {
   readonly #schedule: FaultSchedule;
   #damageKind: 'lost' | 'corrupt' | undefined;
   /**
-   * The damaged nodes whose damage is limited to the log. Once its log is repaired, a node counts as undamaged, and another fault
-   * may follow.
+   * The damaged nodes whose damage is limited to the log. Once its log is repaired, a node counts as undamaged, and
+   * another fault may follow.
    */
   readonly #repairableNodes: Set<NodeId> = new Set();
   /** Nodes whose disks acknowledge syncs without writing, until their power is cut. */
@@ -66,7 +67,10 @@ export class DiskFaults {
     this.#isolatedNodes.clear();
   }
 
-  /** Must be called after each turn (event loop iteration) of a node, to detect when the node has finished repairing its log. */
+  /**
+   * Must be called after each turn (event loop iteration) of a node, to detect when the node has finished repairing its
+   * log.
+   */
   onTurnFinished(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
     const isRepaired = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
     if (isRepaired && this.#repairableNodes.delete(id)) this.damagedNodes.delete(id);
@@ -114,7 +118,9 @@ export class DiskFaults {
     };
   }
 
-  /** Crashes a node, and flips a bit in any of its files (`flip`) or in the newest records of its log (`flipRecent`). */
+  /**
+   * Crashes a node, and flips a bit in any of its files (`flip`) or in the newest records of its log (`flipRecent`).
+   */
   #corrupt(id: NodeId, method: 'flip' | 'flipRecent'): string {
     const { scheduler } = this.#target;
     this.damagedNodes.add(id);
@@ -218,8 +224,8 @@ export class DiskFaults {
     const { nodeSettings, hasWarmUp, mayDamageMajority } = this.#target.plan;
     const minority = Math.floor((nodeSettings.voters.length - 1) / 2);
     const isOverBudget = this.damagedNodes.size >= Math.max(minority, mayDamageMajority ? 1 : 0);
-    // Without a warm-up phase, the nodes may not have exchanged handshakes yet. Peers would then not notice that a node has lost
-    // its data directory.
+    // Without a warm-up phase, the nodes may not have exchanged handshakes yet. Peers would then not notice that a node
+    // has lost its data directory.
     const wouldGoUnnoticed = kind === 'lost' && !hasWarmUp;
     if (isOverBudget || wouldGoUnnoticed || this.damagedNodes.has(id)) return false;
     if (this.#damageKind !== undefined && this.#damageKind !== kind) return false;

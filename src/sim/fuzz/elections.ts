@@ -1,6 +1,6 @@
 /**
- * Checks the elections of a run, without using code of the Raft core. Each node votes at most once per term. Each term has at
- * most one leader, and a majority must have voted for that leader.
+ * Checks the elections of a run, without using code of the Raft core. Each node votes at most once per term. Each term
+ * has at most one leader, and a majority must have voted for that leader.
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
 import { type VoterConfig, isQuorum } from './config-checker.ts';
@@ -8,14 +8,19 @@ import { fail } from './violation.ts';
 
 interface Vote {
   readonly id: NodeId;
-  /** Distinguishes the successive disks of a node. A node with a new disk has lost its votes, and counts as a different voter. */
+  /**
+   * Distinguishes the successive disks of a node. A node with a new disk has lost its votes, and counts as a different
+   * voter.
+   */
   readonly diskGeneration: number;
   readonly candidate: NodeId;
 }
 
 export class ElectionChecker {
   readonly #votes: Map<Term, Vote[]> = new Map();
-  /** The leader of each term, as text such as `n1, boot 2`. The boot id distinguishes a node before and after a restart. */
+  /**
+   * The leader of each term, as text such as `n1, boot 2`. The boot id distinguishes a node before and after a restart.
+   */
   readonly #leaders: Map<Term, string> = new Map();
 
   /** Records a vote, including a candidate's vote for itself. */

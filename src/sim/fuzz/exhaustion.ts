@@ -1,9 +1,10 @@
 /**
- * Checks availability when all nodes run out of a resource at once, as if they shared a machine. No other faults are injected.
+ * Checks availability when all nodes run out of a resource at once, as if they shared a machine. No other faults are
+ * injected.
  *
- * While all disks are full, the leader must not change, reads must succeed, and writes must get a timely response, which may be
- * an error. Once there is space again, writes must succeed under the same leader. Resource exhaustion must never stop a node
- * permanently.
+ * While all disks are full, the leader must not change, reads must succeed, and writes must get a timely response,
+ * which may be an error. Once there is space again, writes must succeed under the same leader. Resource exhaustion must
+ * never stop a node permanently.
  */
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
@@ -20,13 +21,18 @@ const EXHAUSTION_DURATION_IN_TIMEOUTS = 12;
 const RESPONSE_LIMIT_IN_TIMEOUTS = 4;
 /** The time limit for an election after the resource is available again, in election timeouts. */
 const ELECTION_LIMIT_IN_TIMEOUTS = 20;
-/** The number of requests that are sent while a resource is exhausted, and the number of writes that must succeed afterwards. */
+/**
+ * The number of requests that are sent while a resource is exhausted, and the number of writes that must succeed
+ * afterwards.
+ */
 const REQUEST_COUNT = 24;
 const FINAL_WRITE_COUNT = 4;
 const KEY = 'short';
 const READ_REQUEST: Request = { kind: 'query', query: { kind: 'get', key: KEY } };
 
-/** Makes a healthy cluster run out of disk space, and then out of file descriptors. Throws if an invariant is violated. */
+/**
+ * Makes a healthy cluster run out of disk space, and then out of file descriptors. Throws if an invariant is violated.
+ */
 export function checkResourceExhaustion(run: RunState): void {
   const { plan } = run;
   // The word "shortage" is part of the seed. Changing it would change the run of every known seed.
@@ -36,8 +42,8 @@ export function checkResourceExhaustion(run: RunState): void {
     getDiskState: () => ({ ...HEALTHY_DISK, freeBytes: random.int(0, (plan.nodeSettings.reserveBytes ?? 1) - 1) }),
     mustKeepLeader: true,
   });
-  // The leader may change while file descriptors are exhausted, because a node can keep writing until it needs a new file, and
-  // the nodes reach that point at different times.
+  // The leader may change while file descriptors are exhausted, because a node can keep writing until it needs a new
+  // file, and the nodes reach that point at different times.
   const disk = { ...HEALTHY_DISK, isOutOfDescriptors: true };
   checkExhaustion(run, random, {
     description: 'let no node open a file',
@@ -57,8 +63,8 @@ function checkExhaustion(
 ): void {
   const { scheduler, plan, recoverableNodes } = run;
   const nodes = recoverableNodes.map((id) => scheduler.node(id));
-  // Let snapshots in progress finish first. Otherwise a node could free space during the exhaustion, and would then be able to
-  // write while the others cannot.
+  // Let snapshots in progress finish first. Otherwise a node could free space during the exhaustion, and would then be
+  // able to write while the others cannot.
   scheduler.run(scheduler.nowMs + plan.electionMs);
   const monitor = new ExhaustionMonitor(run, nodes, exhaustion.mustKeepLeader);
   scheduler.annotate(exhaustion.description);
@@ -138,7 +144,10 @@ class ExhaustionMonitor {
     });
   }
 
-  /** Checks that no request is still pending. Unlike the time limit in `run()`, this also applies if the leader may change. */
+  /**
+   * Checks that no request is still pending. Unlike the time limit in `run()`, this also applies if the leader may
+   * change.
+   */
   checkAllResponded(): void {
     for (const { description } of this.#pendingRequests.values()) {
       fail(INVARIANT, `a ${description} never got a response`);
@@ -146,9 +155,9 @@ class ExhaustionMonitor {
   }
 
   /**
-   * Whether a node has freed disk space. A storage state of `ok` does not prove this, because the node may not have detected the
-   * exhaustion yet. The state counts only if all nodes have detected the exhaustion earlier, or if this node has saved a snapshot
-   * since the exhaustion began.
+   * Whether a node has freed disk space. A storage state of `ok` does not prove this, because the node may not have
+   * detected the exhaustion yet. The state counts only if all nodes have detected the exhaustion earlier, or if this
+   * node has saved a snapshot since the exhaustion began.
    */
   #hasFreedSpace({ id, observation }: ScheduledNode): boolean {
     return (

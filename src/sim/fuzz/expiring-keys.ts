@@ -1,6 +1,6 @@
 /**
- * Checks that keys with a time to live do not expire early. The checker writes its own keys, which the other simulated clients do
- * not use, and renews them at random times.
+ * Checks that keys with a time to live do not expire early. The checker writes its own keys, which the other simulated
+ * clients do not use, and renews them at random times.
  */
 import type { Random } from '../../lib/random.ts';
 import { type Put, encodeSingleKeyLeaseTtl, createPut } from '../../kv/operation.ts';

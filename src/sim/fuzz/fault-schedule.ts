@@ -1,7 +1,12 @@
-/** Schedules and records the faults of a run. Fault injection is stopped before the recovery of the cluster is checked. */
+/**
+ * Schedules and records the faults of a run. Fault injection is stopped before the recovery of the cluster is checked.
+ */
 import { Random } from '../../lib/random.ts';
 
-/** A planned fault. Its details are generated when it is injected, by a random number generator that only this fault uses. */
+/**
+ * A planned fault. Its details are generated when it is injected, by a random number generator that only this fault
+ * uses.
+ */
 export interface PlannedFault<K extends string> {
   /** The sequence number of the fault within the run, starting at 1. */
   readonly number: number;
@@ -9,7 +14,10 @@ export interface PlannedFault<K extends string> {
   readonly kind: K;
 }
 
-/** Adds reports of refused connections to a third of the runs. A separate random stream leaves the other faults as they are. */
+/**
+ * Adds reports of refused connections to a third of the runs. A separate random stream leaves the other faults as they
+ * are.
+ */
 export function addRefusals<K extends string>(
   faults: readonly PlannedFault<K>[],
   seed: string,

@@ -1,7 +1,7 @@
 /**
- * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their times. The
- * generator uses swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Together, such runs reach more
- * states than runs that each use all kinds.
+ * Generates the plan of a run from its seed: the size of the cluster, all settings, the kinds of faults and their
+ * times. The generator uses swarm testing (Groce et al., 2012), in which each run omits some kinds of faults. Together,
+ * such runs reach more states than runs that each use all kinds.
  */
 import { createNodeSettings } from '../../cluster/options.ts';
 import { Random } from '../../lib/random.ts';
@@ -30,8 +30,8 @@ const DISK_FAULTS = [
 ] as const;
 
 /**
- * The faults that all profiles choose from. nemesis.ts and disk-faults.ts implement them. Changing their order would change the
- * run of every known seed.
+ * The faults that all profiles choose from. nemesis.ts and disk-faults.ts implement them. Changing their order would
+ * change the run of every known seed.
  */
 const COMMON_FAULTS = [
   'partition',
@@ -79,7 +79,8 @@ export interface RunPlan {
   /** The `RaftConfig.timeoutOffset` of each node. */
   readonly timeoutOffsets: readonly number[];
   /**
-   * The largest deviation of a clock's rate from real time, such as 0.1 for 10 %. Leader leases must tolerate this much drift.
+   * The largest deviation of a clock's rate from real time, such as 0.1 for 10 %. Leader leases must tolerate this much
+   * drift.
    */
   readonly clockDriftMax: number;
   readonly timing: NodeTiming;
@@ -87,8 +88,8 @@ export interface RunPlan {
   readonly healthyLinks: LinkQuality;
   readonly faultyLinks: LinkQuality;
   /**
-   * Whether a leader is elected before the first fault. Without this warm-up, no data directory may be deleted, because the nodes
-   * may not have exchanged handshakes yet and so could not detect that a peer has lost its data.
+   * Whether a leader is elected before the first fault. Without this warm-up, no data directory may be deleted, because
+   * the nodes may not have exchanged handshakes yet and so could not detect that a peer has lost its data.
    */
   readonly hasWarmUp: boolean;
   /** Whether damage may hit a majority of the voters. Such a run may end without a leader, see outage.ts. */
@@ -100,7 +101,8 @@ export interface RunPlan {
   /** The longest pause of a client between two operations. */
   readonly thinkMsMax: number;
   /**
-   * Whether clients scan all keys. If so, linearizability cannot be checked for each key separately, so the check takes longer.
+   * Whether clients scan all keys. If so, linearizability cannot be checked for each key separately, so the check takes
+   * longer.
    */
   readonly hasScans: boolean;
   /** A client's request timeout. It is longer than the node's, so that the client sees the node's errors. */
@@ -109,8 +111,8 @@ export interface RunPlan {
 }
 
 /**
- * The faults that each profile excludes. No run has both unnoticed disk losses and membership changes, because the number of disks
- * that may safely be lost depends on the membership.
+ * The faults that each profile excludes. No run has both unnoticed disk losses and membership changes, because the
+ * number of disks that may safely be lost depends on the membership.
  */
 const EXCLUDED_FAULTS: Readonly<Record<Exclude<NodeProfile, 'paper' | 'steady'>, readonly FaultKind[]>> = {
   full: ['members', 'replace'],
@@ -137,8 +139,8 @@ const EXTRA_FAULTS: Readonly<Partial<Record<NodeProfile, readonly FaultKind[]>>>
   ],
 };
 /**
- * The minimum number of operations that the clients complete in a run without faults. In a run with faults, the minimum is
- * roughly half of this.
+ * The minimum number of operations that the clients complete in a run without faults. In a run with faults, the minimum
+ * is roughly half of this.
  */
 const PLANNED_OPERATIONS_MIN = 100;
 const CLUSTER_SIZES: readonly number[] = [1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 7];
@@ -215,7 +217,9 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
   };
 }
 
-/** Generates a plan in which the nodes have the settings of `oxide-kv node`, and in which the nemesis injects no fault. */
+/**
+ * Generates a plan in which the nodes have the settings of `oxide-kv node`, and in which the nemesis injects no fault.
+ */
 function generateSteadyPlan(seed: number, mutantName: string | undefined): RunPlan {
   const { healthyLinks, timing, clockDriftMax, keyCount } = generateRunPlan('full', seed, mutantName);
   const random = new Random(`steady/${seed}/plan`);
@@ -255,7 +259,10 @@ function generateSteadyPlan(seed: number, mutantName: string | undefined): RunPl
   };
 }
 
-/** Generates the faults of the profile `steady`. They begin after the first writes, and the first one sets the speed of the disks. */
+/**
+ * Generates the faults of the profile `steady`. They begin after the first writes, and the first one sets the speed of
+ * the disks.
+ */
 export function generateSteadyFaults({
   nodeSettings,
   faultPhaseMs,
@@ -267,7 +274,8 @@ export function generateSteadyFaults({
 }
 
 /**
- * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `allZeroChance`, all delays are 0.
+ * Generates the extra election delay of each node, in election timeouts from 0 to 1. With probability `allZeroChance`,
+ * all delays are 0.
  */
 export function generateTimeoutOffsets(random: Random, count: number, allZeroChance = 0.8): readonly number[] {
   if (random.chance(allZeroChance)) return Array.from({ length: count }, () => 0);
@@ -304,8 +312,8 @@ function generateNodeSettings(
 type StorageSettings = Pick<SimNodeSettings, 'historyRevisions' | 'reserveBytes' | 'storage' | 'readWorkPerTurn'>;
 
 /**
- * Generates the storage settings. The size limits of the LSM tree are so low that it flushes and compacts constantly. The
- * function uses a separate random number generator, so that it does not affect the rest of the plan.
+ * Generates the storage settings. The size limits of the LSM tree are so low that it flushes and compacts constantly.
+ * The function uses a separate random number generator, so that it does not affect the rest of the plan.
  */
 function generateStorageSettings(profile: NodeProfile, seedName: string): StorageSettings {
   const random = new Random(`${seedName}/storage`);

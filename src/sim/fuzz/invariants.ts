@@ -1,7 +1,8 @@
 /**
- * Checks the invariants of a cluster: the properties in Figure 3 of the Raft paper, and the invariants that those properties
- * depend on. The checks run after every turn, which is one iteration of a node's event loop. The checker uses only the observed
- * states of the nodes, and tracks them across crashes. To stay fast, it examines only what has changed.
+ * Checks the invariants of a cluster: the properties in Figure 3 of the Raft paper, and the invariants that those
+ * properties depend on. The checks run after every turn, which is one iteration of a node's event loop. The checker
+ * uses only the observed states of the nodes, and tracks them across crashes. To stay fast, it examines only what has
+ * changed.
  *
  * The checker throws at the first violation, which ends the run.
  */
@@ -24,17 +25,20 @@ type MonotonicState = Pick<RaftStatus, 'id' | 'term' | 'vote' | 'commit' | 'appl
 /** The state of one node, across its restarts. */
 interface TrackedNode {
   readonly id: NodeId;
-  /** How many data directories the node had before its current one. For Raft, a node with a new directory is a new node. */
+  /**
+   * How many data directories the node had before its current one. For Raft, a node with a new directory is a new node.
+   */
   readonly diskGeneration: number;
   /** Increases with each start of the node. */
   bootId: number;
   /**
-   * Whether the checker counts the node as having all committed entries, regardless of its observed log. There are two cases:
+   * Whether the checker counts the node as having all committed entries, regardless of its observed log. There are two
+   * cases:
    *
    * - The node crashed or its disk failed in the middle of a turn, so the disk may hold more entries than were observed.
-   * - The disk may have lost entries. The node then abstains from voting, so it cannot help to elect a candidate that lacks those
-   * entries. The flag stays set until the node has received the entries again and made them durable, because it would abstain
-   * again after an earlier crash.
+   * - The disk may have lost entries. The node then abstains from voting, so it cannot help to elect a candidate that
+   *   lacks those entries. The flag stays set until the node has received the entries again and made them durable,
+   *   because it would abstain again after an earlier crash.
    */
   isAssumedToHaveCommittedEntries: boolean;
   readonly log: LogHashes;
@@ -60,7 +64,9 @@ export class InvariantChecker {
   readonly #configs: ConfigChecker;
   readonly #nodes: Map<NodeId, TrackedNode> = new Map();
   readonly #elections: ElectionChecker = new ElectionChecker();
-  /** Maps each log position (term and index) that has occurred in any log to the hash of the log up to that position. */
+  /**
+   * Maps each log position (term and index) that has occurred in any log to the hash of the log up to that position.
+   */
   readonly #hashesByPosition: Map<number, number> = new Map([[0, 0]]);
   readonly #committedEntries: Map<LogIndex, CommittedEntry> = new Map();
   #commitIndex: LogIndex = 0;
@@ -132,8 +138,8 @@ export class InvariantChecker {
     this.#checkStateMachine(tracked, previous, observation);
     if (observation.isCaughtUp) checkShownState(tracked, observation.raft);
     tracked.observation = observation;
-    // During resource exhaustion, the new term and vote may not be durable yet, so a crash may undo them. That is safe, because
-    // the node has not sent the vote.
+    // During resource exhaustion, the new term and vote may not be durable yet, so a crash may undo them. That is safe,
+    // because the node has not sent the vote.
     if (!isResourceExhausted(observation)) {
       tracked.durableTerm = observation.raft.term;
       tracked.durableVote = observation.raft.vote;
@@ -170,11 +176,11 @@ export class InvariantChecker {
   }
 
   /**
-   * Checks that compacted index <= snapshot index <= applied index <= commit index <= last index. Also checks that durable index
-   * <= last index, and that the last entry's term <= current term.
+   * Checks that compacted index <= snapshot index <= applied index <= commit index <= last index. Also checks that
+   * durable index <= last index, and that the last entry's term <= current term.
    *
-   * The compacted index may exceed the snapshot index during resource exhaustion, when a node has accepted a snapshot that it
-   * cannot write yet.
+   * The compacted index may exceed the snapshot index during resource exhaustion, when a node has accepted a snapshot
+   * that it cannot write yet.
    */
   #checkIndexOrder(tracked: TrackedNode, observation: Observation): void {
     const { raft, snapshotIndex, base } = observation;
@@ -198,8 +204,8 @@ export class InvariantChecker {
   }
 
   /**
-   * Checks the first observation after a start, which contains the whole log. Every committed entry that was durable on this disk
-   * must still be there.
+   * Checks the first observation after a start, which contains the whole log. Every committed entry that was durable on
+   * this disk must still be there.
    */
   #checkRecoveredLog(tracked: TrackedNode, observation: Observation): void {
     const { log } = tracked;
@@ -240,8 +246,8 @@ export class InvariantChecker {
   }
 
   /**
-   * Returns the hash of the log up to the node's last compacted entry (its base). Checks that the compacted entries are the
-   * committed ones.
+   * Returns the hash of the log up to the node's last compacted entry (its base). Checks that the compacted entries are
+   * the committed ones.
    */
   #verifyAndGetBaseHash({ id }: TrackedNode, { base }: Observation): number {
     const hash = this.#hashesByPosition.get(encodePosition(base.term, base.index));
@@ -258,7 +264,9 @@ export class InvariantChecker {
     return hash;
   }
 
-  /** Records new entries and checks Log Matching: two logs with the same term at an index are equal up to that index. */
+  /**
+   * Records new entries and checks Log Matching: two logs with the same term at an index are equal up to that index.
+   */
   #recordAppended({ id, log }: TrackedNode, { appendedEntries, raft }: Observation): void {
     for (const { index, term, crc } of appendedEntries) {
       const hash = extendHash(log.lastHash, term, crc);
@@ -296,8 +304,8 @@ export class InvariantChecker {
       term,
       previous === undefined ? [raft.config] : [raft.config, previous.raft.config],
     );
-    // A candidate's votes may arrive so late that leaders of later terms have already committed entries. The candidate need not
-    // have those entries, so only the entries committed in earlier terms are checked.
+    // A candidate's votes may arrive so late that leaders of later terms have already committed entries. The candidate
+    // need not have those entries, so only the entries committed in earlier terms are checked.
     let index = this.#commitIndex;
     while (index > 0 && (this.#committedEntries.get(index)?.term ?? Infinity) >= term) index -= 1;
     const committedEntry = this.#committedEntries.get(index);
@@ -308,8 +316,8 @@ export class InvariantChecker {
   }
 
   /**
-   * Checks that each follower has the leader's entries on its disk up to its match index. The check is skipped for a follower in
-   * a later term, because a later leader may have changed its log.
+   * Checks that each follower has the leader's entries on its disk up to its match index. The check is skipped for a
+   * follower in a later term, because a later leader may have changed its log.
    */
   #checkMatchIndexes({ log }: TrackedNode, previous: Observation | undefined, { id, term, peers }: RaftStatus): void {
     for (const [i, { id: peer, match }] of peers.entries()) {
@@ -356,12 +364,12 @@ export class InvariantChecker {
   #checkDurable(): void {
     const nodesWithEntry = this.#findNodesWithEntry(this.#commitIndex);
     if (nodesWithEntry === undefined) return;
-    // A new configuration takes effect before it is committed, while other nodes may still use the previous one. So a majority of
-    // either configuration is enough.
+    // A new configuration takes effect before it is committed, while other nodes may still use the previous one. So a
+    // majority of either configuration is enough.
     const hasEntry = (id: NodeId): boolean => nodesWithEntry.has(id);
     const { committedConfig: committed, leaderConfig } = this.#configs;
-    // A leader that has committed a joint configuration (C_old,new) switches to C_new in the same turn. If it crashes in that
-    // turn, the checker does not observe the switch.
+    // A leader that has committed a joint configuration (C_old,new) switches to C_new in the same turn. If it crashes
+    // in that turn, the checker does not observe the switch.
     const mayHaveLeftJointConfig = this.#commitIndex > committed.index;
     const committedConfig = mayHaveLeftJointConfig ? { ...committed.config, outgoing: [] } : committed.config;
     if (isQuorum(committedConfig, hasEntry) || isQuorum(leaderConfig.config, hasEntry)) return;
@@ -371,7 +379,10 @@ export class InvariantChecker {
     );
   }
 
-  /** Checks that the entries that a leader has just committed are on the disks of a majority of that leader's configuration. */
+  /**
+   * Checks that the entries that a leader has just committed are on the disks of a majority of that leader's
+   * configuration.
+   */
   #checkCommitQuorum(previous: Observation, { raft }: Observation): void {
     const nodesWithEntry = this.#findNodesWithEntry(raft.commit);
     if (nodesWithEntry === undefined) return;
@@ -427,7 +438,9 @@ function createTrackedNode(id: NodeId, diskGeneration: number): TrackedNode {
   return { id, diskGeneration, bootId: 0, log, ...initialState };
 }
 
-/** Checks that the term, commit index and applied index never decrease, and that a vote does not change within its term. */
+/**
+ * Checks that the term, commit index and applied index never decrease, and that a vote does not change within its term.
+ */
 export function checkMonotonic(before: MonotonicState, current: MonotonicState): void {
   const failDecrease = (field: string, from: number, to: number): never =>
     fail('monotonic state', `the ${field} of n${current.id} went from ${from} to ${to}`);
@@ -455,7 +468,10 @@ function isStillLeader(before: RaftStatus, now: RaftStatus): boolean {
   return before.role === 'leader' && now.role === 'leader' && before.term === now.term;
 }
 
-/** Whether the node's state is the same as at the last observation. This is the usual case, so the comparison must be fast. */
+/**
+ * Whether the node's state is the same as at the last observation. This is the usual case, so the comparison must be
+ * fast.
+ */
 function isUnchanged(previous: Observation, observation: Observation): boolean {
   const a = previous.raft;
   const b = observation.raft;

@@ -1,6 +1,6 @@
 /**
- * Checks two properties of leaders. A leader must not hold a lease while another node leads a later term (Raft thesis §6.4.1). A
- * leader must step down if its disk is too slow (hashicorp/raft #503).
+ * Checks two properties of leaders. A leader must not hold a lease while another node leads a later term (Raft thesis
+ * §6.4.1). A leader must step down if its disk is too slow (hashicorp/raft #503).
  */
 import type { NodeId, Term } from '../../raft/entry.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
@@ -39,8 +39,8 @@ export class LeaderChecker {
   }
 
   /**
-   * Checks that a leader steps down after a disk write that took too long, unless it is the only voter. Called for a node that
-   * was leader before this turn and still is.
+   * Checks that a leader steps down after a disk write that took too long, unless it is the only voter. Called for a
+   * node that was leader before this turn and still is.
    */
   #checkSlowDisk(
     { id, syncMs, clock, observation }: ScheduledNode,

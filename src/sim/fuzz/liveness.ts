@@ -1,12 +1,13 @@
 /**
  * Checks liveness, the progress that a cluster must make once faults have ended.
  *
- * In the first phase, a majority is healthy, while all other nodes are down, partitioned or slow. The majority must elect a
- * leader and keep acknowledging writes without a long pause. In the second phase, all nodes are healthy. They must converge on
- * the same log and state, every request must get a response, and no acknowledged write may be lost. Finally, the nodes must not
- * have sent an excessive number of messages since the election.
+ * In the first phase, a majority is healthy, while all other nodes are down, partitioned or slow. The majority must
+ * elect a leader and keep acknowledging writes without a long pause. In the second phase, all nodes are healthy. They
+ * must converge on the same log and state, every request must get a response, and no acknowledged write may be lost.
+ * Finally, the nodes must not have sent an excessive number of messages since the election.
  *
- * If a majority may be damaged, there is only the second phase. It may fail for the reasons in outage.ts, and for no others.
+ * If a majority may be damaged, there is only the second phase. It may fail for the reasons in outage.ts, and for no
+ * others.
  */
 import { unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -35,7 +36,10 @@ const ELECTION_LIMIT_IN_TIMEOUTS = 10;
 const RETRY_MS = 10;
 const CATCH_UP_MS = 30_000;
 
-/** Ends the faults of a run and checks its recovery. Returns why no leader can be elected, if that is so. Throws on a violation. */
+/**
+ * Ends the faults of a run and checks its recovery. Returns why no leader can be elected, if that is so. Throws on a
+ * violation.
+ */
 export function checkRecovery(run: RunState): Outage | undefined {
   const random = new Random(`${run.plan.nodeSettings.seed}/recovery`);
   run.supervisor.pauseRestarts();
@@ -73,7 +77,8 @@ interface AvailableNodes {
 }
 
 /**
- * Lets all nodes complete pending membership changes. While a change is pending, it is not known which nodes can form a majority.
+ * Lets all nodes complete pending membership changes. While a change is pending, it is not known which nodes can form a
+ * majority.
  */
 function finishMemberChanges(run: RunState): void {
   const { scheduler, plan } = run;
@@ -93,15 +98,16 @@ function finishMemberChanges(run: RunState): void {
 }
 
 /**
- * Picks a random majority of the voters. During a membership change, the cluster may need a majority of several configurations.
- * In that case, the function returns all nodes with undamaged disks.
+ * Picks a random majority of the voters. During a membership change, the cluster may need a majority of several
+ * configurations. In that case, the function returns all nodes with undamaged disks.
  */
 function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const { scheduler, nemesis } = run;
   const configs = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
   const [firstConfig] = configs.filter(({ voters }) => voters.length > 0);
   const members = firstConfig === undefined ? [] : listMembers(firstConfig);
-  // Only the members must agree on the configuration. Nodes that wait to be added, or were removed, may have a different one.
+  // Only the members must agree on the configuration. Nodes that wait to be added, or were removed, may have a
+  // different one.
   const doMembersAgree = scheduler.nodes.every(
     ({ id, config }) =>
       !members.includes(id) || (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
@@ -136,8 +142,8 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
       ensureRunning(run, id, random.fraction() * 20);
     } else {
       const picked = random.pick(MINORITY_FAULTS);
-      // Without pre-vote and check-quorum, a node that can send but not receive prevents the majority from making progress (Raft
-      // thesis §6.2, §9.6). In such runs, the node is fully isolated instead.
+      // Without pre-vote and check-quorum, a node that can send but not receive prevents the majority from making
+      // progress (Raft thesis §6.2, §9.6). In such runs, the node is fully isolated instead.
       const fault = picked === 'cannot receive' && plan.nodeSettings.raft.preVote === false ? 'isolated' : picked;
       injectFault(run, id, fault, random);
       if (fault === 'slow') slowIds.push(id);
@@ -170,8 +176,8 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
       }
       return;
     case 'slow': {
-      // The delay is kept short, so that this node can keep up with the clients even if it becomes leader and sends one entry at
-      // a time. Otherwise requests time out in its queue, and their retries keep that queue full.
+      // The delay is kept short, so that this node can keep up with the clients even if it becomes leader and sends one
+      // entry at a time. Otherwise requests time out in its queue, and their retries keep that queue full.
       const syncMsMax = Math.min(plan.electionMs, plan.nodeSettings.requestTimeoutMs / 4) / 5;
       return scheduler.setDiskFaults(id, { ...HEALTHY_DISK, syncMs: random.fraction() * syncMsMax });
     }
@@ -181,8 +187,8 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
 }
 
 /**
- * Returns a list of nodes. The first is the leader with the highest term among the healthy and slow nodes. The others are the
- * healthy members of that leader's configuration. Returns undefined if there is no leader.
+ * Returns a list of nodes. The first is the leader with the highest term among the healthy and slow nodes. The others
+ * are the healthy members of that leader's configuration. Returns undefined if there is no leader.
  */
 function findLeaderAndMembers(
   run: RunState,
@@ -205,7 +211,10 @@ function ensureRunning(run: RunState, id: NodeId, delayMs: number): void {
   if (!node.isUp) run.supervisor.startAfter(id, delayMs);
 }
 
-/** An idle cluster may have stopped its timers (quiescence), and would then never elect a leader. A request restarts the timers. */
+/**
+ * An idle cluster may have stopped its timers (quiescence), and would then never elect a leader. A request restarts the
+ * timers.
+ */
 function wakeNodes({ scheduler }: RunState, ids: readonly NodeId[]): void {
   const request = { kind: 'query', query: { kind: 'get', key: 'live' } } as const;
   for (const id of ids) scheduler.schedule(STARTUP_MS_MAX, () => void scheduler.submit(id, request));
@@ -252,14 +261,14 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, ran
     });
   };
   for (let i = 0; i < WRITER_COUNT; i++) startNextWrite();
-  // A leader that sends one entry at a time may take a long time to commit the entries from before the recovery. Committing them
-  // counts as progress.
+  // A leader that sends one entry at a time may take a long time to commit the entries from before the recovery.
+  // Committing them counts as progress.
   const lastOldIndex = Math.max(
     ...healthyIds.concat(slowIds).map((id) => scheduler.node(id).observation?.raft.last.index ?? 0),
   );
   let highestCommit = 0;
-  // While the old entries commit, requests time out and their retries build a backlog of uncommitted entries. Working off that
-  // backlog also counts as progress.
+  // While the old entries commit, requests time out and their retries build a backlog of uncommitted entries. Working
+  // off that backlog also counts as progress.
   let backlogMin = Infinity;
   const isDone = (): boolean => {
     const raft = findLeaderAndMembers(run, healthyIds, slowIds)?.[0]?.observation?.raft;
@@ -272,7 +281,8 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, ran
     if (finishedWrites < WRITE_COUNT) availability.check(scheduler.nowMs);
     return finishedWrites === WRITE_COUNT;
   };
-  // The time since the last acknowledgement is checked only when an event occurs, so the loop needs a separate time limit.
+  // The time since the last acknowledgement is checked only when an event occurs, so the loop needs a separate time
+  // limit.
   const withinMs = WRITE_COUNT * WRITE_GAP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
   if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
   const nodes = healthyIds.map((id) => scheduler.node(id));
@@ -305,7 +315,10 @@ export function healAll(run: RunState): void {
   if (hashes.size > 1) fail('equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
 }
 
-/** Runs until all members have applied the same log, and no membership change or request is pending. Returns the members. */
+/**
+ * Runs until all members have applied the same log, and no membership change or request is pending. Returns the
+ * members.
+ */
 function awaitConvergence(run: RunState, failureMessage: string): readonly ScheduledNode[] {
   const { scheduler, workload, plan } = run;
   const untilMs = scheduler.nowMs + CATCH_UP_MS + 6 * plan.clientTimeoutMs;

@@ -1,7 +1,7 @@
 /**
- * Injects the faults of a run at their planned times, like the nemesis in Jepsen. Each fault has its own random number generator,
- * depends only on the state of the cluster at that moment, and schedules its own end. So any fault can be omitted without
- * changing the random choices of the others.
+ * Injects the faults of a run at their planned times, like the nemesis in Jepsen. Each fault has its own random number
+ * generator, depends only on the state of the cluster at that moment, and schedules its own end. So any fault can be
+ * omitted without changing the random choices of the others.
  */
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
@@ -20,8 +20,8 @@ import { PARTITIONS, type NodePair, generatePartition } from '../engine/network.
 import type { FaultTarget, InjectFault } from './target.ts';
 
 /**
- * Replacing a machine takes two steps. First, the nemesis polls until the old member is removed. Then it requests that the new
- * member be added, and repeats the request if necessary. The intervals are in election timeouts.
+ * Replacing a machine takes two steps. First, the nemesis polls until the old member is removed. Then it requests that
+ * the new member be added, and repeats the request if necessary. The intervals are in election timeouts.
  */
 const REMOVAL_POLL_INTERVAL = 0.5;
 const REMOVAL_POLLS_MAX = 24;
@@ -66,7 +66,8 @@ export class Nemesis {
   }
 
   /**
-   * Stops fault injection. Faults that are scheduled to begin or to end later are cancelled, so the caller must heal the cluster.
+   * Stops fault injection. Faults that are scheduled to begin or to end later are cancelled, so the caller must heal
+   * the cluster.
    */
   stop(): void {
     this.schedule.end();
@@ -80,8 +81,8 @@ export class Nemesis {
   }
 
   /**
-   * Damages the log of a node that has just overwritten conflicting entries. If the damage destroys the record of that truncation
-   * in the write-ahead log, the overwritten entries reappear when the node restarts.
+   * Damages the log of a node that has just overwritten conflicting entries. If the damage destroys the record of that
+   * truncation in the write-ahead log, the overwritten entries reappear when the node restarts.
    */
   #corruptLogSoon(id: NodeId, random: Random): void {
     const { plan, scheduler } = this.#target;
@@ -99,7 +100,10 @@ export class Nemesis {
     });
   }
 
-  /** Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported, too. */
+  /**
+   * Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is
+   * reported, too.
+   */
   #reportRefusals(random: Random, falseChance: number): string {
     const { plan, scheduler } = this.#target;
     for (const peer of scheduler.nodes.filter(({ isUp }) => !isUp || random.chance(falseChance))) {
@@ -178,7 +182,9 @@ export class Nemesis {
     };
   }
 
-  /** Isolates the leader and sends it writes. It cannot commit them, so the next leader will overwrite their entries. */
+  /**
+   * Isolates the leader and sends it writes. It cannot commit them, so the next leader will overwrite their entries.
+   */
   #isolateLeaderWithWrites(random: Random): string | undefined {
     const { plan, scheduler } = this.#target;
     const { leader } = scheduler;
@@ -212,8 +218,9 @@ export class Nemesis {
   }
 
   /**
-   * Partitions or crashes one leader after another, and lets each recover in between. As a result, the logs end in uncommitted
-   * entries from many different terms, and each such entry is on only a few nodes (Figure 8 of the Raft paper).
+   * Partitions or crashes one leader after another, and lets each recover in between. As a result, the logs end in
+   * uncommitted entries from many different terms, and each such entry is on only a few nodes (Figure 8 of the Raft
+   * paper).
    */
   #failSuccessiveLeaders(count: number, random: Random): void {
     const { plan, scheduler } = this.#target;
@@ -307,8 +314,8 @@ export class Nemesis {
   }
 
   /**
-   * Finishes replacing a machine, as an operator would. Waits until all nodes know that the member is removed, deletes its data
-   * directory, and then adds a new machine with the same id.
+   * Finishes replacing a machine, as an operator would. Waits until all nodes know that the member is removed, deletes
+   * its data directory, and then adds a new machine with the same id.
    */
   #awaitRemoval(id: NodeId, random: Random, pollsLeft: number): void {
     const { plan, scheduler, supervisor, onNodeReplaced } = this.#target;
@@ -323,16 +330,16 @@ export class Nemesis {
   }
 
   /**
-   * Whether the removal of a node is committed, and no other node still has it in its configuration. This includes nodes that are
-   * down.
+   * Whether the removal of a node is committed, and no other node still has it in its configuration. This includes
+   * nodes that are down.
    */
   #isRemoved(id: NodeId): boolean {
     const { scheduler } = this.#target;
     const { leader } = scheduler;
     const raft = leader === 0 ? undefined : scheduler.node(leader).observation?.raft;
     if (raft === undefined || raft.configIndex > raft.commit || raft.config.outgoing.length > 0) return false;
-    // Check the leader's configuration separately, because the loop below can miss it. The loop skips the removed node, which may
-    // still be the leader, and it skips new nodes that have no configuration yet.
+    // Check the leader's configuration separately, because the loop below can miss it. The loop skips the removed node,
+    // which may still be the leader, and it skips new nodes that have no configuration yet.
     if (listMembers(raft.config).includes(id)) return false;
     return scheduler.nodes.every(
       ({ id: other, config }) => other === id || config === undefined || !listMembers(config).includes(id),

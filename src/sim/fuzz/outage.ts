@@ -1,6 +1,6 @@
 /**
- * Explains why a damaged cluster has no leader although all other faults have ended. A reason counts only if the observed logs
- * prove that no node can be elected. The proof uses no code of the Raft core.
+ * Explains why a damaged cluster has no leader although all other faults have ended. A reason counts only if the
+ * observed logs prove that no node can be elected. The proof uses no code of the Raft core.
  */
 import type { NodeId } from '../../raft/entry.ts';
 import { isVoter } from '../../raft/membership.ts';
@@ -50,7 +50,9 @@ function canWin({ raft, isAbstaining, previousConfig }: Observation, running: re
   return mayCampaign && isQuorum(config, (voter) => voters.includes(voter));
 }
 
-/** Lists the situations in which a damaged node lacks entries after a turn, so that a report shows that they occurred. */
+/**
+ * Lists the situations in which a damaged node lacks entries after a turn, so that a report shows that they occurred.
+ */
 export function listLossSituations(
   { plan, scheduler, nemesis }: RunState,
   id: NodeId,

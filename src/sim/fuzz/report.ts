@@ -1,6 +1,6 @@
 /**
- * Builds the report of a simulated run, in the same format for all profiles. The fuzzer, the minimizer in shrink.ts and the
- * printed statistics know a run only through this report.
+ * Builds the report of a simulated run, in the same format for all profiles. The fuzzer, the minimizer in shrink.ts and
+ * the printed statistics know a run only through this report.
  */
 
 import { getErrorMessage } from '../../lib/errors.ts';
@@ -14,10 +14,10 @@ import { InvariantViolation } from './violation.ts';
  * - `core` runs only the Raft state machine (the core) of each node, on a model of a disk.
  * - `log` runs the cores with the real write-ahead log.
  * - `full` runs complete nodes.
- * - `membership`, `disk`, `lease` and `damage` run complete nodes, with a focus on membership changes, disk faults, lease reads
- * and log corruption.
- * - `paper-core` (cores) and `paper` (complete nodes) run Raft as in the paper and the lessons, without pre-vote, check-quorum
- * and leader stickiness.
+ * - `membership`, `disk`, `lease` and `damage` run complete nodes, with a focus on membership changes, disk faults, lease
+ *   reads and log corruption.
+ * - `paper-core` (cores) and `paper` (complete nodes) run Raft as in the paper and the lessons, without pre-vote,
+ *   check-quorum and leader stickiness.
  * - `steady` runs complete nodes with their default settings and without failures, and checks that they stay available.
  */
 export const PROFILES = [
@@ -41,12 +41,13 @@ export type NodeProfile = Exclude<ProfileName, CoreProfile>;
 export interface RunOptions {
   readonly seed: number;
   /**
-   * The name of a mutant, which is a variant of the code with one safety rule disabled. Lessons and mutation tests use mutants.
+   * The name of a mutant, which is a variant of the code with one safety rule disabled. Lessons and mutation tests use
+   * mutants.
    */
   readonly mutantName?: string;
   /**
-   * The sequence numbers of the faults to omit. A failing run is shrunk by omitting faults. Each fault has its own random number
-   * generator, so omitting one does not change the others.
+   * The sequence numbers of the faults to omit. A failing run is shrunk by omitting faults. Each fault has its own
+   * random number generator, so omitting one does not change the others.
    */
   readonly omittedFaults?: ReadonlySet<number>;
   /** Called with a line of text for each event. */
@@ -69,21 +70,22 @@ interface RunReport {
   /** The code paths that the run has covered. See {@link PathCoverage}. */
   readonly paths: readonly string[];
   /**
-   * Whether the run proves nothing, because too few operations succeeded, because the linearizability check could not reach a
-   * verdict, or because a run of `steady` met too little adversity.
+   * Whether the run proves nothing, because too few operations succeeded, because the linearizability check could not
+   * reach a verdict, or because a run of `steady` met too little adversity.
    */
   readonly isVacuous: boolean;
 }
 
 /**
- * Records which code paths a run has covered, so that a report shows whether rare paths were tested. A path is identified by the
- * text of an event, without its numbers.
+ * Records which code paths a run has covered, so that a report shows whether rare paths were tested. A path is
+ * identified by the text of an event, without its numbers.
  */
 export class PathCoverage {
   readonly #texts: Set<string> = new Set();
   /**
-   * The hashes of the texts that were already recorded. Most texts are repeats, and a hash detects them cheaply. It ignores
-   * digits, spaces and the letter `n`, so that texts that differ only in numbers and node names have the same hash.
+   * The hashes of the texts that were already recorded. Most texts are repeats, and a hash detects them cheaply. It
+   * ignores digits, spaces and the letter `n`, so that texts that differ only in numbers and node names have the same
+   * hash.
    */
   readonly #hashes: Set<number> = new Set();
 

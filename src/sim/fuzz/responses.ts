@@ -1,6 +1,7 @@
 /**
- * Checks the responses to clients. Each request gets at most one response, and each error has a known code. No two writes are
- * acknowledged with the same log index. If a client retries a command in a session, it gets the same response as before.
+ * Checks the responses to clients. Each request gets at most one response, and each error has a known code. No two
+ * writes are acknowledged with the same log index. If a client retries a command in a session, it gets the same
+ * response as before.
  */
 import { isErrorCode } from '../../lib/errors.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -9,7 +10,9 @@ import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { LogIndex } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 
-/** Maps each kind of request to the kind of its successful response. `operation` stands for a write that changes keys. */
+/**
+ * Maps each kind of request to the kind of its successful response. `operation` stands for a write that changes keys.
+ */
 const RESPONSE_KINDS: Readonly<Record<Request['kind'] | 'operation', Reply['kind']>> = {
   operation: 'done',
   /** Any other write opens a session. */
@@ -24,7 +27,10 @@ const RESPONSE_KINDS: Readonly<Record<Request['kind'] | 'operation', Reply['kind
 
 export class ResponseChecker {
   readonly #requests: Map<number, Request> = new Map();
-  /** The serialized responses, by session id and then by sequence number. Each is kept until the client has acknowledged it. */
+  /**
+   * The serialized responses, by session id and then by sequence number. Each is kept until the client has acknowledged
+   * it.
+   */
   readonly #responsesBySession: Map<number, Map<number, string>> = new Map();
   /** Maps each log index to a description of the write that was acknowledged with that index. */
   readonly #writesByIndex: Map<LogIndex, string> = new Map();

@@ -1,5 +1,6 @@
 /**
- * The state that the phases of a simulated run share. `Simulation` in simulation.ts implements it, and runs the phases in order.
+ * The state that the phases of a simulated run share. `Simulation` in simulation.ts implements it, and runs the phases
+ * in order.
  */
 import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
@@ -26,8 +27,8 @@ export interface RunState {
   /** Makes the clients send requests only to these nodes, and stops them from beginning new operations. */
   restrictClientsTo(nodes: readonly NodeId[]): void;
   /**
-   * Lets the clients send the requests that are due, and schedules the next call. Call this whenever a client may have work to
-   * do.
+   * Lets the clients send the requests that are due, and schedules the next call. Call this whenever a client may have
+   * work to do.
    */
   driveClients(): void;
 }

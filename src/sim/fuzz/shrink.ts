@@ -1,7 +1,7 @@
 /**
- * Shrinks a failing run by omitting faults as long as the same invariant is violated. The algorithm is ddmin (Zeller and
- * Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Each fault has its own random number generator, so
- * omitting one does not change the others.
+ * Shrinks a failing run by omitting faults as long as the same invariant is violated. The algorithm is ddmin (Zeller
+ * and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Each fault has its own random number
+ * generator, so omitting one does not change the others.
  */
 import type { RunFailure, RunOptions, RunResult } from './report.ts';
 

@@ -1,8 +1,8 @@
 /**
- * Runs one seed with complete nodes, including storage and the key-value store. First, clients send requests while faults are
- * injected. Next, a majority is healed, and must elect a leader and serve requests. Finally, all nodes are healed, and must
- * converge. Invariants are checked after every turn (one iteration of a node's event loop), and the clients' history is checked
- * for linearizability at the end.
+ * Runs one seed with complete nodes, including storage and the key-value store. First, clients send requests while
+ * faults are injected. Next, a majority is healed, and must elect a leader and serve requests. Finally, all nodes are
+ * healed, and must converge. Invariants are checked after every turn (one iteration of a node's event loop), and the
+ * clients' history is checked for linearizability at the end.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -66,8 +66,8 @@ export class Simulation implements RunState, SchedulerObserver {
   #mayBeginOperations = true;
   readonly uncheckedNodes: Set<NodeId> = new Set();
   /**
-   * Whether a fault has made a disk lose durable data. After that, a `logLoss` event is expected and does not count as a
-   * violation.
+   * Whether a fault has made a disk lose durable data. After that, a `logLoss` event is expected and does not count as
+   * a violation.
    */
   #hasLostData = false;
   #nextClientTickMs = Infinity;

@@ -1,6 +1,7 @@
 /**
- * The profile `steady` checks that a cluster stays available while nothing fails. Its nodes have the settings of `oxide-kv node`,
- * and meet only ordinary adversity. No new term may begin, no renewed lock or lease may be lost, and no small write may wait long.
+ * The profile `steady` checks that a cluster stays available while nothing fails. Its nodes have the settings of
+ * `oxide-kv node`, and meet only ordinary adversity. No new term may begin, no renewed lock or lease may be lost, and
+ * no small write may wait long.
  */
 import {
   type Operation,
@@ -29,7 +30,9 @@ const OBSERVED_KINDS_MIN = 3;
 
 const SYNC_MS_MAX = 300;
 const PAUSE_MS_MAX = 500;
-/** A pause is so short that it delays a message and its reply by at most this long, together with one sync at each end. */
+/**
+ * A pause is so short that it delays a message and its reply by at most this long, together with one sync at each end.
+ */
 const ROUND_TRIP_MS_MAX = 800;
 /** A small write may take six round trips. README.md lists them. */
 const WRITE_MS_MAX = 6 * ROUND_TRIP_MS_MAX;
@@ -128,7 +131,10 @@ export class SteadyRun {
     });
   }
 
-  /** Holds a lock as client/lock.ts does, which gives it up two thirds of its time to live after it sent the last renewal. */
+  /**
+   * Holds a lock as client/lock.ts does, which gives it up two thirds of its time to live after it sent the last
+   * renewal.
+   */
   #holdLock(id: NodeId): void {
     const { scheduler } = this.#run;
     let token = 0;

@@ -14,7 +14,10 @@ export class Supervisor {
   readonly #scheduledNodes: Set<NodeId> = new Set();
   /** Nodes that will never be started again. */
   readonly abandonedNodes: Set<NodeId> = new Set();
-  /** The number of calls of {@link pauseRestarts}. A scheduled start is cancelled if this number has changed in the meantime. */
+  /**
+   * The number of calls of {@link pauseRestarts}. A scheduled start is cancelled if this number has changed in the
+   * meantime.
+   */
   #pauseCount = 0;
   #areRestartsPaused = false;
 

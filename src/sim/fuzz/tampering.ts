@@ -3,11 +3,11 @@
  * predictable:
  *
  * - An old copy of a data directory is restored. The peers must reject that node.
- * - A log loses its last entries. The leader must replicate them again without a new election, so that the cluster can survive
- * another failure.
+ * - A log loses its last entries. The leader must replicate them again without a new election, so that the cluster can
+ *   survive another failure.
  *
- * This file also checks that the current leader repairs a follower's corrupt log. Runs with random faults cannot check that,
- * because a later election would repair the log even if the current leader failed to.
+ * This file also checks that the current leader repairs a follower's corrupt log. Runs with random faults cannot check
+ * that, because a later election would repair the log even if the current leader failed to.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
@@ -36,8 +36,8 @@ export function checkTampering(run: RunState): void {
 }
 
 /**
- * Deposes the leader, waits until the new leader has overwritten the old leader's uncommitted entries, and then damages the old
- * leader's log. Throws if an invariant is violated.
+ * Deposes the leader, waits until the new leader has overwritten the old leader's uncommitted entries, and then damages
+ * the old leader's log. Throws if an invariant is violated.
  */
 export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
@@ -66,8 +66,8 @@ export function corruptDeposedLeader(run: RunState): void {
     nemesis.diskFaults.injectors.corruptLog(id, new Random(`${plan.nodeSettings.seed}/tampering`)) ?? 'no corruption',
   );
   scheduler.start(id);
-  // The node does not know how many entries it has lost, so it abstains from elections until the next term. It must still catch
-  // up with the leader.
+  // The node does not know how many entries it has lost, so it abstains from elections until the next term. It must
+  // still catch up with the leader.
   const { commit } = observeLeader(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
   if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp)) {

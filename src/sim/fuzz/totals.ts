@@ -2,8 +2,8 @@
 import type { RunFailure, RunResult } from './report.ts';
 
 /**
- * `ok`, `failed` and `unknown` count client operations by outcome. `vacuous` counts the seeds whose run made too little progress
- * to test anything. `rerunSeedCount` counts the seeds that were run twice to check determinism.
+ * `ok`, `failed` and `unknown` count client operations by outcome. `vacuous` counts the seeds whose run made too little
+ * progress to test anything. `rerunSeedCount` counts the seeds that were run twice to check determinism.
  */
 const COUNTER_NAMES = [
   'seeds',

@@ -1,6 +1,6 @@
 /**
- * A simulated client. It sends one operation at a time, retries the operation when that is safe, and records the outcome:
- * succeeded, definitely failed, or unknown.
+ * A simulated client. It sends one operation at a time, retries the operation when that is safe, and records the
+ * outcome: succeeded, definitely failed, or unknown.
  */
 import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { CommandSession } from '../../kv/command.ts';
@@ -38,7 +38,9 @@ export interface ClientContext {
   readonly send: SendRequest;
   /** Returns a unique timestamp for the history. */
   nextTimestamp(): bigint;
-  /** Returns an unused process id. As in Jepsen, a process is a client in the history, with at most one open operation. */
+  /**
+   * Returns an unused process id. As in Jepsen, a process is a client in the history, with at most one open operation.
+   */
   nextProcessId(): number;
   /** Returns a value that was never written. */
   nextValue(): string;
@@ -110,7 +112,10 @@ export class WorkloadClient {
     else this.#handleResponse(pendingOperation, 'lost');
   }
 
-  /** Begins a final read, which checks a key at the end of a run and is retried until it succeeds. The client must be idle. */
+  /**
+   * Begins a final read, which checks a key at the end of a run and is retried until it succeeds. The client must be
+   * idle.
+   */
   beginFinalRead(key: string): void {
     this.#beginOperation({ kind: 'get', key, value: undefined }, true);
     this.deadlineMs = this.#context.nowMs;
@@ -297,8 +302,8 @@ export class WorkloadClient {
       const end = outcome === 'fail' ? this.#context.nextTimestamp() : undefined;
       this.#context.record({ process: this.#processId, action, start, end, outcome });
     }
-    // The operation may still take effect. A process in the history has at most one open operation, so the client continues under
-    // a new process id.
+    // The operation may still take effect. A process in the history has at most one open operation, so the client
+    // continues under a new process id.
     if (mayHaveApplied) this.#processId = this.#context.nextProcessId();
     this.#pauseBeforeNextOperation();
   }

@@ -1,6 +1,6 @@
 /**
- * The simulated clients of a run. They all use the same few keys, so that their operations conflict. The workload does not depend
- * on the scheduler, because it sends requests through the `send` option.
+ * The simulated clients of a run. They all use the same few keys, so that their operations conflict. The workload does
+ * not depend on the scheduler, because it sends requests through the `send` option.
  */
 import { checkHistory } from '../linearizability/check.ts';
 import { HistoryClock, type Operation } from '../linearizability/history.ts';
@@ -80,7 +80,10 @@ export class Workload implements ClientContext {
     this.#keysLeftToRead ??= this.keys.toReversed();
   }
 
-  /** Checks that the history is linearizable, and throws if it is not. Returns false if the check takes too long to decide. */
+  /**
+   * Checks that the history is linearizable, and throws if it is not. Returns false if the check takes too long to
+   * decide.
+   */
   checkLinearizable(): boolean {
     const verdict = checkHistory(this.history);
     if (verdict.kind !== 'violation') return verdict.kind === 'linearizable';

@@ -3,18 +3,18 @@ import type { RemoteClient } from '../../client/connect.ts';
 
 export interface SimulateOptions {
   /**
-   * The number of runs, regardless of how long they take. By default, there are enough runs to try all fault points, and more if
-   * time remains. A fault point is a place where a process waits.
+   * The number of runs, regardless of how long they take. By default, there are enough runs to try all fault points,
+   * and more if time remains. A fault point is a place where a process waits.
    *
-   * The first runs have no faults. Each of the following runs pauses a process, kills it or drops its response at one fault
-   * point. Then come runs with one failed write, and runs with one long pause. The remaining runs have several random
-   * faults, which are generated from the run's seed.
+   * The first runs have no faults. Each of the following runs pauses a process, kills it or drops its response at one
+   * fault point. Then come runs with one failed write, and runs with one long pause. The remaining runs have several
+   * random faults, which are generated from the run's seed.
    */
   readonly seeds?: number;
   /**
-   * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some fault points have not been tried shortly
-   * before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is 5000, as in test runners.
-   * If only failed writes and long pauses are left, it passes with a warning.
+   * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some fault points have not been
+   * tried shortly before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is
+   * 5000, as in test runners. If only failed writes and long pauses are left, it passes with a warning.
    */
   readonly timeoutMs?: number;
   /** The number of nodes in the store, from 1 to 9. The default is 3. */
@@ -27,8 +27,8 @@ export interface SimulateOptions {
    */
   readonly writeFailures?: boolean;
   /**
-   * How many virtual milliseconds the test body may wait without progress before the run fails. The default is 600,000 (ten
-   * minutes).
+   * How many virtual milliseconds the test body may wait without progress before the run fails. The default is 600,000
+   * (ten minutes).
    */
   readonly hangTimeoutMs?: number;
   /** Aborts the simulation. Pass the test runner's timeout signal: `({ signal }) => simulate({ signal }, …)`. */
@@ -69,8 +69,8 @@ export interface ProcessContext {
 
 export interface SpawnOptions {
   /**
-   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as it would restart a server.
-   * Automatic fault injection kills only processes that have this option. The default is false.
+   * Whether a supervisor restarts the process after it is killed or calls `process.exit()`, as it would restart a
+   * server. Automatic fault injection kills only processes that have this option. The default is false.
    */
   readonly restarts?: boolean;
 }
@@ -87,20 +87,23 @@ export interface SimulatedNode extends FaultControls {
   readonly isLeader: boolean;
 }
 
-/** The argument of the test body, which is the function passed to `simulate()`. No faults are injected into the body itself. */
+/**
+ * The argument of the test body, which is the function passed to `simulate()`. No faults are injected into the body
+ * itself.
+ */
 export interface Simulation extends ProcessContext {
   /**
-   * Starts a process with its own timers, clock and random numbers. The run fails if the process throws. It also fails if a
-   * process without the `restarts` option calls `process.exit()` with a code other than 0. Processes share all global state of
-   * the program.
+   * Starts a process with its own timers, clock and random numbers. The run fails if the process throws. It also fails
+   * if a process without the `restarts` option calls `process.exit()` with a code other than 0. Processes share all
+   * global state of the program.
    *
    * @throws OxideError `bad_request` if the name is `test` or is already in use
    */
   readonly spawn: (name: string, run: (context: ProcessContext) => unknown, options?: SpawnOptions) => SimulatedProcess;
   /**
-   * Wraps an object, such as a fake database, as an external service. Its methods run to completion even if the caller is killed.
-   * Their asynchronous results behave like the store's responses: they are delayed while the caller is paused, and never reach a
-   * killed caller. A function among the arguments runs as the caller, and dies with it.
+   * Wraps an object, such as a fake database, as an external service. Its methods run to completion even if the caller
+   * is killed. Their asynchronous results behave like the store's responses: they are delayed while the caller is
+   * paused, and never reach a killed caller. A function among the arguments runs as the caller, and dies with it.
    */
   readonly service: <T extends object>(object: T) => T;
   /** Ends all faults and injects no more. Resolves when the store responds again. */

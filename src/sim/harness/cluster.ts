@@ -1,6 +1,6 @@
 /**
- * A simulated cluster for ordinary tests. Its virtual clock advances only when `advance()` is called or while a client waits for
- * a response.
+ * A simulated cluster for ordinary tests. Its virtual clock advances only when `advance()` is called or while a client
+ * waits for a response.
  */
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../../cluster/api.ts';
@@ -24,18 +24,18 @@ export interface SimulatedCluster extends ClusterHandle {
 }
 
 /**
- * A deterministic in-memory cluster with the methods of `ClusterHandle`. Its virtual clock advances only when `advance()` is
- * called, and by a few milliseconds while a client waits for a response.
+ * A deterministic in-memory cluster with the methods of `ClusterHandle`. Its virtual clock advances only when
+ * `advance()` is called, and by a few milliseconds while a client waits for a response.
  *
  * @example
- * import { SimulatedCluster } from 'oxide-kv/simulate';
+ *   import { SimulatedCluster } from 'oxide-kv/simulate';
  *
- * const cluster = await SimulatedCluster.start({ seed: 7 });
- * const client = cluster.client();
- * await client.set('session', 'ada', { ttlMs: 60_000 });
- * await cluster.advance(120_000);
- * console.log(await client.get('session')); // undefined
- * await cluster.stop();
+ *   const cluster = await SimulatedCluster.start({ seed: 7 });
+ *   const client = cluster.client();
+ *   await client.set('session', 'ada', { ttlMs: 60_000 });
+ *   await cluster.advance(120_000);
+ *   console.log(await client.get('session')); // undefined
+ *   await cluster.stop();
  */
 export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promise<SimulatedCluster> } = {
   async start(options = {}) {

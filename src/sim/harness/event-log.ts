@@ -51,7 +51,8 @@ export class EventLog {
   }
 
   /**
-   * Hashes the entries that were added since the last call. Hashing is done on demand, because it takes a tenth of a run's time.
+   * Hashes the entries that were added since the last call. Hashing is done on demand, because it takes a tenth of a
+   * run's time.
    */
   #addToHashes(): void {
     for (const { atMs, source, event } of this.#entries.slice(this.#hashedCount)) {
@@ -182,7 +183,10 @@ function formatQuery(query: Query): string {
   }
 }
 
-/** Describes a write. Lock operations are recognized as transactions that compare the `createRevision` of the lock's key. */
+/**
+ * Describes a write. Lock operations are recognized as transactions that compare the `createRevision` of the lock's
+ * key.
+ */
 function formatOperation(operation: Operation): string {
   if (operation.kind === 'put' && !operation.ignoreValue) {
     const { key, value, onlyIf } = operation;

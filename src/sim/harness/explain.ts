@@ -8,11 +8,17 @@ import { isUserFrame } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
 interface RerunContext {
-  /** Repeats the run. If `faultNames` is given, only those faults are injected. See `RunOptions` for `shouldRecordEvents`. */
+  /**
+   * Repeats the run. If `faultNames` is given, only those faults are injected. See `RunOptions` for
+   * `shouldRecordEvents`.
+   */
   readonly rerun: (faultNames?: ReadonlySet<string>, shouldRecordEvents?: boolean) => Promise<RunResult>;
   /** The real resources that the run used, with the source lines that opened them (see `RealResources`). */
   readonly resourceLocations: ReadonlySet<string>;
-  /** Whether the run has exactly one fault. Such a run is known to pass without the fault, so there is nothing to minimize. */
+  /**
+   * Whether the run has exactly one fault. Such a run is known to pass without the fault, so there is nothing to
+   * minimize.
+   */
   readonly hasSingleFault: boolean;
 }
 
@@ -55,9 +61,9 @@ ${offerReplay(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encode
 }
 
 /**
- * Minimizes the faults by delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). It
- * tries to remove all faults, then halves, and finally single faults, and keeps each removal after which the run still fails with
- * the same error. There is no time limit, so every machine produces the same report.
+ * Minimizes the faults by delta debugging (Zeller and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input",
+ * 2002). It tries to remove all faults, then halves, and finally single faults, and keeps each removal after which the
+ * run still fails with the same error. There is no time limit, so every machine produces the same report.
  */
 async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']): Promise<ReadonlySet<string>> {
   let neededFaults = [...failedRun.injectedFaults.keys()];
@@ -79,8 +85,8 @@ async function minimizeFaults(failedRun: RunResult, rerun: RerunContext['rerun']
 }
 
 /**
- * Identifies an error by the source line that threw it. The message is only a fallback, because numbers in it may differ between
- * runs.
+ * Identifies an error by the source line that threw it. The message is only a fallback, because numbers in it may
+ * differ between runs.
  */
 function findErrorOrigin(error: unknown): string {
   const lines = types.isNativeError(error) ? (error.stack ?? '').split('\n') : [];
@@ -137,8 +143,8 @@ function makeReplayFolder(): string {
 }
 
 /**
- * Appends text to an error's message. The error is changed in place, so that a test runner still shows the error's source line
- * and assertion diff.
+ * Appends text to an error's message. The error is changed in place, so that a test runner still shows the error's
+ * source line and assertion diff.
  */
 function appendToError(error: unknown, text: string): unknown {
   if (!types.isNativeError(error)) return new Error(`${getErrorMessage(error)}\n\n${text}`, { cause: error });

@@ -55,9 +55,9 @@ export class FailureTrace {
 }
 
 /**
- * Sorts requests into the order in which the store executed them, because responses can arrive out of order. If a request is
- * moved before another line, it is shown with that line's time, which is the latest time at which the request can have been
- * executed.
+ * Sorts requests into the order in which the store executed them, because responses can arrive out of order. If a
+ * request is moved before another line, it is shown with that line's time, which is the latest time at which the
+ * request can have been executed.
  */
 function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
   const lines: Line[] = [];
@@ -92,8 +92,9 @@ function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
 }
 
 /**
- * Returns the position of a request in the store's history. A write has the revision that it created. A read has the revision
- * that it saw plus 0.5, so that it sorts between two writes. Returns undefined if the response has no revision.
+ * Returns the position of a request in the store's history. A write has the revision that it created. A read has the
+ * revision that it saw plus 0.5, so that it sorts between two writes. Returns undefined if the response has no
+ * revision.
  */
 export function getStoreOrder(request: Request, reply: Reply): number | undefined {
   if (reply.kind !== 'read' && reply.kind !== 'done') return undefined;

@@ -7,8 +7,8 @@ import type { IdGenerator } from './ids.ts';
 /** The environment of a simulated process. */
 export interface ProcessEnvironment {
   /**
-   * Generates the random numbers that affect what a program does, such as the jitter of a retry. They are the same in every run
-   * of a seed.
+   * Generates the random numbers that affect what a program does, such as the jitter of a retry. They are the same in
+   * every run of a seed.
    */
   readonly random: Random;
   /** Generates random ids, which differ from run to run. */
@@ -28,7 +28,9 @@ export interface ProcessEnvironment {
   exit(code: number): never;
 }
 
-/** Replaces a Node.js function in a simulated process. `real` is the original function, bound to the receiver `self`. */
+/**
+ * Replaces a Node.js function in a simulated process. `real` is the original function, bound to the receiver `self`.
+ */
 export type Fake = (
   env: ProcessEnvironment,
   args: readonly unknown[],
@@ -38,8 +40,8 @@ export type Fake = (
 export type Fakes = Readonly<Record<string, Fake>>;
 
 /**
- * Random data is assumed to be an id, and comes from `ProcessEnvironment.ids`, if it has at least `ID_LENGTH_MIN` array elements
- * and `ID_BYTES_MIN` bytes. Shorter data comes from `ProcessEnvironment.random`.
+ * Random data is assumed to be an id, and comes from `ProcessEnvironment.ids`, if it has at least `ID_LENGTH_MIN` array
+ * elements and `ID_BYTES_MIN` bytes. Shorter data comes from `ProcessEnvironment.random`.
  */
 const ID_LENGTH_MIN = 3;
 const ID_BYTES_MIN = 4;

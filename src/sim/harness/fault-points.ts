@@ -1,7 +1,7 @@
 /**
- * Finds the fault points in a run without faults. A step is a fault point if the process does
- * something there for the first time: it resumes at a new place in the code, continues to a new place, or gets the response to a
- * new pair of consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
+ * Finds the fault points in a run without faults. A step is a fault point if the process does something there for the
+ * first time: it resumes at a new place in the code, continues to a new place, or gets the response to a new pair of
+ * consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
  */
 import type { Request } from '../../net/protocol.ts';
 import { TIMER_LABEL, formatRequest, isProgramWrite } from './event-log.ts';
@@ -60,8 +60,9 @@ export class FaultPoints {
 
   /** Records that the running code sets a timer, or calls a service or a client. Returns the place of that code. */
   recordCall(isRequest = false): string {
-    // A place consists of all callers, including those that await it. Repeated frames are ignored because of recursion. The
-    // frames of Node.js, and those below `SimProcess`, are ignored because they depend on how the event loop reached the code.
+    // A place consists of all callers, including those that await it. Repeated frames are ignored because of recursion.
+    // The frames of Node.js, and those below `SimProcess`, are ignored because they depend on how the event loop
+    // reached the code.
     const [frames = ''] = captureStack(false).split('#runAndReportErrors');
     const place = [...new Set(frames.match(/(?<=[( ])(?!node:)[^( ]+:\d+:\d+/g))].join(' ');
     if (isRequest) this.lastRequestPlace = place;

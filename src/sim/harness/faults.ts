@@ -1,10 +1,10 @@
 /**
- * Injects the faults of a run. A process fault begins at a step of the process, that is, when its code resumes after a timer or a
- * response. Because faults are chosen by step and not by time, the short gap between a read and a write is hit as often as a long
- * sleep.
+ * Injects the faults of a run. A process fault begins at a step of the process, that is, when its code resumes after a
+ * timer or a response. Because faults are chosen by step and not by time, the short gap between a read and a write is
+ * hit as often as a long sleep.
  *
- * Each fault ends by itself and has its own random number generator, so omitting one fault does not change the others. At most
- * one node has a fault at a time, so that correct code can always make progress.
+ * Each fault ends by itself and has its own random number generator, so omitting one fault does not change the others.
+ * At most one node has a fault at a time, so that correct code can always make progress.
  */
 import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
@@ -16,13 +16,14 @@ import type { FaultTarget } from './target.ts';
 import { WRITE_FAILURE_CODES, type WriteFailureCode } from './write-failures.ts';
 
 /**
- * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one that ends it.
+ * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one
+ * that ends it.
  */
 const FAULTS = {
   freeze: { text: 'is paused', endMethod: 'thaw', durationMsMax: 40_000 },
   crash: { text: 'is killed and stays down', endMethod: 'restart', durationMsMax: 10_000 },
-  // A process is isolated for less than its client's timeout, so that enough time remains for an election before a request times
-  // out.
+  // A process is isolated for less than its client's timeout, so that enough time remains for an election before a
+  // request times out.
   isolate: { text: 'is cut off', endMethod: 'rejoin', durationMsMax: 5000 },
   skew: { text: 'has a wrong clock', endMethod: 'resetClock', durationMsMax: 40_000 },
 } as const;
@@ -41,8 +42,8 @@ export interface SingleFault {
   /** If true, the code of the step still runs, but the fault begins before its requests have left the process. */
   readonly isLate?: boolean;
   /**
-   * Shorter durations to try if the test ends before the fault does, longest first. There is one duration for each lock with a
-   * shorter TTL. The last duration outlasts no lock.
+   * Shorter durations to try if the test ends before the fault does, longest first. There is one duration for each lock
+   * with a shorter TTL. The last duration outlasts no lock.
    */
   readonly fallbackDurationsMs: readonly number[];
 }
@@ -63,8 +64,8 @@ export interface LongPause extends Pick<SingleFault, 'processName' | 'step' | 'p
 }
 
 /**
- * A run has no faults, one fault, or random faults generated from its seed. If `faultNames` is set, only the random faults with
- * those names are injected.
+ * A run has no faults, one fault, or random faults generated from its seed. If `faultNames` is set, only the random
+ * faults with those names are injected.
  */
 export type FaultPlan =
   | { readonly kind: 'none' }
@@ -74,7 +75,8 @@ export type FaultPlan =
   | { readonly kind: 'random'; readonly seed: number; readonly faultNames: ReadonlySet<string> | undefined };
 
 /**
- * Returns whether faults are also injected into the store's nodes. This is the case in about half of the runs with random faults.
+ * Returns whether faults are also injected into the store's nodes. This is the case in about half of the runs with
+ * random faults.
  */
 export function hasNodeFaults(plan: FaultPlan): boolean {
   return plan.kind === 'random' && new Random(`${plan.seed}/faults/nodes`).chance(0.5);
@@ -114,8 +116,8 @@ export class FaultInjector {
   readonly #locks: LockTracker;
   readonly #log: (text: string) => void;
   /**
-   * The kinds of faults in this run. Using a random subset finds bugs that the other kinds would hide (Groce et al., "Swarm
-   * testing", 2012).
+   * The kinds of faults in this run. Using a random subset finds bugs that the other kinds would hide (Groce et al.,
+   * "Swarm testing", 2012).
    */
   readonly #kinds: readonly FaultKind[];
   readonly #plannedFaults: Map<SupervisedProcess, PlannedFault> = new Map();
@@ -281,8 +283,8 @@ export class FaultInjector {
 }
 
 /**
- * A fault lasts this much longer than the TTLs of the locks that its process holds. If the process holds no known lock, a single
- * fault still lasts this long, because the process may hold a short-lived lock in another service.
+ * A fault lasts this much longer than the TTLs of the locks that its process holds. If the process holds no known lock,
+ * a single fault still lasts this long, because the process may hold a short-lived lock in another service.
  */
 const LOCK_EXPIRY_MARGIN_MS = 2000;
 

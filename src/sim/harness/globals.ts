@@ -1,6 +1,7 @@
 /**
- * Replaces the clocks, timers, random numbers, console and `process` functions of Node.js. Each replacement checks who is
- * calling: code of a simulated process gets the fake, and all other code, such as the test runner, gets the original function.
+ * Replaces the clocks, timers, random numbers, console and `process` functions of Node.js. Each replacement checks who
+ * is calling: code of a simulated process gets the fake, and all other code, such as the test runner, gets the original
+ * function.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import nodeCrypto from 'node:crypto';
@@ -50,8 +51,8 @@ function replaceValue(owner: object, name: string, value: object): void {
 function replaceFunction(owner: object, name: string, implementation: Fake): void {
   const real: unknown = Reflect.get(owner, name);
   if (typeof real !== 'function' || installedFakes.has(real)) return;
-  // A non-configurable function cannot be replaced. That does no harm, because Node.js implements such a function by calling
-  // another one that is replaced.
+  // A non-configurable function cannot be replaced. That does no harm, because Node.js implements such a function by
+  // calling another one that is replaced.
   if (Object.getOwnPropertyDescriptor(owner, name)?.configurable === false) return;
   const fake = function (this: unknown, ...args: unknown[]): unknown {
     const env = CURRENT_ENV.getStore();
@@ -81,7 +82,9 @@ function replaceClearFunctions(owner: object): void {
   }
 }
 
-/** Returns the arguments for the real `Date`. A simulated caller that passes none gets the time of its own wall clock. */
+/**
+ * Returns the arguments for the real `Date`. A simulated caller that passes none gets the time of its own wall clock.
+ */
 function resolveDateArguments(args: readonly unknown[]): readonly unknown[] {
   const env = args.length === 0 ? CURRENT_ENV.getStore() : undefined;
   return env === undefined ? args : [env.wallMs()];
@@ -131,7 +134,8 @@ function replaceDateTimeFormat({ prototype }: typeof Intl.DateTimeFormat): void 
 }
 
 /**
- * Gives HTTP responses a `Date` header in virtual time. Node.js would otherwise use an internal clock that cannot be replaced.
+ * Gives HTTP responses a `Date` header in virtual time. Node.js would otherwise use an internal clock that cannot be
+ * replaced.
  */
 const writeHead: Fake = (env, args, real, response) => {
   if (response instanceof Object && Reflect.get(response, 'sendDate') === true) {
@@ -151,8 +155,8 @@ function findVitestTimers(): unknown {
 }
 
 function replaceEverything(realm: object): void {
-  // The mock timers of a test runner are set aside. Otherwise `syncBuiltinESMExports()` would copy them into the named imports,
-  // where they would stay after the runner has reset them.
+  // The mock timers of a test runner are set aside. Otherwise `syncBuiltinESMExports()` would copy them into the named
+  // imports, where they would stay after the runner has reset them.
   for (const imports of [timerImports, promiseTimerImports]) {
     for (const [name, value] of Object.entries(imports)) {
       if (typeof value === 'function') replaceValue(Reflect.get(imports, 'default'), name, value);
@@ -212,8 +216,8 @@ function replaceProcess(process: object, warnings: Set<string>): void {
   replaceFunction(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
     if (!UNCAUGHT_EVENTS.has(event)) return real(...args);
-    // A rejection that a promise library reports is only printed. An unhandled rejection of a native promise fails the run,
-    // because it would end a real process.
+    // A rejection that a promise library reports is only printed. An unhandled rejection of a native promise fails the
+    // run, because it would end a real process.
     if (event === 'unhandledRejection' && !types.isPromise(promise)) env.print(`Unhandled: ${getErrorMessage(error)}`);
     else env.fail(error);
     return true;
@@ -221,7 +225,8 @@ function replaceProcess(process: object, warnings: Set<string>): void {
 }
 
 /**
- * Installs all replacements. Returns a cleanup function, which restores the originals once no other simulation needs the fakes.
+ * Installs all replacements. Returns a cleanup function, which restores the originals once no other simulation needs
+ * the fakes.
  *
  * @param realm the global object of the user's code: some test runners create one for each file
  */

@@ -1,6 +1,6 @@
 /**
- * A cluster that the processes of `simulate()` connect to. A run has one cluster, or several if the program under test uses
- * shards. All clusters and processes of a run share one virtual time.
+ * A cluster that the processes of `simulate()` connect to. A run has one cluster, or several if the program under test
+ * uses shards. All clusters and processes of a run share one virtual time.
  */
 import { at } from '../../lib/assert.ts';
 import { VERSION } from '../../lib/version.ts';
@@ -15,13 +15,13 @@ import { VirtualTime } from '../time-travel/virtual-time.ts';
 import { deriveRunSeed } from '../time-travel/run-settings.ts';
 
 /**
- * Idle nodes quiesce at once, because simulating their heartbeats would take up most of a run, and the program under test cannot
- * observe heartbeats.
+ * Idle nodes quiesce at once, because simulating their heartbeats would take up most of a run, and the program under
+ * test cannot observe heartbeats.
  */
 const QUIESCE_AFTER_MS = 1;
 /**
- * Processes start when the cluster has had a leader for a while, as in production. A newly elected leader would be atypical,
- * because it appends lease time checkpoints to the log more often.
+ * Processes start when the cluster has had a leader for a while, as in production. A newly elected leader would be
+ * atypical, because it appends lease time checkpoints to the log more often.
  */
 const WARM_UP_MS = 5000;
 /** A duration that is shorter than the time between any two events. */
@@ -32,16 +32,21 @@ export class HarnessCluster {
   readonly time: VirtualTime;
   readonly clients: VirtualClients;
   readonly nodes: readonly HarnessNode[];
-  /** Whether the program under test has accessed the list of nodes, so that its behaviour may depend on the number of nodes. */
+  /**
+   * Whether the program under test has accessed the list of nodes, so that its behaviour may depend on the number of
+   * nodes.
+   */
   mayDependOnNodeCount = false;
   readonly seed: number;
   readonly #run: VirtualRun;
   readonly #startingNodes: Set<number> = new Set();
-  /** All clusters of the run, including this one. The first cluster's scheduler advances virtual time for all of them. */
+  /**
+   * All clusters of the run, including this one. The first cluster's scheduler advances virtual time for all of them.
+   */
   readonly clusters: HarnessCluster[];
   /**
-   * The time of this cluster's next event. An alarm in the first cluster's scheduler runs that event. The first cluster itself
-   * does not use this field.
+   * The time of this cluster's next event. An alarm in the first cluster's scheduler runs that event. The first cluster
+   * itself does not use this field.
    */
   #nextEventMs = Infinity;
 

@@ -1,19 +1,21 @@
 /** Random ids of simulated processes, and a comparison of runs that ignores them. */
 import { Random } from '../../lib/random.ts';
 
-/** A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed. */
+/**
+ * A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed.
+ */
 export type IdMask = Uint8Array;
 
 /**
- * The run counter starts at a random value, because an earlier test process may have left files that are named after the ids that
- * it generated.
+ * The run counter starts at a random value, because an earlier test process may have left files that are named after
+ * the ids that it generated.
  */
 let runNumber = Math.floor(Math.random() * 4096 ** 4);
 
 /**
- * Creates the mask for a new run. The run's number is split into four 12-bit digits, least significant first, and each digit goes
- * into the low bits of a 4-byte word. Even a short id, or the prefix of a long one, therefore differs between runs. The high bits
- * still come from the seed alone, so ids sort in the same order in every run.
+ * Creates the mask for a new run. The run's number is split into four 12-bit digits, least significant first, and each
+ * digit goes into the low bits of a 4-byte word. Even a short id, or the prefix of a long one, therefore differs
+ * between runs. The high bits still come from the seed alone, so ids sort in the same order in every run.
  */
 export function createIdMask(): IdMask {
   runNumber = (runNumber + 1) % 4096 ** 4;
@@ -23,8 +25,8 @@ export function createIdMask(): IdMask {
 }
 
 /**
- * Generates the random ids of a process. It has its own random number generator, so that a library that generates ids in advance
- * does not change the process's other random numbers.
+ * Generates the random ids of a process. It has its own random number generator, so that a library that generates ids
+ * in advance does not change the process's other random numbers.
  */
 export class IdGenerator {
   readonly #random: Random;
@@ -43,13 +45,15 @@ export class IdGenerator {
 }
 
 /**
- * Matches text that may contain a random id. The capturing group matches text that is certainly random: padded base64, and names
- * of temporary files. The second alternative matches any word of at least 8 characters.
+ * Matches text that may contain a random id. The capturing group matches text that is certainly random: padded base64,
+ * and names of temporary files. The second alternative matches any word of at least 8 characters.
  */
 const ID_CANDIDATE = /([\w+/-]{10,99}={1,2}|(?<=[/\\](?:tmp|[Tt]emp|T)[/\\]+)[\w.-]+)|[\w-]{8,}/g;
 /** Typical ids of nanoid and base64url. */
 const MIXED_CASE_ID = /^(?=.*[a-z])(?=.*[A-Z]).{20}/;
-/** Matches hexadecimal ids, UUIDs and their prefixes. A time in milliseconds does not match, because it has 13 digits. */
+/**
+ * Matches hexadecimal ids, UUIDs and their prefixes. A time in milliseconds does not match, because it has 13 digits.
+ */
 const HEX_ID = /(?<![\da-f])(?:[\da-f]{2}){4,}(?![\da-f])(?:-(?:[\da-f]{2}){2,})*/gi;
 
 /** Replaces each random id by a number, in order of appearance. Texts that differ only in their ids become equal. */

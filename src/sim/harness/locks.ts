@@ -1,6 +1,6 @@
 /**
- * Tracks the locks in a run, so that a fault can outlast the locks that its process holds. A key counts as a lock if it has a
- * time to live, and a process created it on the condition that it was absent.
+ * Tracks the locks in a run, so that a fault can outlast the locks that its process holds. A key counts as a lock if it
+ * has a time to live, and a process created it on the condition that it was absent.
  */
 import {
   type Compare,
@@ -85,8 +85,8 @@ export class LockTracker {
   }
 
   /**
-   * Handles an unconditional write to a key that may be a lock. A write by the holder renews the lock or sets its time to live.
-   * After a write by another process, the key no longer counts as a lock.
+   * Handles an unconditional write to a key that may be a lock. A write by the holder renews the lock or sets its time
+   * to live. After a write by another process, the key no longer counts as a lock.
    */
   #recordRewrite(put: Put, caller: Caller): void {
     const { key, ignoreLease } = put;

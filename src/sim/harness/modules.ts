@@ -8,7 +8,9 @@ function countLoaderResources(): number {
   return process.getActiveResourcesInfo().filter((name) => LOADER_RESOURCES.test(name)).length;
 }
 
-/** Detects module loading by counting the loader's resources. An instance must be created while no module is loading. */
+/**
+ * Detects module loading by counting the loader's resources. An instance must be created while no module is loading.
+ */
 export class ModuleLoadDetector {
   readonly #initialResourceCount: number = countLoaderResources();
 

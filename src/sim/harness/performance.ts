@@ -5,7 +5,8 @@ import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 type TimelineEntry = ReturnType<typeof performance.getEntries>[number];
 
 /**
- * The performance timeline (marks and measures) of each process. As in Node.js, a process does not see the entries of another.
+ * The performance timeline (marks and measures) of each process. As in Node.js, a process does not see the entries of
+ * another.
  */
 const timelines: WeakMap<ProcessEnvironment, readonly TimelineEntry[]> = new WeakMap();
 
@@ -31,8 +32,8 @@ function resolveMarkTime(env: ProcessEnvironment, nameOrTime: unknown): unknown 
   if (typeof nameOrTime !== 'string') return nameOrTime;
   const ownMark = getTimeline(env).findLast(({ name, entryType }) => entryType === 'mark' && name === nameOrTime);
   if (ownMark !== undefined) return ownMark.startTime;
-  // A mark that a module set before the simulation counts as time 0. Any other unknown name is returned unchanged, so that the
-  // real `performance.measure()` throws its usual error.
+  // A mark that a module set before the simulation counts as time 0. Any other unknown name is returned unchanged, so
+  // that the real `performance.measure()` throws its usual error.
   const realGetEntriesByName: unknown = Reflect.get(Reflect.getPrototypeOf(performance) ?? {}, 'getEntriesByName');
   const realMarks: unknown =
     typeof realGetEntriesByName === 'function' &&

@@ -16,8 +16,8 @@ import type { WriteFailureCode } from './write-failures.ts';
 const EPOCH_MS = Date.UTC(2026, 0, 1);
 const CLOCK_OFFSET_MS_MAX = 5000;
 /**
- * A process that reads a clock this many times in a row is assumed to be busy-waiting. From then on, each read advances the
- * process's clocks by `CLOCK_READ_COST_MS`.
+ * A process that reads a clock this many times in a row is assumed to be busy-waiting. From then on, each read advances
+ * the process's clocks by `CLOCK_READ_COST_MS`.
  */
 const CLOCK_READS_MAX = 2000;
 const CLOCK_READ_COST_MS = 0.01;
@@ -30,8 +30,8 @@ export interface ProcessObserver {
   /** Called when the store has responded. The process may receive the response now, later or never. */
   onResponse(request: Request, reply: Reply): void;
   /**
-   * Called before each step, so that a fault can be injected first. A step is one resumption of the user's code after a timer or
-   * a response.
+   * Called before each step, so that a fault can be injected first. A step is one resumption of the user's code after a
+   * timer or a response.
    */
   beforeStep(): void;
   /** Called before a write is sent. Returns the code with which it must fail, if any. */
@@ -68,7 +68,9 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** Whether the test has called a client of this process, which shows that the test runs this process's code. */
   isClientUsedByTest = false;
   isConnected = true;
-  /** Whether the process may be loading modules: it has started, but has neither used its client nor set a timer yet. */
+  /**
+   * Whether the process may be loading modules: it has started, but has neither used its client nor set a timer yet.
+   */
   isLoading = false;
   /** The number of times that the user's code has resumed after a timer or a response, including in earlier starts. */
   stepCount = 0;
@@ -158,8 +160,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   /**
-   * This method and `runEvery` implement the `Clock` that the process's store clients use. Their timers are internal to the
-   * clients, so firing one does not count as a step.
+   * This method and `runEvery` implement the `Clock` that the process's store clients use. Their timers are internal to
+   * the clients, so firing one does not count as a step.
    */
   runSoon(run: () => void): void {
     this.#startTimer(0, run, false);
@@ -203,8 +205,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   thaw(): void {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
-    // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that microtasks run between the
-    // callbacks.
+    // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that microtasks run between
+    // the callbacks.
     const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
     this.#deferredCallbacks = [];
     for (const { run, isTimer } of callbacks) {

@@ -9,8 +9,8 @@ import { ModuleLoadDetector } from './modules.ts';
 /** Types of async resources that involve no I/O, and are ignored. */
 const INTERNAL_TYPES = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
 /**
- * Types of async work that finishes by itself, with the same result each time. Native addons such as bcrypt give their work a
- * name that ends in `Worker`.
+ * Types of async work that finishes by itself, with the same result each time. Native addons such as bcrypt give their
+ * work a name that ends in `Worker`.
  */
 const FINITE_WORK_TYPES = /REQ|JOB|^FILEHANDLE|^Immediate|Worker$/;
 /** Resources that may compute for a long time before they respond. */
@@ -26,8 +26,8 @@ const LOCATIONS_MAX = 5;
 /** The number of stack frames that are searched for user code. */
 const FRAMES_MAX = 60;
 /**
- * The longest real time for which virtual time is held back while a resource has not responded. The second limit applies to
- * {@link SLOW_TYPES}.
+ * The longest real time for which virtual time is held back while a resource has not responded. The second limit
+ * applies to {@link SLOW_TYPES}.
  */
 const WAIT_MS_MAX = 1000;
 const SLOW_WAIT_MS_MAX = 60_000;
@@ -43,22 +43,24 @@ interface CodeState {
   /** Whether the code has no active timer and no pending request, so that only a real resource can resume it. */
   readonly isIdle: boolean;
   /**
-   * Whether a process has started and has not done anything yet. Such a process may be loading a module, which cannot be detected
-   * reliably.
+   * Whether a process has started and has not done anything yet. Such a process may be loading a module, which cannot
+   * be detected reliably.
    */
   readonly isLoading: boolean;
   readonly isAborted: boolean;
 }
 
-/** Tracks the real resources that simulated code opens, until `close()` is called. Tracking makes simulated code slow. */
+/**
+ * Tracks the real resources that simulated code opens, until `close()` is called. Tracking makes simulated code slow.
+ */
 export class RealResources {
   readonly moduleLoadDetector: ModuleLoadDetector = new ModuleLoadDetector();
   /** Describes the first few resources, and the lines that opened them. */
   readonly locations: Set<string> = new Set();
   hasUsedResources = false;
   /**
-   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time is no longer held back
-   * while modules load.
+   * Whether waiting for a process to load its modules has already timed out once. If so, virtual time is no longer held
+   * back while modules load.
    */
   #hasLoadTimedOut = false;
   /** The work in progress and the open resources, by async id. */
@@ -68,11 +70,13 @@ export class RealResources {
   readonly #hook: ReturnType<typeof createHook> = createHook({
     init: (id, type, _, resource) => {
       if (type === 'PROMISE' || CURRENT_ENV.getStore() === undefined) return;
-      // Libraries create `AsyncResource` objects to track their own tasks, such as requests. They are not real resources.
+      // Libraries create `AsyncResource` objects to track their own tasks, such as requests. They are not real
+      // resources.
       if (resource instanceof AsyncResource) return;
       // Node.js uses unreferenced timers internally.
       if (type === 'Timeout' && !keepsProcessAlive(resource)) return;
-      // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of that call.
+      // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of
+      // that call.
       const line = captureStack().split('\n').find(isUserFrame)?.trim() ?? this.#sourceLines.get(executionAsyncId());
       if (line !== undefined) this.#sourceLines.set(id, line);
       if (INTERNAL_TYPES.test(type)) return;
@@ -96,8 +100,8 @@ export class RealResources {
   }
 
   /**
-   * Returns whether virtual time must be held back. It is always held back for work that finishes by itself. For other resources,
-   * such as open sockets, it is held back only if the code is otherwise idle.
+   * Returns whether virtual time must be held back. It is always held back for work that finishes by itself. For other
+   * resources, such as open sockets, it is held back only if the code is otherwise idle.
    */
   shouldWait(code: CodeState): boolean {
     return this.#getWaitLimitMs(code) > 0;
@@ -109,8 +113,8 @@ export class RealResources {
     while (!code.isAborted) {
       const currentLimitMs = this.#getWaitLimitMs(code);
       if (currentLimitMs === 0) return;
-      // Restart the wait when the limit changes, so that time spent on slow work does not count toward the next resource's
-      // shorter limit.
+      // Restart the wait when the limit changes, so that time spent on slow work does not count toward the next
+      // resource's shorter limit.
       if (currentLimitMs !== waitLimitMs) [waitLimitMs, waitStartMs] = [currentLimitMs, performance.now()];
       this.hasUsedResources = true;
       if (performance.now() - waitStartMs > waitLimitMs && !this.moduleLoadDetector.isLoading) {
@@ -138,7 +142,8 @@ export class RealResources {
 
   close(): void {
     this.#hook.disable();
-    // Node.js keeps its costly promise destroy tracking turned on until another hook is enabled, so enable a dummy hook briefly.
+    // Node.js keeps its costly promise destroy tracking turned on until another hook is enabled, so enable a dummy hook
+    // briefly.
     createHook({ init: () => undefined })
       .enable()
       .disable();
@@ -152,23 +157,23 @@ export class RealResources {
 }
 
 /**
- * Returns for how many real milliseconds virtual time may be held back for a resource. Returns 0 if there is no need to wait for
- * the resource while the code is in this state.
+ * Returns for how many real milliseconds virtual time may be held back for a resource. Returns 0 if there is no need to
+ * wait for the resource while the code is in this state.
  */
 function getWaitLimitMs({ type, handle }: Resource, code: CodeState): number {
   const resource = handle.deref();
   if (resource === undefined) return 0;
   if (type === 'ZLIB') return isCompressing(resource) ? Infinity : 0;
-  // An asynchronous job of node:crypto always calls its `ondone` callback, so the wait needs no limit. Synchronous jobs have no
-  // callback.
+  // An asynchronous job of node:crypto always calls its `ondone` callback, so the wait needs no limit. Synchronous jobs
+  // have no callback.
   if (typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
   if (!FINITE_WORK_TYPES.test(type) && !(code.isIdle && keepsProcessAlive(resource))) return 0;
   return SLOW_TYPES.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
 }
 
 /**
- * Returns whether a zlib handle has a chunk in the thread pool. After an error the handle keeps its chunk, but its stream is
- * destroyed.
+ * Returns whether a zlib handle has a chunk in the thread pool. After an error the handle keeps its chunk, but its
+ * stream is destroyed.
  */
 function isCompressing(handle: object): boolean {
   const owner = Object.getOwnPropertySymbols(handle).find(({ description }) => description === 'owner_symbol');
@@ -182,7 +187,10 @@ function keepsProcessAlive(resource: object): boolean {
   return typeof hasRef !== 'function' || Reflect.apply(hasRef, resource, []) !== false;
 }
 
-/** Returns the present stack trace. Without source maps it is much cheaper, because test runners read them for each frame. */
+/**
+ * Returns the present stack trace. Without source maps it is much cheaper, because test runners read them for each
+ * frame.
+ */
 export function captureStack(usesSourceMaps = true): string {
   const original = {
     stackTraceLimit: Error.stackTraceLimit,

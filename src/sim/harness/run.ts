@@ -56,7 +56,8 @@ export interface RunResult {
   /** Whether the failure of a write was injected. */
   readonly hasFailedWrite: boolean;
   /**
-   * Whether the test or a process could see how many nodes the store has, so that it might behave differently with fewer nodes.
+   * Whether the test or a process could see how many nodes the store has, so that it might behave differently with
+   * fewer nodes.
    */
   readonly mayDependOnNodeCount: boolean;
   readonly processes: readonly SupervisedProcess[];
@@ -68,8 +69,8 @@ export interface RunResult {
 
 export const DEFAULT_NODE_COUNT = 3;
 /**
- * The number of nodes in a run without node faults. A single node gives clients the same responses, and takes half the time to
- * simulate.
+ * The number of nodes in a run without node faults. A single node gives clients the same responses, and takes half the
+ * time to simulate.
  */
 export const NODE_COUNT_WITHOUT_NODE_FAULTS = 1;
 /** The limit on the virtual time of a run, which is more than any test needs. A longer run could not be replayed. */
@@ -152,9 +153,10 @@ class Run {
   }
 
   /**
-   * Returns the names of the processes that had no chance to do any work, so that the user can be warned about a missing `await`.
-   * Not every unfinished process counts, because a test may end while its servers are still running. An unfinished process counts
-   * in two cases: it has never resumed, or the test body has only awaited its own requests.
+   * Returns the names of the processes that had no chance to do any work, so that the user can be warned about a
+   * missing `await`. Not every unfinished process counts, because a test may end while its servers are still running.
+   * An unfinished process counts in two cases: it has never resumed, or the test body has only awaited its own
+   * requests.
    */
   #findAbandonedProcesses(): readonly string[] {
     const test = this.#testProcess;
@@ -239,8 +241,8 @@ class Run {
   }
 
   /**
-   * Adds an event to the failure trace. A request is added when the store responds, even if the requesting process is paused or
-   * dead.
+   * Adds an event to the failure trace. A request is added when the store responds, even if the requesting process is
+   * paused or dead.
    */
   #addToFailureTrace(source: string, event: ProcessEvent, storeOrder?: number): void {
     this.#options.failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, storeOrder });

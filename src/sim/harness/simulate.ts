@@ -1,6 +1,6 @@
 /**
- * Runs asynchronous code many times against a simulated store, in virtual time and with faults. A failure is reported with the
- * events that led to it.
+ * Runs asynchronous code many times against a simulated store, in virtual time and with faults. A failure is reported
+ * with the events that led to it.
  */
 import { performance } from 'node:perf_hooks';
 import { OxideError } from '../../lib/errors.ts';
@@ -48,8 +48,8 @@ export const DEFAULT_TIMEOUT_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
 const DEADLINE_FRACTION = 0.9;
 /**
- * After all single faults have been tried, runs with random faults continue until the search has made this many runs in total, or
- * has taken this much real time.
+ * After all single faults have been tried, runs with random faults continue until the search has made this many runs in
+ * total, or has taken this much real time.
  */
 const RUNS_MAX = 200;
 const RANDOM_RUNS_DEADLINE_MS = 3000;
@@ -62,21 +62,22 @@ const BASELINE_RETRIES_MAX = 2;
 const FIRST_FAULT_SEED = 3;
 
 /**
- * Runs `body` against a simulated store, once for each seed, in virtual time and with injected faults. If `OXIDE_SEED` is set in
- * the environment, that seed is tried instead of the whole search.
+ * Runs `body` against a simulated store, once for each seed, in virtual time and with injected faults. If `OXIDE_SEED`
+ * is set in the environment, that seed is tried instead of the whole search.
+ *
+ * @example
+ *   import assert from 'node:assert';
+ *   import { simulate } from 'oxide-kv/simulate';
+ *
+ *   await simulate({}, async ({ spawn, client }) => {
+ *     const workers = ['a', 'b'].map((name) => spawn(name, (worker) => worker.client.increment('visits')));
+ *     await Promise.all(workers.map(({ done }) => done));
+ *     assert.equal(await client.getText('visits'), '2');
+ *   });
  *
  * @throws the first error of the body or of a process, with the events that led to it added to its message
- * @throws OxideError `simulation_incomplete` if `timeoutMs` is too short to try every single fault, `bad_request` for an invalid
- * option or a call from inside a simulation
- * @example
- * import assert from 'node:assert';
- * import { simulate } from 'oxide-kv/simulate';
- *
- * await simulate({}, async ({ spawn, client }) => {
- *   const workers = ['a', 'b'].map((name) => spawn(name, (worker) => worker.client.increment('visits')));
- *   await Promise.all(workers.map(({ done }) => done));
- *   assert.equal(await client.getText('visits'), '2');
- * });
+ * @throws OxideError `simulation_incomplete` if `timeoutMs` is too short to try every single fault, `bad_request` for
+ *   an invalid option or a call from inside a simulation
  */
 export async function simulate(options: SimulateOptions, body: TestBody): Promise<SimulationReport> {
   checkFunction('simulate({}, …)', body);
@@ -88,8 +89,8 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
   if (CURRENT_ENV.getStore() !== undefined) {
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
   }
-  // Jest gives each test file its own global object. The only way to reach that object from here is through the `Function`
-  // constructor of `body`.
+  // Jest gives each test file its own global object. The only way to reach that object from here is through the
+  // `Function` constructor of `body`.
   const realm: unknown = await body.constructor('return globalThis')();
   const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis, EMITTER_FAKES);
   const search = new SeedSearch(searchOptions, body);
@@ -110,8 +111,8 @@ function parseSeedRange(text: string | undefined): readonly [number, number] | u
 }
 
 /**
- * Returns a shorter version of a fault that the test did not outlast, if there is one. Otherwise the process would never
- * resume, and the code that it runs after the fault would not be tested.
+ * Returns a shorter version of a fault that the test did not outlast, if there is one. Otherwise the process would
+ * never resume, and the code that it runs after the fault would not be tested.
  */
 function shortenFault(plan: FaultPlan, result: RunResult): SingleFault | undefined {
   const { unfinishedFaultMs, hasActiveFault, hasFailed } = result;
@@ -161,8 +162,8 @@ class SeedSearch {
   }
 
   /**
-   * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all required faults
-   * are tried.
+   * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all required
+   * faults are tried.
    */
   async runUntilTimeout(timeoutMs: number): Promise<SimulationReport> {
     const startMs = performance.now();
@@ -207,8 +208,8 @@ class SeedSearch {
   }
 
   /**
-   * Runs seeds for as long as `shouldRun` returns true. Seeds 1 and 2 come first, because they find the fault points. The search
-   * then continues with `nextSeed`.
+   * Runs seeds for as long as `shouldRun` returns true. Seeds 1 and 2 come first, because they find the fault points.
+   * The search then continues with `nextSeed`.
    */
   async #runSeeds(shouldRun: (seed: number) => boolean, nextSeed = FIRST_FAULT_SEED): Promise<void> {
     for (let seed = 1; shouldRun(seed); seed = seed === 1 ? 2 : Math.max(seed + 1, nextSeed)) {
@@ -225,7 +226,9 @@ class SeedSearch {
     this.#hash.addText(log.hash);
   }
 
-  /** Returns the report of a pass. If its seeds were meant to inject faults, warns about the processes that they missed. */
+  /**
+   * Returns the report of a pass. If its seeds were meant to inject faults, warns about the processes that they missed.
+   */
   #finish(hasSeedsWithFaults: boolean): SimulationReport {
     const { processes = [], abandonedProcessNames = [] } = this.#faultFreeRun ?? {};
     const faults = Object.fromEntries(processes.map(({ name }) => [name, this.#faultCounts.get(name) ?? 0]));
@@ -326,8 +329,8 @@ class SeedSearch {
   }
 
   /**
-   * Repeats a failed run with resource tracking enabled, and returns whether it uses real resources. Tracking may have been
-   * turned off too early, because some code uses real resources only after a fault.
+   * Repeats a failed run with resource tracking enabled, and returns whether it uses real resources. Tracking may have
+   * been turned off too early, because some code uses real resources only after a fault.
    */
   async #usesUntrackedResources(seed: number): Promise<boolean> {
     if (this.#resources !== undefined) return false;
@@ -351,7 +354,8 @@ class SeedSearch {
     const { signal } = this.#abortController;
     signal.throwIfAborted();
     const faults = this.#getFaultPlan(seed, faultNames);
-    // A run with a single fault uses the random numbers of seed 1, because its fault point was found with those numbers.
+    // A run with a single fault uses the random numbers of seed 1, because its fault point was found with those
+    // numbers.
     const runSeed = faults.kind === 'random' ? seed : 1;
     const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } = this.#options;
     this.#failureTrace = new FailureTrace();

@@ -1,6 +1,6 @@
 /**
- * Creates the clients of simulated processes. In a simulation, `connect()` also returns such a client, so that production code
- * runs unchanged.
+ * Creates the clients of simulated processes. In a simulation, `connect()` also returns such a client, so that
+ * production code runs unchanged.
  */
 import { type ConnectOptions, RemoteCluster, RemoteShards, setSimulatedConnect } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
@@ -14,8 +14,9 @@ import type { HarnessCluster } from './harness-cluster.ts';
 import { FailingTransport } from './write-failures.ts';
 
 /**
- * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for the calling
- * process. This is needed because a program may store its client in a global variable, which all processes and runs share.
+ * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for
+ * the calling process. This is needed because a program may store its client in a global variable, which all processes
+ * and runs share.
  *
  * @param owner the process whose client handles calls from outside any process
  */

@@ -15,7 +15,9 @@ interface SupervisedProcessOptions {
 
 export class SupervisedProcess implements FaultTarget {
   readonly name: string;
-  /** Whether the process is restarted after it exits or is killed. Automatic fault injection kills only such processes. */
+  /**
+   * Whether the process is restarted after it exits or is killed. Automatic fault injection kills only such processes.
+   */
   readonly restarts: boolean;
   readonly done: Promise<void>;
   readonly #options: SupervisedProcessOptions;

@@ -48,7 +48,9 @@ interface SentWrite {
   readonly losesResponse: boolean;
 }
 
-/** The transport of a simulated process. It reports writes as fault points, and fails the one that the run has chosen. */
+/**
+ * The transport of a simulated process. It reports writes as fault points, and fails the one that the run has chosen.
+ */
 export class FailingTransport extends PortTransport {
   readonly #process: WritingProcess;
   readonly #sentWrites: Map<number, SentWrite> = new Map();

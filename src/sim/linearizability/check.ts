@@ -1,9 +1,9 @@
 /**
- * Checks histories of a key-value store for linearizability. A history is linearizable if every operation could have taken effect
- * atomically at some moment between its start and its end (Herlihy and Wing, "Linearizability", 1990).
+ * Checks histories of a key-value store for linearizability. A history is linearizable if every operation could have
+ * taken effect atomically at some moment between its start and its end (Herlihy and Wing, "Linearizability", 1990).
  *
- * Keys are checked independently, because a history is linearizable if and only if the subhistory of each object is (Herlihy and
- * Wing, theorem 1). Keys that are used together in a transaction count as one object.
+ * Keys are checked independently, because a history is linearizable if and only if the subhistory of each object is
+ * (Herlihy and Wing, theorem 1). Keys that are used together in a transaction count as one object.
  */
 import { type Operation, listSteps } from './history.ts';
 import { checkOperations } from './search.ts';
@@ -32,8 +32,9 @@ export type CheckResult =
 export const SEARCH_STEPS_MAX = 10_000_000;
 
 /**
- * The number of search steps that each group of keys gets in the first round. Each further round allows ten times as many. The
- * groups take turns in this way so that one hard group cannot use up all steps before a violation in another group is found.
+ * The number of search steps that each group of keys gets in the first round. Each further round allows ten times as
+ * many. The groups take turns in this way so that one hard group cannot use up all steps before a violation in another
+ * group is found.
  */
 const FIRST_ROUND_SEARCH_STEPS = 20_000;
 
@@ -78,8 +79,8 @@ interface KeyGroup {
 }
 
 /**
- * Groups keys that are used together in transactions, and assigns each operation to its group. Groups and keys are in the order
- * of their first appearance.
+ * Groups keys that are used together in transactions, and assigns each operation to its group. Groups and keys are in
+ * the order of their first appearance.
  */
 function groupByKeys(history: readonly Operation[]): readonly KeyGroup[] {
   const relevantOperations = history.filter(isRelevant);

@@ -1,10 +1,10 @@
 /**
- * Records the requests and responses of a cluster's clients, so that linearizability can be checked at any time. A request is
- * recorded when it is sent, because it may take effect while it is still pending.
+ * Records the requests and responses of a cluster's clients, so that linearizability can be checked at any time. A
+ * request is recorded when it is sent, because it may take effect while it is still pending.
  *
- * To bound memory, only the latest operations of each key are kept, and the key's initial value is treated as unknown. Older
- * operations are dropped only up to an operation that determines the key's value regardless of what came before. Trimming
- * therefore never makes a linearizable history look like a violation.
+ * To bound memory, only the latest operations of each key are kept, and the key's initial value is treated as unknown.
+ * Older operations are dropped only up to an operation that determines the key's value regardless of what came before.
+ * Trimming therefore never makes a linearizable history look like a violation.
  */
 import type { Clock } from '../../client/clock.ts';
 import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
@@ -19,8 +19,8 @@ import { RewindableCounter } from './rewindable-counter.ts';
 /** At least this many ended operations of a key are kept. */
 const KEPT_OPERATIONS_MIN = 32;
 /**
- * The maximum number of ended operations that are kept for a key. The limit is high because writes with an unknown outcome may
- * take effect at any later time, and so should be kept.
+ * The maximum number of ended operations that are kept for a key. The limit is high because writes with an unknown
+ * outcome may take effect at any later time, and so should be kept.
  */
 const KEPT_OPERATIONS_MAX = 500;
 /** Beyond this number of keys, the histories of the least recently used keys are evicted. */
@@ -28,8 +28,8 @@ export const KEYS_MAX = 1000;
 /** Longer keys and values are truncated, and a checksum is appended. */
 const CHARACTERS_MAX = 200;
 /**
- * `rewind()` keeps operations up to this long after its target time, because `HistoryClock` gives simultaneous events slightly
- * increasing timestamps.
+ * `rewind()` keeps operations up to this long after its target time, because `HistoryClock` gives simultaneous events
+ * slightly increasing timestamps.
  */
 const REWIND_TOLERANCE_MS = 0.001;
 /** The limit on the search steps of one check, which amounts to a few milliseconds. */
@@ -46,16 +46,16 @@ export interface HistoryStatus {
 }
 
 /**
- * Where a request came from: the user's commands, the generated load, or external clients. Each source is one process in the
- * history.
+ * Where a request came from: the user's commands, the generated load, or external clients. Each source is one process
+ * in the history.
  */
 export type RequestSource = 'user' | 'load' | 'external';
 
 export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { user: 1, load: 2, external: 3 };
 
 /**
- * An operation on one key, with its response. `revision` is the revision of the store after a put or at a read. `modRevision` is
- * the revision of the value that was read.
+ * An operation on one key, with its response. `revision` is the revision of the store after a put or at a read.
+ * `modRevision` is the revision of the value that was read.
  */
 export type ObservedStep = Step & { readonly revision?: number; readonly modRevision?: number };
 
@@ -116,7 +116,8 @@ export class ClientHistory implements History {
   }
 
   /**
-   * Rewinds the history to `atMs`. Later requests are removed, and writes that were pending at that time get an unknown outcome.
+   * Rewinds the history to `atMs`. Later requests are removed, and writes that were pending at that time get an unknown
+   * outcome.
    */
   rewind(atMs: number): void {
     this.#historyClock = new HistoryClock();
@@ -196,8 +197,8 @@ export class ClientHistory implements History {
   #evictKey(key: string, history: KeyHistory): void {
     this.#check(key, history);
     this.#keyHistories.delete(key);
-    // Writes that are pending or have an unknown outcome may still take effect. If the key is used again, its new history will
-    // lack them.
+    // Writes that are pending or have an unknown outcome may still take effect. If the key is used again, its new
+    // history will lack them.
     if (
       history.hasGaps ||
       history.pendingOperations.size > 0 ||
@@ -218,7 +219,10 @@ export class ClientHistory implements History {
     else if (this.#uncheckableKeys.size < KEYS_MAX) this.#uncheckableKeys.add(key);
   }
 
-  /** Drops the operations that started before the trim point (see `findTrimPoint`), except writes with an unknown outcome. */
+  /**
+   * Drops the operations that started before the trim point (see `findTrimPoint`), except writes with an unknown
+   * outcome.
+   */
   #trimHistory(key: string, history: KeyHistory): void {
     this.#check(key, history);
     const cutoffTime = findTrimPoint(history)?.start ?? 0n;
@@ -231,7 +235,10 @@ export class ClientHistory implements History {
   }
 }
 
-/** Returns the operation as it was before its response. A pending read is dropped, because it does not constrain the order. */
+/**
+ * Returns the operation as it was before its response. A pending read is dropped, because it does not constrain the
+ * order.
+ */
 function withoutResponse(operation: Operation): readonly Operation[] {
   return operation.action.kind === 'get' ? [] : [{ ...operation, end: undefined, outcome: 'unknown' }];
 }
@@ -247,8 +254,8 @@ function createHistory(): KeyHistory {
 }
 
 /**
- * Finds the last operation that determines the value of the key and overlaps with no other operation. Operations before it cannot
- * affect later responses. The latest `KEPT_OPERATIONS_MIN` operations are not considered.
+ * Finds the last operation that determines the value of the key and overlaps with no other operation. Operations before
+ * it cannot affect later responses. The latest `KEPT_OPERATIONS_MIN` operations are not considered.
  */
 function findTrimPoint({ endedOperations, pendingOperations }: KeyHistory): Operation | undefined {
   const okOperations = endedOperations.filter(({ outcome }) => outcome === 'ok');

@@ -1,17 +1,17 @@
 /**
- * Compiles a history into the input of the search for a linearization. A linearization, or *order* for short, is a sequence in
- * which the operations could have taken effect.
+ * Compiles a history into the input of the search for a linearization. A linearization, or *order* for short, is a
+ * sequence in which the operations could have taken effect.
  *
- * Each relevant operation is compiled into a list of instructions that test and write keys. Keys and values are replaced by
- * numeric ids. The start and end times of all operations are sorted into one sequence, and each time is replaced by its
- * *position* in that sequence.
+ * Each relevant operation is compiled into a list of instructions that test and write keys. Keys and values are
+ * replaced by numeric ids. The start and end times of all operations are sorted into one sequence, and each time is
+ * replaced by its *position* in that sequence.
  */
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 
 /**
- * An instruction of a compiled operation. `key` is the id of the key. `valueId` identifies one value of that key, or the absence
- * of the key. Different keys never share a value id.
+ * An instruction of a compiled operation. `key` is the id of the key. `valueId` identifies one value of that key, or
+ * the absence of the key. Different keys never share a value id.
  */
 export type Instruction =
   /** The operation can take effect only while the key has this value. */
@@ -19,12 +19,14 @@ export type Instruction =
   /** The operation can take effect only while the key does not have this value. */
   | { readonly kind: 'expectNotEqual'; readonly key: number; readonly valueId: number }
   | { readonly kind: 'write'; readonly key: number; readonly valueId: number }
-  /** Writes the value only if the key has the expected value. This represents a compare-and-set that got no response. */
+  /**
+   * Writes the value only if the key has the expected value. This represents a compare-and-set that got no response.
+   */
   | { readonly kind: 'writeIfEqual'; readonly key: number; readonly expectedValueId: number; readonly valueId: number };
 
 /**
- * An operation in the form that the search uses. A *certain* operation succeeded, so every order must contain it. An *uncertain*
- * operation has an unknown outcome, so an order may leave it out.
+ * An operation in the form that the search uses. A *certain* operation succeeded, so every order must contain it. An
+ * *uncertain* operation has an unknown outcome, so an order may leave it out.
  */
 export interface CompiledOperation {
   readonly originalOperation: Operation;
@@ -36,7 +38,10 @@ export interface CompiledOperation {
   readonly start: number;
   /** The position of the operation's end. It is Infinity for an uncertain operation, which may never take effect. */
   readonly end: number;
-  /** Uncertain operations with the same instructions have the same signature, so the search needs to try only one of them. */
+  /**
+   * Uncertain operations with the same instructions have the same signature, so the search needs to try only one of
+   * them.
+   */
   readonly signature: number;
 }
 
@@ -55,26 +60,29 @@ export interface CompiledHistory {
 /**
  * The initial state of the keys. `empty` means that all keys are absent, and `unknown` that they may have any values.
  *
- * An unknown initial state restricts the history. A compare-and-set that depends on the initial state must normally have a
- * response. It may lack one only if it is outside a transaction and its outcome is unknown.
+ * An unknown initial state restricts the history. A compare-and-set that depends on the initial state must normally
+ * have a response. It may lack one only if it is outside a transaction and its outcome is unknown.
  */
 export type InitialState = 'empty' | 'unknown';
 
 /**
- * Used in place of a value id while a key's initial value is unknown. The first `expectEqual` instruction on the key then
- * determines the initial value.
+ * Used in place of a value id while a key's initial value is unknown. The first `expectEqual` instruction on the key
+ * then determines the initial value.
  */
 export const UNKNOWN_VALUE_ID = -1;
 
-/** Whether the operation matters for linearizability, which is the case if it succeeded or is a write with an unknown outcome. */
+/**
+ * Whether the operation matters for linearizability, which is the case if it succeeded or is a write with an unknown
+ * outcome.
+ */
 export function isRelevant({ action, outcome }: Operation): boolean {
   if (outcome === 'fail') return false;
   return outcome === 'ok' || listSteps(action).some(({ kind }) => kind !== 'get');
 }
 
 /**
- * Compiles the operations of a group of keys. If one operation ends at the same time as another starts, the two count as
- * concurrent. The clock cannot tell which came first, and a correct history must never be reported as a violation.
+ * Compiles the operations of a group of keys. If one operation ends at the same time as another starts, the two count
+ * as concurrent. The clock cannot tell which came first, and a correct history must never be reported as a violation.
  */
 export function compileHistory(history: readonly Operation[], initialState: InitialState = 'empty'): CompiledHistory {
   const idTable = new IdTable();
@@ -106,7 +114,10 @@ export function compileHistory(history: readonly Operation[], initialState: Init
 /** An operation under construction. Its `start` and `end` are times until `replaceTimes` turns them into positions. */
 type DraftOperation = CompiledOperation & { start: number; end: number };
 
-/** Replaces times with positions, and returns the number of positions. The operations must be in the order of their starts. */
+/**
+ * Replaces times with positions, and returns the number of positions. The operations must be in the order of their
+ * starts.
+ */
 function replaceTimes(operations: readonly DraftOperation[]): number {
   const operationsByEnd = operations.filter(({ isCertain }) => isCertain).toSorted((a, b) => a.end - b.end);
   let position = 0;
@@ -126,7 +137,8 @@ function replaceTimes(operations: readonly DraftOperation[]): number {
 }
 
 /**
- * Returns a function that maps bigint times to numbers and preserves their order. Numbers are much faster to sort than bigints.
+ * Returns a function that maps bigint times to numbers and preserves their order. Numbers are much faster to sort than
+ * bigints.
  */
 function createTimeMapper(operations: readonly Operation[]): (time: bigint) => number {
   let minTime = operations[0]?.start ?? 0n;
@@ -185,8 +197,8 @@ class IdTable {
 }
 
 /**
- * Compiles a step. Its response becomes an `expectEqual` or `expectNotEqual` instruction. A step without a response contributes
- * only its possible writes.
+ * Compiles a step. Its response becomes an `expectEqual` or `expectNotEqual` instruction. A step without a response
+ * contributes only its possible writes.
  */
 function compileStep(step: Step, isCertain: boolean, idTable: IdTable): readonly Instruction[] {
   const key = idTable.internKey(step.key);
@@ -219,8 +231,8 @@ function compileStep(step: Step, isCertain: boolean, idTable: IdTable): readonly
 }
 
 /**
- * Counts how many of the remaining operations (those not linearized yet) test or write each value. The search uses these counts
- * to skip branches that cannot succeed.
+ * Counts how many of the remaining operations (those not linearized yet) test or write each value. The search uses
+ * these counts to skip branches that cannot succeed.
  */
 export class ValueUsage {
   /** For each value id, the number of operations that are possible only while the key has this value. */
@@ -245,8 +257,8 @@ export class ValueUsage {
     for (const instruction of instructions) {
       switch (instruction.kind) {
         case 'expectEqual':
-          // The expected value is counted even if an earlier step of the same transaction writes it. That is harmless: the value
-          // is then also in `#writeCounts`, so at worst the search tries a useless operation.
+          // The expected value is counted even if an earlier step of the same transaction writes it. That is harmless:
+          // the value is then also in `#writeCounts`, so at worst the search tries a useless operation.
           addToCount(this.#expectEqualCounts, instruction.valueId, delta);
           addToCount(this.#dependentCounts, instruction.valueId, delta);
           break;
@@ -267,13 +279,14 @@ export class ValueUsage {
   }
 
   /**
-   * Whether an uncertain operation can make a remaining operation possible. If it cannot, it can be left out of every order.
+   * Whether an uncertain operation can make a remaining operation possible. If it cannot, it can be left out of every
+   * order.
    *
-   * Proof: take an order that contains the operation, and remove the operation. Only the keys that it wrote now have different
-   * values, and only until the next write of each key. No operation in between expects the removed values or has an
-   * `expectNotEqual` instruction on these keys, so all certain operations get the same responses as before. A `writeIfEqual`
-   * instruction may now write where it did not before. But it depends on and changes only its own key, so that difference also
-   * ends with the next write of the key.
+   * Proof: take an order that contains the operation, and remove the operation. Only the keys that it wrote now have
+   * different values, and only until the next write of each key. No operation in between expects the removed values or
+   * has an `expectNotEqual` instruction on these keys, so all certain operations get the same responses as before. A
+   * `writeIfEqual` instruction may now write where it did not before. But it depends on and changes only its own key,
+   * so that difference also ends with the next write of the key.
    */
   isUseful(instructions: readonly Instruction[]): boolean {
     return instructions.some(
@@ -285,8 +298,8 @@ export class ValueUsage {
   }
 
   /**
-   * Whether a remaining operation expects this value, and no remaining operation can write it. The caller must check that the key
-   * does not already have the value.
+   * Whether a remaining operation expects this value, and no remaining operation can write it. The caller must check
+   * that the key does not already have the value.
    */
   isUnsatisfiable(valueId: number): boolean {
     return getCount(this.#expectEqualCounts, valueId) > 0 && getCount(this.#writeCounts, valueId) === 0;
@@ -302,8 +315,9 @@ function getCount(table: Int32Array, index: number): number {
 }
 
 /**
- * One compare-and-set with an unknown outcome may depend on the value of another, so removing one operation can make another
- * useless. Removal is repeated for at most this many rounds. Any useless operations that remain only slow down the search.
+ * One compare-and-set with an unknown outcome may depend on the value of another, so removing one operation can make
+ * another useless. Removal is repeated for at most this many rounds. Any useless operations that remain only slow down
+ * the search.
  */
 const REMOVAL_ROUNDS_MAX = 8;
 

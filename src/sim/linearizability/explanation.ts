@@ -1,6 +1,6 @@
 /**
- * Explains why a history is not linearizable. An explanation shows a few operations that prove the violation, and why no order of
- * them is valid. This code runs only after a check has found a violation.
+ * Explains why a history is not linearizable. An explanation shows a few operations that prove the violation, and why
+ * no order of them is valid. This code runs only after a check has found a violation.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
@@ -19,8 +19,8 @@ export interface Explanation {
 export interface ExplanationLine {
   readonly operation: Operation;
   /**
-   * The operation's effect and response, as far as they matter here. The text contains raw keys and values, so it is not safe to
-   * print to a terminal.
+   * The operation's effect and response, as far as they matter here. The text contains raw keys and values, so it is
+   * not safe to print to a terminal.
    */
   readonly text: string;
 }
@@ -133,7 +133,10 @@ function byStart(a: Operation, b: Operation): number {
   return compareTimes(a.start, b.start);
 }
 
-/** Returns the value that the key certainly had at this step, or undefined if the value is unknown or the key was absent. */
+/**
+ * Returns the value that the key certainly had at this step, or undefined if the value is unknown or the key was
+ * absent.
+ */
 function getRequiredValue(step: Step): string | undefined {
   if (step.kind === 'get') return step.value;
   return step.kind === 'cas' && step.swapped === true ? step.expected : undefined;
@@ -195,7 +198,10 @@ function describeContradiction(
   return 'does not fit';
 }
 
-/** Describes the step's response if the response is impossible while the key has this value. Otherwise returns undefined. */
+/**
+ * Describes the step's response if the response is impossible while the key has this value. Otherwise returns
+ * undefined.
+ */
 function describeMismatch(step: Step, value: string | undefined): string | undefined {
   switch (step.kind) {
     case 'get':

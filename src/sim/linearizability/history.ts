@@ -1,6 +1,6 @@
 /**
- * The history of a run consists of its clients' requests and their responses. This file represents a history in memory and as JSON lines, for our
- * own checker (check.ts) and for external ones.
+ * The history of a run consists of its clients' requests and their responses. This file represents a history in memory
+ * and as JSON lines, for our own checker (check.ts) and for external ones.
  *
  * Each line holds one object. Times are nanoseconds as decimal strings, and `null` is an absent value:
  *
@@ -35,9 +35,9 @@ export type Step =
   /** `existed` is undefined when the store does not report it. */
   | { readonly kind: 'delete'; readonly key: string; readonly existed?: boolean | undefined }
   /**
-   * Sets `value` if the key has the value `expected`. An undefined `expected` requires the key to be absent. `swapped` is
-   * undefined only if the outcome is not `ok`. The parser rejects an `ok` cas without `swapped`, because the check could not
-   * verify its comparison.
+   * Sets `value` if the key has the value `expected`. An undefined `expected` requires the key to be absent. `swapped`
+   * is undefined only if the outcome is not `ok`. The parser rejects an `ok` cas without `swapped`, because the check
+   * could not verify its comparison.
    */
   | {
       readonly kind: 'cas';
@@ -48,17 +48,17 @@ export type Step =
     };
 
 /**
- * A single step, or an atomic transaction of several steps. Each step sees the effects of the steps before it. A scan is recorded
- * as a transaction with a `get` for every key that could exist.
+ * A single step, or an atomic transaction of several steps. Each step sees the effects of the steps before it. A scan
+ * is recorded as a transaction with a `get` for every key that could exist.
  *
- * A `cas` that fails changes nothing, but the steps after it still run. If the store rejected a whole transaction, record only
- * its reads.
+ * A `cas` that fails changes nothing, but the steps after it still run. If the store rejected a whole transaction,
+ * record only its reads.
  */
 export type Action = Step | { readonly kind: 'txn'; readonly steps: readonly Step[] };
 
 /**
- * `ok` means that the operation succeeded with the recorded responses, and `fail` that it certainly had no effect. `unknown`
- * means that a write may take effect once, at any time after its start, or never.
+ * `ok` means that the operation succeeded with the recorded responses, and `fail` that it certainly had no effect.
+ * `unknown` means that a write may take effect once, at any time after its start, or never.
  */
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
@@ -70,8 +70,8 @@ export interface Operation {
   /** Nanoseconds on a clock that all clients share. */
   readonly start: bigint;
   /**
-   * The time at which the response arrived, which is not before `start`. It is undefined if there was no response. An operation
-   * with the outcome `ok` always has an end.
+   * The time at which the response arrived, which is not before `start`. It is undefined if there was no response. An
+   * operation with the outcome `ok` always has an end.
    */
   readonly end: bigint | undefined;
   readonly outcome: Outcome;
@@ -86,7 +86,9 @@ interface HistoryLimits {
   readonly stepsMax: number;
 }
 
-/** These limits are high enough for any history that is practical to check, and need at most a few gigabytes of memory. */
+/**
+ * These limits are high enough for any history that is practical to check, and need at most a few gigabytes of memory.
+ */
 export const HISTORY_LIMITS: HistoryLimits = {
   bytesMax: 536_870_912,
   lineBytesMax: 4_194_304,
@@ -105,8 +107,8 @@ export class HistoryError extends Error {
 }
 
 /**
- * Converts a simulator's times, in milliseconds, to strictly increasing nanoseconds. This preserves the order of events that are
- * simultaneous or less than a nanosecond apart.
+ * Converts a simulator's times, in milliseconds, to strictly increasing nanoseconds. This preserves the order of events
+ * that are simultaneous or less than a nanosecond apart.
  */
 export class HistoryClock {
   #lastNs = -1n;
@@ -180,7 +182,9 @@ export class HistoryReader {
     return this.#operations.length;
   }
 
-  /** Parses more bytes, which may end anywhere. Throws {@link HistoryError}, after which the reader must not be used. */
+  /**
+   * Parses more bytes, which may end anywhere. Throws {@link HistoryError}, after which the reader must not be used.
+   */
   push(bytes: Uint8Array): void {
     this.#byteCount += bytes.length;
     this.#lineSplitter.push(bytes);
@@ -194,7 +198,10 @@ export class HistoryReader {
     if (this.#byteCount > bytesMax) throw new HistoryError(this.#lineCount + 1, `more than ${bytesMax} bytes in total`);
   }
 
-  /** Returns the history, after all bytes were pushed. The last line need not have a line end. Throws {@link HistoryError}. */
+  /**
+   * Returns the history, after all bytes were pushed. The last line need not have a line end. Throws
+   * {@link HistoryError}.
+   */
   finish(): readonly Operation[] {
     this.#readLine(this.#lineSplitter.unfinishedLine);
     return this.#operations;

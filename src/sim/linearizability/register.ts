@@ -1,23 +1,27 @@
 /**
- * A fast check for a single key that has only plain reads and writes, where no value is written twice. It needs no search, and
- * takes O(n log n) time (Gibbons and Korach, "Testing Shared Memories", 1997).
+ * A fast check for a single key that has only plain reads and writes, where no value is written twice. It needs no
+ * search, and takes O(n log n) time (Gibbons and Korach, "Testing Shared Memories", 1997).
  *
- * A write and the reads that saw its value form a group. Among the operations of a group, take the earliest end time and the
- * latest start time. The interval between these two times is the group's *zone*. There are two kinds:
+ * A write and the reads that saw its value form a group. Among the operations of a group, take the earliest end time
+ * and the latest start time. The interval between these two times is the group's *zone*. There are two kinds:
  *
- * In a *forward* zone, the earliest end comes before the latest start. The key must have had the group's value throughout the
+ * In a *forward* zone, the earliest end comes before the latest start. The key must have had the group's value
+ * throughout the zone.
+ *
+ * In a *backward* zone, all operations of the group overlap, so the group can be linearized anywhere within the zone. A
+ * write with an unknown outcome that no read saw has a backward zone without an end, which conflicts with nothing.
+ *
+ * The history is linearizable if and only if no two forward zones overlap, and no forward zone contains a backward
  * zone.
- *
- * In a *backward* zone, all operations of the group overlap, so the group can be linearized anywhere within the zone. A write
- * with an unknown outcome that no read saw has a backward zone without an end, which conflicts with nothing.
- *
- * The history is linearizable if and only if no two forward zones overlap, and no forward zone contains a backward zone.
  */
 import { at } from '../../lib/assert.ts';
 import { type CompiledOperation, type CompiledHistory, UNKNOWN_VALUE_ID } from './compile.ts';
 
 type RegisterResult =
-  /** The check does not apply, because the history has several keys, a compare-and-set or a deletion, or writes a value twice. */
+  /**
+   * The check does not apply, because the history has several keys, a compare-and-set or a deletion, or writes a value
+   * twice.
+   */
   | { readonly kind: 'inapplicable' }
   | { readonly kind: 'linearizable' }
   /** The operations with these indexes are enough to prove the violation. */

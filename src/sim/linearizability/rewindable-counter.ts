@@ -1,8 +1,8 @@
 /** A counter of the events of a run, which can be rewound together with the run. */
 
 /**
- * The maximum number of event times that are kept. It matches the number of actions that a recording holds, which limits how far
- * a run can be rewound.
+ * The maximum number of event times that are kept. It matches the number of actions that a recording holds, which
+ * limits how far a run can be rewound.
  */
 const TIMES_MAX = 100_000;
 

@@ -1,22 +1,22 @@
 /**
- * The data structures of the search for a linearization: the operations that have not been linearized yet, and a cache of the
- * search states that have failed. {@link CompiledOperation} defines certain and uncertain operations.
+ * The data structures of the search for a linearization: the operations that have not been linearized yet, and a cache
+ * of the search states that have failed. {@link CompiledOperation} defines certain and uncertain operations.
  */
 import { at } from '../../lib/assert.ts';
 import type { CompiledOperation } from './compile.ts';
 
 /**
- * The starts and ends of the operations that are not linearized yet, in the order of time. They are kept in doubly linked lists,
- * so that an operation is removed and restored with a few assignments (Knuth's dancing links). Certain and uncertain operations
- * are in separate lists.
+ * The starts and ends of the operations that are not linearized yet, in the order of time. They are kept in doubly
+ * linked lists, so that an operation is removed and restored with a few assignments (Knuth's dancing links). Certain
+ * and uncertain operations are in separate lists.
  */
 export class RemainingOperations {
   readonly #operations: readonly CompiledOperation[];
   readonly #next: Int32Array;
   readonly #previous: Int32Array;
   /**
-   * For each position, the index of the operation that starts there, or the bitwise complement of the index of the operation that
-   * ends there.
+   * For each position, the index of the operation that starts there, or the bitwise complement of the index of the
+   * operation that ends there.
    */
   readonly #events: Int32Array;
   readonly #uncertainHead: number;
@@ -84,8 +84,8 @@ export class RemainingOperations {
 
   remove(index: number): void {
     const { start, end, isCertain } = at(this.#operations, index);
-    // The end is unlinked first. Otherwise the start could still point to the removed end, and a loop that is currently at the
-    // start would continue there.
+    // The end is unlinked first. Otherwise the start could still point to the removed end, and a loop that is currently
+    // at the start would continue there.
     if (isCertain) this.#link(at(this.#previous, end), at(this.#next, end));
     this.#link(at(this.#previous, start), at(this.#next, start));
   }
@@ -109,12 +109,16 @@ export class RemainingOperations {
 }
 
 /**
- * The maximum number of 32-bit words in the cache. Beyond it nothing more is stored, and the search is slower but still correct.
+ * The maximum number of 32-bit words in the cache. Beyond it nothing more is stored, and the search is slower but still
+ * correct.
  */
 const CACHE_WORDS_MAX = 40_000_000;
 const ENTRY_OVERHEAD_WORDS = 24;
 
-/** A cache of the states from which no valid order can be completed. They are looked up by hash, and then compared in full. */
+/**
+ * A cache of the states from which no valid order can be completed. They are looked up by hash, and then compared in
+ * full.
+ */
 export class FailedStateCache {
   readonly #currentValueIds: Int32Array;
   readonly #linearizedFlags: Uint8Array;
@@ -139,8 +143,8 @@ export class FailedStateCache {
   }
 
   /**
-   * Whether the current state is known to fail. That is the case if the same state has failed before while at least the same
-   * uncertain operations were still available.
+   * Whether the current state is known to fail. That is the case if the same state has failed before while at least the
+   * same uncertain operations were still available.
    */
   has(earliestEnd: number, eligibleIndexes: readonly number[]): boolean {
     const entries = this.#entries.get(this.#hash(earliestEnd, eligibleIndexes));
@@ -148,7 +152,8 @@ export class FailedStateCache {
   }
 
   /**
-   * Stores the current state as failed. `linearizedUncertainIndexes` lists the uncertain operations that have been linearized.
+   * Stores the current state as failed. `linearizedUncertainIndexes` lists the uncertain operations that have been
+   * linearized.
    */
   add(earliestEnd: number, eligibleIndexes: readonly number[], linearizedUncertainIndexes: readonly number[]): void {
     if (this.#wordCount > CACHE_WORDS_MAX) return;

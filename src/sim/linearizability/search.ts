@@ -1,19 +1,20 @@
 /**
- * Searches for an order in which operations could have taken effect one after the other. This is the algorithm of Wing and Gong
- * ("Testing and Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability", 2017), as in
- * Porcupine. An operation is *certain* if it succeeded, and *uncertain* if its outcome is unknown.
+ * Searches for an order in which operations could have taken effect one after the other. This is the algorithm of Wing
+ * and Gong ("Testing and Verifying Concurrent Objects", 1993) with the cache of Lowe ("Testing for Linearizability",
+ * 2017), as in Porcupine. An operation is *certain* if it succeeded, and *uncertain* if its outcome is unknown.
  *
- * The next operation of an order can be any remaining operation that started before the earliest end of a remaining operation.
- * There are three optimizations.
+ * The next operation of an order can be any remaining operation that started before the earliest end of a remaining
+ * operation. There are three optimizations.
  *
- * First, a read-only operation is linearized as soon as its response matches the current values, and is never tried later. It
- * does not affect other operations, so linearizing it early never rules out a valid order.
+ * First, a read-only operation is linearized as soon as its response matches the current values, and is never tried
+ * later. It does not affect other operations, so linearizing it early never rules out a valid order.
  *
- * Second, a write is not linearized while a remaining operation still needs the old value, unless a remaining operation can write
- * that value again.
+ * Second, a write is not linearized while a remaining operation still needs the old value, unless a remaining operation
+ * can write that value again.
  *
- * Third, only failed search states are cached, so a history with an obvious order needs no memory. A state consists of the values
- * of the keys and the remaining operations. A cached failure also covers the same state with fewer uncertain operations left.
+ * Third, only failed search states are cached, so a history with an obvious order needs no memory. A state consists of
+ * the values of the keys and the remaining operations. A cached failure also covers the same state with fewer uncertain
+ * operations left.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import type { Operation } from './history.ts';
@@ -41,8 +42,8 @@ interface DeadEnd {
   /** The longest order, as indexes of operations. */
   readonly order: readonly number[];
   /**
-   * The indexes of the operations that could come next according to their times. None of them is possible with the current
-   * values.
+   * The indexes of the operations that could come next according to their times. None of them is possible with the
+   * current values.
    */
   readonly eligibleIndexes: readonly number[];
   /** The value id of each key after that order. */
@@ -56,8 +57,8 @@ interface SearchResult {
 }
 
 /**
- * Checks the operations as a single history, without splitting them by key. Uses the fast register check where it applies, and a
- * search otherwise.
+ * Checks the operations as a single history, without splitting them by key. Uses the fast register check where it
+ * applies, and a search otherwise.
  */
 export function checkOperations(
   operations: readonly Operation[],
@@ -74,8 +75,8 @@ export function search(compiled: CompiledHistory, limits: SearchLimits): SearchR
 }
 
 /**
- * For a history that is not linearizable, finds the longest partial linearization. Returns undefined if the limits are too
- * low to find it.
+ * For a history that is not linearizable, finds the longest partial linearization. Returns undefined if the limits are
+ * too low to find it.
  */
 export function findDeadEnd(compiled: CompiledHistory, limits: SearchLimits): DeadEnd | undefined {
   const exhaustiveSearch = new Search(compiled, limits, true);
@@ -87,14 +88,18 @@ const STEPS_BETWEEN_POLLS = 1024;
 class Search {
   readonly #operations: readonly CompiledOperation[];
   readonly #limits: SearchLimits;
-  /** Whether the search follows every order to its end and keeps the longest one, which is used to explain a violation. */
+  /**
+   * Whether the search follows every order to its end and keeps the longest one, which is used to explain a violation.
+   */
   readonly #isExhaustive: boolean;
   readonly #valueUsage: ValueUsage;
   readonly #remainingOperations: RemainingOperations;
   readonly #failedStates: FailedStateCache;
   /** The current value id of each key. */
   readonly #currentValueIds: Int32Array;
-  /** The log for undoing writes. Each write appends two numbers: the id of the key, and the id of its previous value. */
+  /**
+   * The log for undoing writes. Each write appends two numbers: the id of the key, and the id of its previous value.
+   */
   readonly #undoLog: number[] = [];
   /** The indexes of the operations that have been linearized so far, in that order. */
   readonly #order: number[] = [];
@@ -154,8 +159,8 @@ class Search {
   }
 
   /**
-   * Linearizes all read-only operations whose responses match the current values, and lists the operations that may come next.
-   * Returns undefined when no certain operation remains.
+   * Linearizes all read-only operations whose responses match the current values, and lists the operations that may
+   * come next. Returns undefined when no certain operation remains.
    */
   #enterState(): SearchState | undefined {
     const orderLengthAtEntry = this.#order.length;
@@ -191,7 +196,10 @@ class Search {
     };
   }
 
-  /** Linearizes the next possible candidate of this state, and returns its index. Returns undefined when no candidate is left. */
+  /**
+   * Linearizes the next possible candidate of this state, and returns its index. Returns undefined when no candidate is
+   * left.
+   */
   #tryNextCandidate(state: SearchState): number | undefined | 'stopped' {
     this.#steps += 1;
     if (state.isKnownToFail) return undefined;
@@ -214,8 +222,8 @@ class Search {
   }
 
   /**
-   * Executes and linearizes an operation. Returns false, and changes nothing, if the operation is impossible or cannot lead to a
-   * complete order.
+   * Executes and linearizes an operation. Returns false, and changes nothing, if the operation is impossible or cannot
+   * lead to a complete order.
    */
   #tryOperation(index: number): boolean {
     const operation = at(this.#operations, index);
@@ -231,8 +239,9 @@ class Search {
   }
 
   /**
-   * Whether an operation is worth trying. Read-only operations that match the current values have already been linearized. A
-   * remaining read-only operation is therefore worth trying only if it reads a key whose initial value is still unknown.
+   * Whether an operation is worth trying. Read-only operations that match the current values have already been
+   * linearized. A remaining read-only operation is therefore worth trying only if it reads a key whose initial value is
+   * still unknown.
    */
   #isCandidate({ isReadOnly, instructions }: CompiledOperation): boolean {
     return !isReadOnly || instructions.some(({ key }) => this.#currentValueIds[key] === UNKNOWN_VALUE_ID);
@@ -302,7 +311,10 @@ class Search {
     return false;
   }
 
-  /** Whether a write since `undoStart` overwrote a value that a remaining operation requires and that cannot be written again. */
+  /**
+   * Whether a write since `undoStart` overwrote a value that a remaining operation requires and that cannot be written
+   * again.
+   */
   #hasLostNeededValue(undoStart: number): boolean {
     for (let i = undoStart; i < this.#undoLog.length; i += 2) {
       const oldValueId = at(this.#undoLog, i + 1);
@@ -355,8 +367,8 @@ class Search {
 /** A node of the search tree. */
 interface SearchState {
   /**
-   * The position of the earliest end among the remaining operations. Together with `eligibleIndexes`, it identifies the remaining
-   * operations.
+   * The position of the earliest end among the remaining operations. Together with `eligibleIndexes`, it identifies the
+   * remaining operations.
    */
   readonly earliestEnd: number;
   /** The indexes of the remaining certain operations that started before `earliestEnd`. */

@@ -1,9 +1,9 @@
 /**
  * Shrinks a history that is not linearizable to a small one that still shows the violation.
  *
- * Shrinking only weakens the history, by dropping an operation's response, its end time, or the certainty that it happened. A
- * linearizable history stays linearizable when it is weakened, so a violation in the weakened history is also a violation in the
- * original.
+ * Shrinking only weakens the history, by dropping an operation's response, its end time, or the certainty that it
+ * happened. A linearizable history stays linearizable when it is weakened, so a violation in the weakened history is
+ * also a violation in the original.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
@@ -12,18 +12,22 @@ import { type InitialState, compileHistory, isRelevant, type CompiledHistory } f
 import { checkRegister } from './register.ts';
 
 /**
- * An operation that may be needed to show the violation. `weakened` is its weakest known version that still shows the violation.
+ * An operation that may be needed to show the violation. `weakened` is its weakest known version that still shows the
+ * violation.
  */
 export interface CandidateOperation {
   readonly original: Operation;
   readonly weakened: Operation;
 }
 
-/** The limit on the total work of all checks, counted in operations and search steps. When it is reached, shrinking stops. */
+/**
+ * The limit on the total work of all checks, counted in operations and search steps. When it is reached, shrinking
+ * stops.
+ */
 const WORK_MAX = 3_000_000;
 /**
- * The step limit of each check is twice the steps of the check that found the violation, but at least this number. A check that
- * exceeds its limit counts as "no violation".
+ * The step limit of each check is twice the steps of the check that found the violation, but at least this number. A
+ * check that exceeds its limit counts as "no violation".
  */
 const CHECK_STEPS_MIN = 10_000;
 
@@ -65,8 +69,8 @@ class Shrinker {
       this.#trimEnd();
       if (this.candidates.every(supportsUnknownInitialState)) this.#trimBeginning();
     }
-    // Reads are removed first. Once they are gone, nothing depends on many of the writes with an unknown outcome, so those writes
-    // can be removed too.
+    // Reads are removed first. Once they are gone, nothing depends on many of the writes with an unknown outcome, so
+    // those writes can be removed too.
     for (const isWriter of [false, true]) {
       this.#weakenInChunks(
         () =>
@@ -79,7 +83,9 @@ class Shrinker {
     this.#weakenInChunks(() => this.candidates.flatMap(({ weakened }) => listReadSteps(weakened)), withoutSteps);
   }
 
-  /** Keeps only the conflicting operations that the fast register check finds, and returns whether that check applied. */
+  /**
+   * Keeps only the conflicting operations that the fast register check finds, and returns whether that check applied.
+   */
   #tryRegisterCheck(): boolean {
     const compiled = compileCandidates(this.candidates, this.initialState);
     const registerResult = checkRegister(compiled);
@@ -106,14 +112,15 @@ class Shrinker {
   }
 
   /**
-   * Finds the shortest suffix of the history that is not linearizable, whatever the initial values, and drops the operations that
-   * ended before the suffix. The dropped operations precede all operations that start in the suffix, so they only determine the
-   * initial values. Operations that were pending when the suffix began may have taken effect earlier, so their outcome becomes
-   * unknown.
+   * Finds the shortest suffix of the history that is not linearizable, whatever the initial values, and drops the
+   * operations that ended before the suffix. The dropped operations precede all operations that start in the suffix, so
+   * they only determine the initial values. Operations that were pending when the suffix began may have taken effect
+   * earlier, so their outcome becomes unknown.
    */
   #trimBeginning(): void {
     const starts = this.candidates.map(({ weakened }) => weakened.start).toSorted(compareTimes);
-    // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then bisected.
+    // Short suffixes are fast to check, so the length is doubled until the suffix is not linearizable, and then
+    // bisected.
     let length = 1;
     while (length < starts.length && !this.#isViolationInSuffix(starts, length)) length *= 2;
     let low = Math.floor(length / 2);
@@ -135,8 +142,8 @@ class Shrinker {
   }
 
   /**
-   * Weakens ever smaller chunks of the items, and keeps each change after which the history is still not linearizable (Zeller's
-   * delta debugging).
+   * Weakens ever smaller chunks of the items, and keeps each change after which the history is still not linearizable
+   * (Zeller's delta debugging).
    */
   #weakenInChunks<T>(
     listItems: () => readonly T[],
@@ -179,8 +186,8 @@ function compileCandidates(candidates: readonly CandidateOperation[], initialSta
 }
 
 /**
- * Returns the history as it was known at time `end`. Later operations are dropped, and pending operations lose their responses.
- * Every such prefix of a linearizable history is linearizable.
+ * Returns the history as it was known at time `end`. Later operations are dropped, and pending operations lose their
+ * responses. Every such prefix of a linearizable history is linearizable.
  */
 export function takePrefix(candidates: readonly CandidateOperation[], end: bigint): readonly CandidateOperation[] {
   return candidates
@@ -193,8 +200,8 @@ export function takePrefix(candidates: readonly CandidateOperation[], end: bigin
 }
 
 /**
- * Returns the history from time `start` on. Operations that ended earlier are dropped, and those that were pending lose their
- * responses. Every such suffix of a linearizable history is linearizable for some initial values.
+ * Returns the history from time `start` on. Operations that ended earlier are dropped, and those that were pending lose
+ * their responses. Every such suffix of a linearizable history is linearizable for some initial values.
  */
 export function takeSuffix(candidates: readonly CandidateOperation[], start: bigint): readonly CandidateOperation[] {
   return candidates
@@ -209,7 +216,10 @@ function supportsUnknownInitialState({ weakened: { action, outcome } }: Candidat
   return action.kind !== 'cas' || outcome === 'unknown' || action.swapped !== undefined;
 }
 
-/** Drops the response of an operation. Its writes may then have happened at any time or never, and its reads are removed. */
+/**
+ * Drops the response of an operation. Its writes may then have happened at any time or never, and its reads are
+ * removed.
+ */
 function dropResponse({ original, weakened }: CandidateOperation): CandidateOperation {
   const steps = listSteps(weakened.action).filter(isWrite);
   if (steps.length === 0) return { original, weakened: { ...weakened, outcome: 'fail' } };

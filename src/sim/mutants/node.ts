@@ -1,7 +1,7 @@
 /**
- * Mutants of the safety hooks in node/safety-hooks.ts. Most of them reproduce bugs of real systems, which the comments cite.
- * "oxide-kv (Rust)" is a separate project that has the same name as this one. Like the mutants of the Raft rules, these mutants
- * are used in lessons and prove that the simulator finds such bugs.
+ * Mutants of the safety hooks in node/safety-hooks.ts. Most of them reproduce bugs of real systems, which the comments
+ * cite. "oxide-kv (Rust)" is a separate project that has the same name as this one. Like the mutants of the Raft rules,
+ * these mutants are used in lessons and prove that the simulator finds such bugs.
  */
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
@@ -27,7 +27,8 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
     { selectSnapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
   ),
-  // oxide-kv (Rust), node.rs:1897: an error from the write-ahead log is ignored, and the client gets a success response.
+  // oxide-kv (Rust), node.rs:1897: an error from the write-ahead log is ignored, and the client gets a success
+  // response.
   defineMutant('ignores-a-failed-sync', 'A node continues after a failed write or sync, as if the data were durable.', {
     shouldStopAfter: () => false,
   }),
@@ -53,8 +54,8 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'A new file is synced, but not its directory, so that a power cut removes the file.',
     { wrapFileSystem: (fs) => interceptSyncs(fs, (sync, path) => (path === undefined ? undefined : sync())) },
   ),
-  // oxide-kv (Rust), restore_wal_log, and NuRaft #185: recovery stops at the first damaged record, and new records are written
-  // from there.
+  // oxide-kv (Rust), restore_wal_log, and NuRaft #185: recovery stops at the first damaged record, and new records are
+  // written from there.
   defineMutant(
     'truncates-at-damage',
     'A damaged record counts as the end of the log, so that acknowledged entries after it are lost.',
@@ -72,8 +73,8 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'A member that lost its data directory keeps voting, as if it still knew its earlier votes.',
     { isSameDirectory: () => true },
   ),
-  // This happens when a backup is restored or a virtual machine is reset to a snapshot. etcd's disaster recovery guide forbids
-  // both.
+  // This happens when a backup is restored or a virtual machine is reset to a snapshot. etcd's disaster recovery guide
+  // forbids both.
   defineMutant(
     'accepts-a-stale-data-directory',
     'A member restarts from an old copy of its data directory, and votes again in a term in which it has voted.',

@@ -1,7 +1,7 @@
 /**
- * Mutants of the Raft rules in raft/rules.ts. Each mutant breaks one rule, and most reproduce bugs of real systems, which the
- * comments cite. "oxide-kv (Rust)" is a separate project that has the same name as this one. Lessons use mutants to show the
- * purpose of a rule, and tests prove that the simulator finds each mutant.
+ * Mutants of the Raft rules in raft/rules.ts. Each mutant breaks one rule, and most reproduce bugs of real systems,
+ * which the comments cite. "oxide-kv (Rust)" is a separate project that has the same name as this one. Lessons use
+ * mutants to show the purpose of a rule, and tests prove that the simulator finds each mutant.
  */
 import { RULES, type Rules } from '../../raft/rules.ts';
 
@@ -24,8 +24,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     { isUpToDate: (candidate, ownLast) => candidate.index >= ownLast.index },
   ),
   defineMutant('any-log-wins', 'Voters ignore the log of a candidate.', { isUpToDate: () => true }),
-  // oxide-kv (Rust), handle_pre_vote: the voter does not check whether it recently heard from a leader. See §4.2.3 of Ongaro's
-  // thesis.
+  // oxide-kv (Rust), handle_pre_vote: the voter does not check whether it recently heard from a leader. See §4.2.3 of
+  // Ongaro's thesis.
   defineMutant(
     'votes-despite-a-live-leader',
     'A voter grants votes although it still receives heartbeats from its leader.',
@@ -79,7 +79,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
       verifiedIndex: ({ prevIndex, entryCount, ownLastIndex }) => Math.max(prevIndex + entryCount, ownLastIndex),
     },
   ),
-  // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last index.
+  // oxide-kv (Rust), node.rs:1916: a follower commits up to the smaller of the leader's commit index and its own last
+  // index.
   defineMutant(
     'commits-unverified-entries',
     'A follower commits up to the end of its own log, including entries that no append has verified.',
@@ -112,7 +113,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader commits an entry of an earlier term because a majority holds it.',
     { canCommitByCounting: () => true },
   ),
-  // This store once had this bug: a flipped bit brought back entries that had been overwritten. See also etcd #13509 and #16220.
+  // This store once had this bug: a flipped bit brought back entries that had been overwritten. See also etcd #13509
+  // and #16220.
   defineMutant(
     'commits-by-heartbeat',
     'A follower adopts the commit index of a heartbeat, although its damaged log may differ from what it acknowledged.',
@@ -140,7 +142,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
       return voters.map(getAckedRound).toSorted((a, b) => b - a)[1] ?? getAckedRound(voters[0] ?? 0);
     },
   }),
-  // oxide-kv (Rust), request_votes: the peers of both configurations are counted together. etcd's raft.md shows the failing run.
+  // oxide-kv (Rust), request_votes: the peers of both configurations are counted together. etcd's raft.md shows the
+  // failing run.
   defineMutant(
     'joint-counts-the-union',
     'In a joint configuration, a single majority of the combined old and new voters counts as a quorum.',
@@ -173,15 +176,15 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A leader whose disk hangs does not step down, and its heartbeats prevent an election.',
     { isDiskTooSlow: () => false },
   ),
-  // This store once treated a full disk as a slow one. When all nodes shared one full disk, the cluster had no leader and served
-  // no reads.
+  // This store once treated a full disk as a slow one. When all nodes shared one full disk, the cluster had no leader
+  // and served no reads.
   defineMutant(
     'steps-down-when-all-disks-are-full',
     'A leader with a full disk steps down although all disks are full, and no other node can win.',
     { canOthersFormWriteQuorum: () => true },
   ),
-  // raft-rs #234, etcd #12704: the vote request says that it is part of a leadership transfer, but does not identify the
-  // transfer.
+  // raft-rs #234, etcd #12704: the vote request says that it is part of a leadership transfer, but does not identify
+  // the transfer.
   defineMutant(
     'obeys-a-late-transfer',
     'A voter votes for the target of a leadership transfer, even long after the leader aborted the transfer.',
@@ -198,7 +201,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
       leaseExpiry: ({ confirmedMs, electionMs, drift }) => confirmedMs + electionMs * (1 - drift),
     },
   ),
-  // etcd-io/raft #166: the quorum is checked only once per election timeout, so the result may be up to two timeouts old.
+  // etcd-io/raft #166: the quorum is checked only once per election timeout, so the result may be up to two timeouts
+  // old.
   defineMutant(
     'leases-for-two-timeouts',
     'A lease lasts until the next check of the quorum, so it may still be valid when the voters elect a new leader.',
@@ -233,8 +237,8 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
   defineMutant('forgets-its-vote', 'A restarted node has forgotten its vote.', {
     voteAfterRestart: () => 0,
   }),
-  // Alagappan et al., FAST 2018, found this bug in LogCabin and ZooKeeper: a node truncates its damaged log and continues as if
-  // nothing had been lost.
+  // Alagappan et al., FAST 2018, found this bug in LogCabin and ZooKeeper: a node truncates its damaged log and
+  // continues as if nothing had been lost.
   defineMutant(
     'votes-after-losing-entries',
     'A node that lost the end of its log votes as if it had never acknowledged those entries.',

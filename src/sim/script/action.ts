@@ -1,6 +1,6 @@
 /**
- * The actions that a user can perform on a cluster. One table defines how each action is formatted as a command and how it is
- * executed. Key bindings, the prompt and scripts all use this table.
+ * The actions that a user can perform on a cluster. One table defines how each action is formatted as a command and how
+ * it is executed. Key bindings, the prompt and scripts all use this table.
  */
 import type { ReadResult } from '../../client/api.ts';
 import { formatPartition } from '../../cluster/network-faults.ts';
@@ -24,8 +24,8 @@ export type ClusterChange =
 export const RUN_UNTIL_TIMEOUT_MS = 10_000;
 
 /**
- * The error message with which a real cluster rejects actions that need a simulation: those that control time, timers, individual
- * messages or the power supply.
+ * The error message with which a real cluster rejects actions that need a simulation: those that control time, timers,
+ * individual messages or the power supply.
  */
 export const NEEDS_SIMULATION_MESSAGE = 'This needs a simulated cluster: run "oxide-kv demo --simulated"';
 
@@ -96,7 +96,8 @@ export type Action<K extends ActionKind = ActionKind> = {
 export type NodeAction = Action<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe' | 'timeout' | 'isolate' | 'rejoin'>;
 
 /**
- * A short description of an action's result, which may be empty. It may contain client data, so sanitize it before showing it.
+ * A short description of an action's result, which may be empty. It may contain client data, so sanitize it before
+ * showing it.
  */
 export interface ActionResult {
   readonly text: string;

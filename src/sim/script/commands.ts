@@ -1,6 +1,6 @@
 /**
- * The commands that control a cluster. The `:` prompt, scripts, lessons and the help all use this one table. Each command line is
- * parsed into an action.
+ * The commands that control a cluster. The `:` prompt, scripts, lessons and the help all use this one table. Each
+ * command line is parsed into an action.
  */
 import type { LinkFaults } from '../../cluster/view.ts';
 import type { MessageAction, TimeAction } from '../time-travel/api.ts';
@@ -123,8 +123,8 @@ export const COMMANDS: readonly CommandDefinition[] = [
 ];
 
 /**
- * The commands that the test server does not offer. They either need the interactive demo, or would desynchronize the server's
- * clock from the clocks of its clients.
+ * The commands that the test server does not offer. They either need the interactive demo, or would desynchronize the
+ * server's clock from the clocks of its clients.
  */
 const DEMO_ONLY_COMMANDS: ReadonlySet<string> = new Set([
   ...Object.values(TIME_COMMANDS).filter((syntax) => syntax !== 'run' && syntax !== 'stop'),
@@ -233,8 +233,8 @@ function suggestSyntax(name: string, args: string, variants: readonly string[]):
   if (variants.length <= 3) return `Type it like this: ${variants.join(', or ')}`;
   const nearestMatch = findNearestWord(`${name} ${args}`, variants);
   if (nearestMatch !== undefined) return `Type it like this: ${nearestMatch}`;
-  // The last resort is a list of all short variants without numbers. Any other variant is suggested only if the typed text
-  // resembles it.
+  // The last resort is a list of all short variants without numbers. Any other variant is suggested only if the typed
+  // text resembles it.
   const shortArguments = variants
     .map((syntax) => splitFirstWord(syntax)[1])
     .filter((exampleArguments) => !/\d/.test(exampleArguments) && exampleArguments.length <= SUGGESTED_CHARACTERS_MAX);
@@ -282,7 +282,10 @@ function defineHardwareCommand(
   return { syntax, description, parse };
 }
 
-/** @param parseFaults parses the argument after the link, such as `40ms` or `50%`, and returns undefined if it is invalid */
+/**
+ * @param parseFaults parses the argument after the link, such as `40ms` or `50%`, and returns undefined if it is
+ *   invalid
+ */
 function defineLinkCommand(
   syntax: string,
   description: string,

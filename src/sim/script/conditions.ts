@@ -1,4 +1,6 @@
-/** The conditions that scripts, the prompt and lessons can expect or wait for. Each is a pure function of its context. */
+/**
+ * The conditions that scripts, the prompt and lessons can expect or wait for. Each is a pure function of its context.
+ */
 import { isUp } from '../../cluster/cluster-view.ts';
 import type { NodeView } from '../../cluster/view.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
@@ -12,8 +14,8 @@ import { parseNodeId } from '../engine/selectors.ts';
 import { type TrackedWrite, findTermAt, listNodesWithWrite } from './write-outcome.ts';
 
 /**
- * The status of a client's request, as it is typed in conditions. `refused` means that the request certainly had no effect, and
- * `unknown` that it may or may not have taken effect.
+ * The status of a client's request, as it is typed in conditions. `refused` means that the request certainly had no
+ * effect, and `unknown` that it may or may not have taken effect.
  */
 export type RequestStatus = 'waiting' | 'ok' | 'refused' | 'unknown';
 
@@ -23,16 +25,18 @@ export interface Condition {
   /** The condition in plain words, such as `n1 is the leader`. */
   readonly description: string;
   /**
-   * Returns undefined if the condition holds. Otherwise returns a few words about the actual state, which complete the message
-   * "Expected …, found …".
+   * Returns undefined if the condition holds. Otherwise returns a few words about the actual state, which complete the
+   * message "Expected …, found …".
    */
   readonly findMismatch: (context: ConditionContext) => string | undefined;
   /**
-   * Returns a text that shows why the condition holds, or undefined if the condition does not hold. By default the text is the
-   * condition as it is typed.
+   * Returns a text that shows why the condition holds, or undefined if the condition does not hold. By default the text
+   * is the condition as it is typed.
    */
   readonly findEvidence: (context: ConditionContext) => string | undefined;
-  /** The read that the condition makes through {@link ConditionContext.readKeyspace}, if any. The node 0 is the leader. */
+  /**
+   * The read that the condition makes through {@link ConditionContext.readKeyspace}, if any. The node 0 is the leader.
+   */
   readonly read?: { readonly node: number; readonly query: KeyspaceQuery };
 }
 
@@ -50,8 +54,8 @@ export interface ConditionContext {
 }
 
 /**
- * Describes the mismatch (see {@link Condition.findMismatch}), or returns undefined if the condition holds. `a`, `b` and `c` are
- * the numbers in the condition as the user typed it, in order.
+ * Describes the mismatch (see {@link Condition.findMismatch}), or returns undefined if the condition holds. `a`, `b`
+ * and `c` are the numbers in the condition as the user typed it, in order.
  */
 type Check = (context: ConditionContext, a: number, b: number, c: number) => string | undefined;
 
@@ -75,8 +79,8 @@ interface ConditionDefinition {
 }
 
 /**
- * Matches the numbers in a condition. The numbers in `syntax` and `description` are placeholders for those that the user types.
- * Within one definition they must all differ, so that each placeholder can be identified in `description`.
+ * Matches the numbers in a condition. The numbers in `syntax` and `description` are placeholders for those that the
+ * user types. Within one definition they must all differ, so that each placeholder can be identified in `description`.
  */
 const NUMBER_PATTERN = /[1-9]\d{0,14}/g;
 
@@ -270,7 +274,10 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   defineRequestStatusCondition('waiting', 'the last request has no answer yet'),
 ];
 
-/** Defines a condition that holds whenever `findEvidence` returns a text. Otherwise `mismatchText` describes the actual state. */
+/**
+ * Defines a condition that holds whenever `findEvidence` returns a text. Otherwise `mismatchText` describes the actual
+ * state.
+ */
 function defineEvidenceCondition(
   syntax: string,
   description: string,
@@ -304,8 +311,8 @@ function defineViolationCondition(
 }
 
 /**
- * Defines a condition on the node whose id is the first number in the condition. The condition never holds while that node is
- * down.
+ * Defines a condition on the node whose id is the first number in the condition. The condition never holds while that
+ * node is down.
  */
 function defineNodeCondition(
   syntax: string,
@@ -356,7 +363,8 @@ function findHighestTerm({ nodes }: ClusterViewWithTime): number {
 }
 
 /**
- * Describes the latest election if it is a split vote: all running nodes have voted, and none of the candidates has a majority.
+ * Describes the latest election if it is a split vote: all running nodes have voted, and none of the candidates has a
+ * majority.
  */
 function findSplitVote({ view }: ConditionContext): string | undefined {
   const term = findHighestTerm(view);
@@ -488,8 +496,8 @@ function createValueCondition(key: string, value: string, node: number): Conditi
 }
 
 /**
- * Describes how the logs of the running nodes differ, or returns undefined if they are equal and fully applied. A node that is
- * starting has not reported its log yet. Equal last entries imply equal logs (Log Matching, Raft §5.3).
+ * Describes how the logs of the running nodes differ, or returns undefined if they are equal and fully applied. A node
+ * that is starting has not reported its log yet. Equal last entries imply equal logs (Log Matching, Raft §5.3).
  */
 function describeLogDifference(nodes: readonly NodeView[]): string | undefined {
   if (nodes.some(({ state }) => state === 'starting')) return 'a node that is still starting';

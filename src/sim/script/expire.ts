@@ -5,13 +5,14 @@ import { OxideError } from '../../lib/errors.ts';
 import { createRejectionError } from '../../net/rejection.ts';
 
 /**
- * Generated lease ids have at least this many hex digits. Shorter numbers are read only as decimal, because otherwise a repeated
- * `expire 10` would end lease 16.
+ * Generated lease ids have at least this many hex digits. Shorter numbers are read only as decimal, because otherwise a
+ * repeated `expire 10` would end lease 16.
  */
 const HEX_DIGITS_MIN = 14;
 
 /**
- * Revokes a lease, and so deletes all its keys. `keyOrLeaseId` is read as a key if that key exists, and otherwise as a lease id.
+ * Revokes a lease, and so deletes all its keys. `keyOrLeaseId` is read as a key if that key exists, and otherwise as a
+ * lease id.
  *
  * @throws OxideError `bad_request` if there is no such lease
  */
@@ -30,9 +31,9 @@ export async function expireLease(keyOrLeaseId: string, client: StoreClient): Pr
 }
 
 /**
- * Returns the lease ids that a text may denote, in the order in which to try them. The text is hexadecimal if it has `0x`, a
- * letter, or a leading zero (as etcdctl prints ids). Otherwise it is decimal. A long run of decimal digits may also be
- * hexadecimal, so both ids are returned.
+ * Returns the lease ids that a text may denote, in the order in which to try them. The text is hexadecimal if it has
+ * `0x`, a letter, or a leading zero (as etcdctl prints ids). Otherwise it is decimal. A long run of decimal digits may
+ * also be hexadecimal, so both ids are returned.
  */
 function parseLeaseIds(text: string): readonly bigint[] {
   const [, minus, prefix, digits] = /^(-)?(0x)?([\da-f]{1,19})$/i.exec(text) ?? [];

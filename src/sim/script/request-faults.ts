@@ -7,7 +7,10 @@ import { type KeyRange, createSingleKeyRange, createPrefixRange, overlaps } from
 import { type NodeService, type Reply, type Request, createErrorReply } from '../../net/protocol.ts';
 import { addsData, decodeWriteOperation } from '../../net/request-kinds.ts';
 
-/** The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed requests. */
+/**
+ * The maximum number of requests that all pending faults together may affect. It also bounds the memory of delayed
+ * requests.
+ */
 const REQUESTS_MAX = 100_000;
 const INJECTED_FAILURE_REPLY = createErrorReply(
   'unavailable',
@@ -19,7 +22,10 @@ const RESPONSE_LOST_REPLY = createErrorReply(
 );
 const NO_SPACE_REPLY = createErrorReply('storage_full', 'The alarm NOSPACE is raised: run "etcdctl alarm disarm"');
 
-/** A fault for the next `count` requests. If `prefix` is not empty, only requests that may touch a key with that prefix count. */
+/**
+ * A fault for the next `count` requests. If `prefix` is not empty, only requests that may touch a key with that prefix
+ * count.
+ */
 export type RequestFault = { readonly count: number; readonly prefix: string } & (
   | { readonly effect: 'fail' | 'loseResponse' }
   | { readonly effect: 'delay'; readonly delayMs: number }
@@ -98,13 +104,16 @@ export class RequestFaults {
     };
   }
 
-  /** Finds the oldest matching fault. Background requests (lease renewals, sessions, status and health) are never affected. */
+  /**
+   * Finds the oldest matching fault. Background requests (lease renewals, sessions, status and health) are never
+   * affected.
+   */
   #findFault(request: Request): RequestFault | undefined {
     const call = request.kind === 'query' ? request.query : decodeWriteOperation(request)?.operation;
     if (call === undefined || call.kind === 'leaseKeepAlive') return undefined;
     const ranges = listRanges(call);
-    // `loseResponse` applies only to writes to keys. etcd's Go client silently retries lease calls, so a test would not notice
-    // their lost responses.
+    // `loseResponse` applies only to writes to keys. etcd's Go client silently retries lease calls, so a test would not
+    // notice their lost responses.
     const writesKeys = request.kind === 'write' && ranges.length > 0;
     return [...this.#pendingFaults.keys()].find(({ effect, prefix }) => {
       if (effect === 'loseResponse' && !writesKeys) return false;
@@ -133,7 +142,10 @@ export class RequestFaults {
   }
 }
 
-/** Lists the keys that a call may read or write. For a transaction these are the keys of its compares and of both branches. */
+/**
+ * Lists the keys that a call may read or write. For a transaction these are the keys of its compares and of both
+ * branches.
+ */
 function listRanges(call: Operation | Query): readonly KeyRange[] {
   if (call.kind === 'txn') {
     return [...call.compares.map(({ range }) => range), ...[...call.success, ...call.failure].flatMap(listRanges)];

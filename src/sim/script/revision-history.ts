@@ -1,8 +1,8 @@
 /**
- * Checks the responses of a real cluster, where the requests of other clients cannot be recorded. The values that reads return
- * prove nothing there, because another program may have written any of them. Revisions, however, order all writes of all clients.
- * So if a linearizable store has returned some revision, it never returns an older revision to a request that is sent later.
- * Jepsen's tests of etcd check the same property.
+ * Checks the responses of a real cluster, where the requests of other clients cannot be recorded. The values that reads
+ * return prove nothing there, because another program may have written any of them. Revisions, however, order all
+ * writes of all clients. So if a linearizable store has returned some revision, it never returns an older revision to a
+ * request that is sent later. Jepsen's tests of etcd check the same property.
  *
  * Each response is checked once, in bounded time and memory.
  */
@@ -34,11 +34,14 @@ interface RevisionEvidence {
 interface KeyState {
   /** A later read must not return a value that is older than the revision of this response. */
   lowerBound: RevisionEvidence | undefined;
-  /** The value of the key at the revision `lowerBound`. It is undefined if the key may be absent, and after a compare-and-set. */
+  /**
+   * The value of the key at the revision `lowerBound`. It is undefined if the key may be absent, and after a
+   * compare-and-set.
+   */
   value: string | undefined;
   /**
-   * The number of deletions and compare-and-sets of the key that were sent, and the number that have certainly ended. These
-   * requests are called unversioned because their responses carry no revision.
+   * The number of deletions and compare-and-sets of the key that were sent, and the number that have certainly ended.
+   * These requests are called unversioned because their responses carry no revision.
    */
   unversionedSentCount: number;
   unversionedEndedCount: number;
@@ -51,7 +54,10 @@ interface StateAtSend extends Readonly<KeyState> {
   readonly highestRevision: RevisionEvidence | undefined;
 }
 
-/** A history that contains the requests of only some of a cluster's clients. It detects violations by comparing revisions. */
+/**
+ * A history that contains the requests of only some of a cluster's clients. It detects violations by comparing
+ * revisions.
+ */
 export class RevisionHistory implements History {
   readonly #clock: Clock;
   readonly #historyClock = new HistoryClock();
@@ -228,8 +234,9 @@ function updateKeyState(state: KeyState, evidence: RevisionEvidence, value: stri
 }
 
 /**
- * Whether a request must find the value that the key had when the request was sent, assuming that no other program wrote the key.
- * That is the case if the value was known, and no other deletion or compare-and-set overlapped with the request.
+ * Whether a request must find the value that the key had when the request was sent, assuming that no other program
+ * wrote the key. That is the case if the value was known, and no other deletion or compare-and-set overlapped with the
+ * request.
  *
  * @param ownUnversionedCount 1 if the request itself is a deletion or a compare-and-set, otherwise 0
  */

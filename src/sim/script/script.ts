@@ -1,6 +1,7 @@
 /**
- * Scripts for a cluster in virtual time. Each line has one command, as it would be typed at the prompt. `#` begins a comment.
- * Indented lines are the events of an earlier run and are ignored, so the output of a script is also a valid script.
+ * Scripts for a cluster in virtual time. Each line has one command, as it would be typed at the prompt. `#` begins a
+ * comment. Indented lines are the events of an earlier run and are ignored, so the output of a script is also a valid
+ * script.
  */
 import type { InteractiveCluster } from '../time-travel/api.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
@@ -91,8 +92,8 @@ async function performLine(
 }
 
 /**
- * Resolves when the next script line may run. Most actions only need to have started, because they complete as later lines
- * advance the clock. Rejects if the script has to stop.
+ * Resolves when the next script line may run. Most actions only need to have started, because they complete as later
+ * lines advance the clock. Rejects if the script has to stop.
  */
 export async function waitForNextLine(action: Action, result: Promise<unknown>): Promise<void> {
   // The next line depends on the result of these actions.

@@ -16,7 +16,10 @@ import { RequestFaults } from './request-faults.ts';
 /** How long `reset` waits for requests that are still pending because of a fault. */
 const DRAIN_TIMEOUT_MS = 2000;
 const POLL_MS = 20;
-/** The clock is a floating-point number of milliseconds. Far beyond ten years it is too coarse for the timers of the nodes. */
+/**
+ * The clock is a floating-point number of milliseconds. Far beyond ten years it is too coarse for the timers of the
+ * nodes.
+ */
 const CLOCK_MS_MAX = 10 * 365 * 86_400_000;
 /** The number of writes that are sent together to raise the revision of a rebuilt cluster; see `#rebuildCluster`. */
 const BATCH_WRITES = 2000;
@@ -28,8 +31,8 @@ const RESET_STEPS = ['requests', 'watches', 'executor', 'messages', 'cluster', '
 type ResetStep = (typeof RESET_STEPS)[number];
 
 /**
- * The step of `reset` that undoes each kind of action. A new kind of action does not compile until it is listed here. Revisions
- * and the clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
+ * The step of `reset` that undoes each kind of action. A new kind of action does not compile until it is listed here.
+ * Revisions and the clock only advance, so `reset` undoes neither a compaction nor the time that has passed.
  */
 const RESET_STEP_BY_ACTION: Readonly<Record<Action['kind'], ResetStep | 'nothing to undo'>> = {
   requestFault: 'requests',
@@ -81,8 +84,8 @@ export class TestExecutor implements TestServerContext {
   readonly #client: StoreClient;
   #executor: Executor;
   /**
-   * The highest revision so far, which is updated before each command. It is kept here because a `wipe` of all nodes would lose
-   * it.
+   * The highest revision so far, which is updated before each command. It is kept here because a `wipe` of all nodes
+   * would lose it.
    */
   #highestRevision = 0;
   #rebuildCount = 0;
@@ -105,14 +108,17 @@ export class TestExecutor implements TestServerContext {
     this.requestFaults = new RequestFaults(cluster.time);
   }
 
-  /** Whether no node is running. `reset` may restart all nodes at once, but that is not a fault, so clients do not see it. */
+  /**
+   * Whether no node is running. `reset` may restart all nodes at once, but that is not a fault, so clients do not see
+   * it.
+   */
   get isDown(): boolean {
     return !this.#isResetting && !this.#cluster.nodes.some(isUp);
   }
 
   /**
-   * Wraps the service that clients use, so that it is subject to the injected faults. The requests of script commands bypass
-   * these faults.
+   * Wraps the service that clients use, so that it is subject to the injected faults. The requests of script commands
+   * bypass these faults.
    */
   wrap(service: NodeService): NodeService {
     return this.#watchFaults.wrap(service, this.requestFaults.wrap(service));
@@ -191,15 +197,15 @@ export class TestExecutor implements TestServerContext {
     const wasBusy = isBusy();
     if (!(await this.#repairNodes())) await this.#rebuildCluster();
     if (!wasBusy) return;
-    // A write that was waiting for a leader may be applied after the keys were deleted. So wait for pending requests, and then
-    // delete the keys again.
+    // A write that was waiting for a leader may be applied after the keys were deleted. So wait for pending requests,
+    // and then delete the keys again.
     for (let waitedMs = 0; waitedMs < DRAIN_TIMEOUT_MS && isBusy(); waitedMs += POLL_MS) await sleepFor(time, POLL_MS);
     await this.#cluster.reset();
   }
 
   /**
-   * Ends the faults of nodes and links, and deletes all keys and leases. Watches stay open. Returns false if the cluster has to
-   * be rebuilt instead.
+   * Ends the faults of nodes and links, and deletes all keys and leases. Watches stay open. Returns false if the
+   * cluster has to be rebuilt instead.
    */
   async #repairNodes(): Promise<boolean> {
     if (!this.#hasInitialMembers()) return false;
@@ -232,9 +238,9 @@ export class TestExecutor implements TestServerContext {
   /**
    * Restarts the initial nodes on empty disks.
    *
-   * Clients remember revisions. If a watch resumed at a revision that the new cluster has not reached yet, it would silently miss
-   * changes. So the new cluster's revision is raised beyond that of the old cluster, and the history is compacted. All open
-   * watches then fail with the compaction error.
+   * Clients remember revisions. If a watch resumed at a revision that the new cluster has not reached yet, it would
+   * silently miss changes. So the new cluster's revision is raised beyond that of the old cluster, and the history is
+   * compacted. All open watches then fail with the compaction error.
    */
   async #rebuildCluster(): Promise<void> {
     const { nodes, seed } = this.#initialState;

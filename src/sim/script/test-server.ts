@@ -1,6 +1,6 @@
 /**
- * A server for testing programs in any language. It is an in-memory cluster whose clock follows real time. Scripts (commands.ts)
- * control its time and inject faults.
+ * A server for testing programs in any language. It is an in-memory cluster whose clock follows real time. Scripts
+ * (commands.ts) control its time and inject faults.
  */
 import { getErrorMessage } from '../../lib/errors.ts';
 import { formatAddress } from '../../net/address.ts';
@@ -31,7 +31,9 @@ export interface TestServerOptions {
 
 /** How long `stop` waits for the responses to the last requests. */
 const LINGER_MS = 100;
-/** The real time after which the `run` commands of a script fail. The requests of clients wait while time is skipped. */
+/**
+ * The real time after which the `run` commands of a script fail. The requests of clients wait while time is skipped.
+ */
 const SCRIPT_REAL_MS_MAX = 20_000;
 
 /** A running test server, which keeps its ports open until {@link stop} is called. */
@@ -43,7 +45,10 @@ export class TestServer {
   readonly #executor: TestExecutor;
   /** Settles when the last script is done. Scripts from several clients run one after the other. */
   #lastScript: Promise<unknown> = Promise.resolve();
-  /** The number of calls of {@link stop} and of scripts with `reset`. Each ends the `run` commands of all earlier scripts. */
+  /**
+   * The number of calls of {@link stop} and of scripts with `reset`. Each ends the `run` commands of all earlier
+   * scripts.
+   */
   #interruptionCount = 0;
 
   /**
@@ -87,7 +92,8 @@ export class TestServer {
   run(script: string): Promise<ScriptOutcome> {
     let lines: readonly ScriptLine[];
     try {
-      // Tests indent their string literals, whereas `parseScript` would skip indented lines as the output of an earlier run.
+      // Tests indent their string literals, whereas `parseScript` would skip indented lines as the output of an earlier
+      // run.
       lines = parseScript(script.replaceAll(/^[^\S\n]+/gm, ''), TEST_SERVER_COMMANDS);
     } catch (error) {
       if (!(error instanceof ScriptFailure)) throw error;

@@ -1,7 +1,7 @@
 /**
- * Inspects the nodes' logs to determine the outcome of a write whose client got no response. The functions are given one
- * view of the cluster at a time. The logs of a simulated cluster are read directly. The view of a real cluster shows only the tail
- * of each log, so a write is missed there if it leaves the tail between two views.
+ * Inspects the nodes' logs to determine the outcome of a write whose client got no response. The functions are given
+ * one view of the cluster at a time. The logs of a simulated cluster are read directly. The view of a real cluster
+ * shows only the tail of each log, so a write is missed there if it leaves the tail between two views.
  */
 import type { LogEntrySummary, NodeView } from '../../cluster/view.ts';
 import { summarizeEntry } from '../../node/status.ts';
@@ -11,7 +11,8 @@ import { at, unreachable } from '../../lib/assert.ts';
 import type { ClientRequest } from './client-request.ts';
 
 /**
- * A `logged` write is in some node's log but is not committed. A `dropped` write is not in any log, and can never be committed.
+ * A `logged` write is in some node's log but is not committed. A `dropped` write is not in any log, and can never be
+ * committed.
  */
 type WriteOutcome = 'logged' | 'committed' | 'dropped';
 
@@ -20,7 +21,10 @@ type EntryId = Pick<LogEntrySummary, 'index' | 'term'>;
 
 export interface TrackedWrite {
   readonly request: ClientRequest;
-  /** The nodes when the write was sent. Their entries belong to earlier requests, also when they reach another log later. */
+  /**
+   * The nodes when the write was sent. Their entries belong to earlier requests, also when they reach another log
+   * later.
+   */
   readonly oldNodes: readonly NodeView[];
   /** The index in each node's log after which further entries of the write can appear. */
   readonly searchedIndexes: ReadonlyMap<number, number>;
@@ -70,8 +74,8 @@ export function updateTrackedWrite(
 }
 
 /**
- * Whether an entry that is in no log conflicts with a committed entry, and so can never be committed. Terms never decrease along
- * a log, so an earlier committed entry with a higher term conflicts too.
+ * Whether an entry that is in no log conflicts with a committed entry, and so can never be committed. Terms never
+ * decrease along a log, so an earlier committed entry with a higher term conflicts too.
  */
 function isRuledOut({ index, term }: EntryId, nodes: readonly NodeView[]): boolean {
   return nodes.some(({ id, status }) => {
@@ -80,7 +84,9 @@ function isRuledOut({ index, term }: EntryId, nodes: readonly NodeView[]): boole
   });
 }
 
-/** Lists the nodes that have an entry of the write in their logs, or have compacted the committed entry into a snapshot. */
+/**
+ * Lists the nodes that have an entry of the write in their logs, or have compacted the committed entry into a snapshot.
+ */
 export function listNodesWithWrite({ entries, outcome }: TrackedWrite, nodes: readonly NodeView[]): readonly number[] {
   const hasEntry = ({ id, status }: NodeView): boolean =>
     entries.some(({ index, term }) =>
@@ -89,7 +95,10 @@ export function listNodesWithWrite({ entries, outcome }: TrackedWrite, nodes: re
   return nodes.filter(hasEntry).map(({ id }) => id);
 }
 
-/** Returns the term of an entry in a node's log, if it has one. For a crashed node, it uses the log from before the crash. */
+/**
+ * Returns the term of an entry in a node's log, if it has one. For a crashed node, it uses the log from before the
+ * crash.
+ */
 export function findTermAt(nodes: readonly NodeView[], id: number, index: number): number | undefined {
   const status = nodes.find((node) => node.id === id)?.status;
   if (status === undefined || index > status.raft.last.index) return undefined;

@@ -13,7 +13,8 @@ import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 /** An external input to a run, which is an action of the user or of a program. */
 export type VirtualAction =
   /**
-   * `add` creates a node with an empty disk, which is not started and not a member yet. `remove` requires the node to be down.
+   * `add` creates a node with an empty disk, which is not started and not a member yet. `remove` requires the node to
+   * be down.
    */
   | { readonly kind: 'add' | 'remove' | 'crash' | 'wipe' | 'freeze' | 'thaw'; readonly node: number }
   /** The node crashes, and its disk loses all unsynced writes. */
@@ -44,8 +45,8 @@ export type VirtualAction =
     };
 
 /**
- * The controls of virtual time. A turn is one iteration of a node's event loop. Steps skip the turns that change nothing, and the
- * events that are not important.
+ * The controls of virtual time. A turn is one iteration of a node's event loop. Steps skip the turns that change
+ * nothing, and the events that are not important.
  */
 export type TimeAction =
   | 'run'
@@ -58,8 +59,8 @@ export type TimeAction =
   | 'faster';
 
 /**
- * Actions on individual messages. `hold` holds back matching messages, including later ones, until `release`. `duplicate`
- * delivers one copy now and the other at its usual time.
+ * Actions on individual messages. `hold` holds back matching messages, including later ones, until `release`.
+ * `duplicate` delivers one copy now and the other at its usual time.
  */
 export type MessageAction = 'hold' | 'release' | 'drop' | 'deliver' | 'duplicate';
 
@@ -73,13 +74,19 @@ export interface RunSetup {
   /** The number of nodes. */
   readonly nodes: number;
   readonly seed: number;
-  /** Whether the run records a trace; see {@link TimeControl.trace}. Tracing does not change the run. Default: false. */
+  /**
+   * Whether the run records a trace; see {@link TimeControl.trace}. Tracing does not change the run. Default: false.
+   */
   readonly isTraced?: boolean | undefined;
   /**
-   * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other nodes.
+   * The nodes with the shortest election timeouts. Whatever the seed, they time out in this order, and before all other
+   * nodes.
    */
   readonly timeoutOrder: readonly number[];
-  /** If set, the nodes follow the Raft paper (see `restoresCommit`), apart from these extensions. Default: as the real store. */
+  /**
+   * If set, the nodes follow the Raft paper (see `restoresCommit`), apart from these extensions. Default: as the real
+   * store.
+   */
   readonly extensions?: readonly Extension[] | undefined;
   /** The name of the mutant (a deliberately broken safety rule) that the nodes run. Default: none. */
   readonly mutantName?: string | undefined;
@@ -108,38 +115,39 @@ export interface TimeControl extends Clock {
   /** Resolves when the step that `control()` started is complete or interrupted. */
   waitForStep(): Promise<void>;
   /**
-   * Advances virtual time by `ms` as fast as possible, and stops early once `isDone` returns true. Requests from external clients
-   * are held back until then.
+   * Advances virtual time by `ms` as fast as possible, and stops early once `isDone` returns true. Requests from
+   * external clients are held back until then.
    *
    * @returns whether `isDone` holds
    */
   runFor(ms: number, isDone: () => boolean): Promise<boolean>;
   /**
-   * Must be called with the text of each command before the command is executed. If the view shows the present, this method
-   * returns undefined. If the view shows the past, the run is replayed up to that moment and continues from there as a new
-   * branch. The returned promise then settles when the replay is done.
+   * Must be called with the text of each command before the command is executed. If the view shows the present, this
+   * method returns undefined. If the view shows the past, the run is replayed up to that moment and continues from
+   * there as a new branch. The returned promise then settles when the replay is done.
    */
   beginCommand(command: string): Promise<void> | undefined;
   /** Undoes the last command and resolves with its text. Rejects if there is none. */
   undo(): Promise<string>;
   /**
-   * Ends this run and starts another. Resolves when the new nodes are running. Rejects if this run started with existing data.
+   * Ends this run and starts another. Resolves when the new nodes are running. Rejects if this run started with
+   * existing data.
    */
   restart(setup: RunSetup): Promise<void>;
   /**
-   * Encodes the run up to the moment shown as a text that can be replayed. Rejects if the run is too long, or started with
-   * existing data.
+   * Encodes the run up to the moment shown as a text that can be replayed. Rejects if the run is too long, or started
+   * with existing data.
    */
   share(): Promise<string>;
   /**
-   * Returns the frames (the recorded states of the cluster) up to the present, even while the view shows the past. The same array
-   * is returned until a frame is added. The array is empty unless the run was set up with `isTraced`. A long run drops its oldest
-   * frames, except those that lead up to a violation.
+   * Returns the frames (the recorded states of the cluster) up to the present, even while the view shows the past. The
+   * same array is returned until a frame is added. The array is empty unless the run was set up with `isTraced`. A long
+   * run drops its oldest frames, except those that lead up to a violation.
    */
   trace(): Trace;
   /**
-   * Returns the first violation of the given property, or of any property, in a traced run. Its `frameIndex` refers to the
-   * current {@link trace}.
+   * Returns the first violation of the given property, or of any property, in a traced run. Its `frameIndex` refers to
+   * the current {@link trace}.
    */
   violation(property?: SafetyProperty): Violation | undefined;
   /** The user's commands in this run, oldest first. */
@@ -147,8 +155,8 @@ export interface TimeControl extends Clock {
 }
 
 /**
- * Called with each request from an external client. The returned function receives the reply, or `lost` if the node crashed
- * first.
+ * Called with each request from an external client. The returned function receives the reply, or `lost` if the node
+ * crashed first.
  */
 export type ClientRequestListener = (request: Request) => (response: Reply | 'lost') => void;
 
@@ -162,20 +170,27 @@ export interface InteractiveCluster extends Omit<
   view(): ClusterViewWithTime;
   onView(listener: (view: ClusterViewWithTime) => void): () => void;
   /**
-   * Reads the state machine of one node directly, even if the node is unreachable. The read does not affect a simulated run.
-   * Resolves with undefined if the node is not running or lacks the revision, and rejects if the node fails during the call.
+   * Reads the state machine of one node directly, even if the node is unreachable. The read does not affect a simulated
+   * run. Resolves with undefined if the node is not running or lacks the revision, and rejects if the node fails during
+   * the call.
    */
   readKeyspace(id: number, query: KeyspaceQuery): Promise<KeyspacePage | undefined>;
-  /** Gives synchronous access to a node, or returns undefined if it is down. Only clusters in virtual time have this method. */
+  /**
+   * Gives synchronous access to a node, or returns undefined if it is down. Only clusters in virtual time have this
+   * method.
+   */
   inspectNode?(id: number): Pick<Node, 'readKeyspace' | 'readLog'> | undefined;
   readonly time?: TimeControl;
   /** The artificial delay of every healthy link, if the cluster was slowed down for a presentation. */
   readonly baseDelayMs?: number;
   /**
-   * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in virtual time
-   * have this method.
+   * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in
+   * virtual time have this method.
    */
   onClientRequest?(listener: ClientRequestListener): () => void;
-  /** Acts on messages between nodes, and returns whether any were held or let go. Only clusters in virtual time have this method. */
+  /**
+   * Acts on messages between nodes, and returns whether any were held or let go. Only clusters in virtual time have
+   * this method.
+   */
   applyMessageAction?(action: MessageAction, selector: Selector): boolean;
 }

@@ -1,4 +1,7 @@
-/** The storage of a simulated cluster's data, which is either memory or a real directory. The choice does not affect the run. */
+/**
+ * The storage of a simulated cluster's data, which is either memory or a real directory. The choice does not affect the
+ * run.
+ */
 import { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { CrashFileSystem } from '../engine/disk.ts';

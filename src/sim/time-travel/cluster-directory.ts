@@ -45,8 +45,8 @@ export class ClusterDirectory implements ClusterData {
       const identity = ClusterMetadata.open(fs, path, nodes, engine, name);
       data = new ClusterDirectory(lock, identity);
       for (const id of data.identity.nodeIds) await data.lockNode(id);
-      // The copy is also locked, or another process would remove it as an abandoned directory. The lock is stored under id 0,
-      // which no node has.
+      // The copy is also locked, or another process would remove it as an abandoned directory. The lock is stored under
+      // id 0, which no node has.
       if (data.#initialCopy !== undefined) data.#nodeLocks.set(0, await DirectoryLock.take(data.#initialCopy));
       return data;
     } catch (error) {

@@ -1,6 +1,6 @@
 /**
- * A single service in front of a whole cluster in virtual time. It sends requests and watches to the leader, and moves them to
- * each new leader, so that its clients notice no fault as long as a majority of the nodes works.
+ * A single service in front of a whole cluster in virtual time. It sends requests and watches to the leader, and moves
+ * them to each new leader, so that its clients notice no fault as long as a majority of the nodes works.
  */
 import { canAddSession, writeSession } from '../../kv/command-codec.ts';
 import type { HistoryPosition } from '../../kv/operation.ts';
@@ -36,8 +36,8 @@ import type { VirtualTime } from './virtual-time.ts';
 /** The longest time that a request may wait. Nodes use the same timeout. */
 const TIMEOUT_MS = 10_000;
 /**
- * A majority elects a leader within this time, even after split votes. During this grace period, clients are not told that there
- * is no leader.
+ * A majority elects a leader within this time, even after split votes. During this grace period, clients are not told
+ * that there is no leader.
  */
 const ELECTION_GRACE_MS = 1500;
 const RETRY_MS = 20;
@@ -78,19 +78,22 @@ interface OpenWatch {
   nodeWatch: Watch;
   /** The listener has received all changes up to this position. It is undefined until the watch has begun. */
   position: HistoryPosition | undefined;
-  /** Whether the listener is ready for the next event. After a batch of changes it is not ready until it calls `requestMore`. */
+  /**
+   * Whether the listener is ready for the next event. After a batch of changes it is not ready until it calls
+   * `requestMore`.
+   */
   isListenerReady: boolean;
 }
 
 export class ClusterProxy implements NodeService {
   readonly #options: ProxyOptions;
-  // The real cluster id and session ids are derived from the seed, which keeps the run repeatable. Clients see random ids
-  // instead, so that they cannot confuse two stores that have the same seed.
+  // The real cluster id and session ids are derived from the seed, which keeps the run repeatable. Clients see random
+  // ids instead, so that they cannot confuse two stores that have the same seed.
   readonly #clusterId: string = crypto.randomUUID();
   readonly #sessionIdOffset: number = generateSessionId(new Random(crypto.randomUUID()), 'client');
   /**
-   * The proxy adds this session to writes that have no session, so that they can be retried at the next leader and still take
-   * effect only once.
+   * The proxy adds this session to writes that have no session, so that they can be retried at the next leader and
+   * still take effect only once.
    */
   readonly #session: ProxySession = new ProxySession((...write) => this.#enqueue(...write), OPEN_SESSION);
   /** This set needs no limit of its own, because the server's memory budget bounds the number of pending requests. */
@@ -183,8 +186,8 @@ export class ClusterProxy implements NodeService {
     if (isWiped()) this.#highestRevision = 0;
     this.#selectNode();
     if (this.#pendingRequests.size + this.#watches.size === 0) return;
-    // The cluster may emit an event while a node is in the middle of an event loop iteration. No request can be sent then, so the
-    // rerouting is deferred.
+    // The cluster may emit an event while a node is in the middle of an event loop iteration. No request can be sent
+    // then, so the rerouting is deferred.
     clock.runClientCode(() =>
       clock.runSoon(() => {
         this.#retry();
@@ -272,8 +275,8 @@ export class ClusterProxy implements NodeService {
   }
 
   /**
-   * Resumes a watch on a node, from the position that the watch has reached. If the listener is not ready, the watch stays
-   * detached until the listener calls `requestMore`.
+   * Resumes a watch on a node, from the position that the watch has reached. If the listener is not ready, the watch
+   * stays detached until the listener calls `requestMore`.
    */
   #attach(watch: OpenWatch, node: number): void {
     detach(watch);
@@ -334,8 +337,8 @@ function canServeLocally(request: Request): boolean {
 }
 
 /**
- * Detaches a watch from its node. An idle watch advances without events, so its position is first updated from the node.
- * Otherwise it would resume at the revision of its last event, which may be compacted by now.
+ * Detaches a watch from its node. An idle watch advances without events, so its position is first updated from the
+ * node. Otherwise it would resume at the revision of its last event, which may be compacted by now.
  */
 function detach(watch: OpenWatch): void {
   const { nodeWatch, position } = watch;
@@ -347,7 +350,10 @@ function detach(watch: OpenWatch): void {
   watch.node = 0;
 }
 
-/** Shifts a client session id, and wraps around within the range of such ids, which begins at 1. Other ids are unchanged. */
+/**
+ * Shifts a client session id, and wraps around within the range of such ids, which begins at 1. Other ids are
+ * unchanged.
+ */
 function shiftSessionId(id: number, shift: number): number {
   const idCount = CLIENT_SESSION_IDS_END - 1;
   return id > idCount ? id : 1 + ((id - 1 + shift + idCount) % idCount);

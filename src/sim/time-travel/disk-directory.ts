@@ -1,6 +1,6 @@
 /**
- * A real directory for a simulated node. It mirrors the durable content of the node's simulated disk. The real files are
- * never synced.
+ * A real directory for a simulated node. It mirrors the durable content of the node's simulated disk. The real files
+ * are never synced.
  */
 import {
   closeSync,

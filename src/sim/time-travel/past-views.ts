@@ -16,8 +16,9 @@ interface StoredView {
 export class PastViews {
   #views: StoredView[] = [];
   /**
-   * The cursor is undefined while the present is shown. Otherwise `index` selects the stored view that is shown, and `position`
-   * is the chosen position in the run. That position may be a little later than the one at which the view was stored.
+   * The cursor is undefined while the present is shown. Otherwise `index` selects the stored view that is shown, and
+   * `position` is the chosen position in the run. That position may be a little later than the one at which the view
+   * was stored.
    */
   #cursor: { readonly index: number; readonly position: Position } | undefined;
 
@@ -51,7 +52,9 @@ export class PastViews {
     if (this.#views.length > VIEWS_MAX) this.#views = this.#views.slice(VIEWS_MAX / 10);
   }
 
-  /** Shows the previous view (`turn`), or the previous view with an important event (`event`). Stops at the oldest view. */
+  /**
+   * Shows the previous view (`turn`), or the previous view with an important event (`event`). Stops at the oldest view.
+   */
   stepBack(unit: 'turn' | 'event'): void {
     if (this.#views.length < 2) return;
     const currentIndex = this.#cursor?.index ?? this.#views.length - 1;
@@ -62,8 +65,8 @@ export class PastViews {
   }
 
   /**
-   * Shows the next view (`turn`), or the next view with an important event (`event`). After the last view it returns to the
-   * present.
+   * Shows the next view (`turn`), or the next view with an important event (`event`). After the last view it returns to
+   * the present.
    */
   stepForward(unit: 'turn' | 'event'): void {
     const currentIndex = this.#cursor?.index ?? this.#views.length;

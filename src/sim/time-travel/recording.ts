@@ -1,6 +1,6 @@
 /**
- * Records every external input of a run in virtual time, with its position. Together with the seed, this is enough to replay the
- * run.
+ * Records every external input of a run in virtual time, with its position. Together with the seed, this is enough to
+ * replay the run.
  */
 import { OxideError } from '../../lib/errors.ts';
 import {
@@ -96,8 +96,8 @@ const anyAction: Schema<VirtualAction> = taggedUnion({
 });
 
 /**
- * Most actions happen a whole number of milliseconds after the previous action. For those actions the difference `passedMs` is
- * stored, which takes one or two bytes, instead of the eight bytes of `atMs`.
+ * Most actions happen a whole number of milliseconds after the previous action. For those actions the difference
+ * `passedMs` is stored, which takes one or two bytes, instead of the eight bytes of `atMs`.
  */
 const encodedAction = struct({
   steps: natural(0, STEPS_MAX),
@@ -109,8 +109,8 @@ const encodedAction = struct({
 type EncodedAction = typeof encodedAction extends Schema<infer T> ? T : never;
 
 /**
- * The schema of a list of actions. After decoding, `actionCount` counts from the first action in the list, which need not be the
- * first action of the run.
+ * The schema of a list of actions. After decoding, `actionCount` counts from the first action in the list, which need
+ * not be the first action of the run.
  */
 export const RECORDED_ACTIONS_SCHEMA: Schema<readonly RecordedAction[]> = converted(
   array(encodedAction, ACTIONS_MAX),
@@ -140,7 +140,8 @@ const ACTIONS_CODEC: Codec<readonly RecordedAction[]> = createCodec('actions', R
 
 export class Recording {
   /**
-   * Older actions are encoded in chunks of {@link ACTIONS_PER_CHUNK}, because they would take ten times the memory as objects.
+   * Older actions are encoded in chunks of {@link ACTIONS_PER_CHUNK}, because they would take ten times the memory as
+   * objects.
    */
   readonly #encodedChunks: Uint8Array[] = [];
   #unencodedActions: RecordedAction[] = [];
@@ -157,7 +158,10 @@ export class Recording {
     return this.#commands;
   }
 
-  /** Records an action. Once the recording is full, nothing more is recorded, because actions after a gap cannot be replayed. */
+  /**
+   * Records an action. Once the recording is full, nothing more is recorded, because actions after a gap cannot be
+   * replayed.
+   */
   add(recorded: RecordedAction): void {
     const bytes = countRequestBytes(recorded.action);
     const { action, position } = recorded;

@@ -1,6 +1,6 @@
 /**
- * Adds the requests that nodes receive to a history, for the linearizability check. The requests come from external clients at
- * the client ports, or from a traced run.
+ * Adds the requests that nodes receive to a history, for the linearizability check. The requests come from external
+ * clients at the client ports, or from a traced run.
  */
 import type { Request } from '../../net/protocol.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
@@ -14,8 +14,8 @@ import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
 
 /**
- * The number of session operations that are remembered in order to recognize retries. A small number is enough, because clients
- * retry soon after a failed attempt.
+ * The number of session operations that are remembered in order to recognize retries. A small number is enough, because
+ * clients retry soon after a failed attempt.
  */
 const SESSION_OPERATIONS_MAX = 1000;
 
@@ -48,8 +48,8 @@ export class RequestRecorder {
   /**
    * Records the start of an attempt. Returns undefined for a request that the history cannot express.
    *
-   * @param id the id of the request. It is stored in the step's `request` field, so that the explanation of a violation can refer
-   * to the request
+   * @param id the id of the request. It is stored in the step's `request` field, so that the explanation of a violation
+   *   can refer to the request
    */
   begin(request: Request, id = 0): Attempt | undefined {
     const parsedStep = parseStep(request);
@@ -110,8 +110,8 @@ export function createRequestListener(history: ClientHistory): ClientRequestList
 }
 
 /**
- * Converts a request to a step of the history. Returns undefined for stale reads, and for requests on several keys or on keys
- * that expire.
+ * Converts a request to a step of the history. Returns undefined for stale reads, and for requests on several keys or
+ * on keys that expire.
  */
 function parseStep(request: Request): Step | undefined {
   if (request.kind === 'query') {

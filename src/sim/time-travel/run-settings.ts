@@ -1,6 +1,6 @@
 /**
- * The settings of a run in virtual time. Nodes compute quickly, and the network is slow enough that a user can follow the
- * messages.
+ * The settings of a run in virtual time. Nodes compute quickly, and the network is slow enough that a user can follow
+ * the messages.
  */
 import type { RaftConfig } from '../../raft/config.ts';
 import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
@@ -70,13 +70,14 @@ export const DISK_STATES: Readonly<Record<Hardware['disk'], DiskFaultSettings>> 
 };
 
 /**
- * The number of recent writes that nodes keep in their logs and key histories, which covers a few minutes of the workload. It is
- * small because all nodes share the memory of one process.
+ * The number of recent writes that nodes keep in their logs and key histories, which covers a few minutes of the
+ * workload. It is small because all nodes share the memory of one process.
  */
 const RETAINED_WRITES = 5000;
 /**
- * By default etcd never compacts by itself, and tests rely on that. So the test server compacts only to bound its memory. The limit
- * is far below etcd's quota, because one process holds each byte many times: in the store, the log and the snapshot of every node.
+ * By default etcd never compacts by itself, and tests rely on that. So the test server compacts only to bound its
+ * memory. The limit is far below etcd's quota, because one process holds each byte many times: in the store, the log
+ * and the snapshot of every node.
  */
 const TEST_SERVER_HISTORY_LIMITS = {
   historyRevisions: Number.MAX_SAFE_INTEGER,
@@ -86,14 +87,17 @@ const TEST_SERVER_HISTORY_LIMITS = {
 const BOOTS_MAX = 1_000_000;
 /**
  * The nodes in `RunSetup.timeoutOrder` time out in a fixed order, because each has its own range of election timeouts.
- * `ORDERED_TIMEOUT_STEP` is the distance between the starts of two ranges, and `ORDERED_TIMEOUT_SPREAD` is the width of a range,
- * both as fractions of the minimum timeout. The gap between two ranges is longer than a heartbeat interval, so the order holds
- * even if a node misses the last heartbeat.
+ * `ORDERED_TIMEOUT_STEP` is the distance between the starts of two ranges, and `ORDERED_TIMEOUT_SPREAD` is the width of
+ * a range, both as fractions of the minimum timeout. The gap between two ranges is longer than a heartbeat interval, so
+ * the order holds even if a node misses the last heartbeat.
  */
 const ORDERED_TIMEOUT_STEP = 0.3;
 const ORDERED_TIMEOUT_SPREAD = 0.05;
 
-/** Returns the range of a node's election timeouts. Each listed node has its own range, and all others share a later one. */
+/**
+ * Returns the range of a node's election timeouts. Each listed node has its own range, and all others share a later
+ * one.
+ */
 function computeTimeoutRange(timeoutOrder: readonly number[], id: number): Partial<RaftConfig> {
   if (timeoutOrder.length === 0) return {};
   const rank = timeoutOrder.indexOf(id) + 1;
@@ -129,8 +133,9 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       seed: deriveRunSeed(seed),
       raft: {
         electionMs: ELECTION_MS,
-        // The test server (`isInstant`) uses etcd's default of 100 ms, because the longer interval saves CPU. While one node is
-        // down, the others never quiesce, so the cost of advancing the clock depends on the number of heartbeats.
+        // The test server (`isInstant`) uses etcd's default of 100 ms, because the longer interval saves CPU. While one
+        // node is down, the others never quiesce, so the cost of advancing the clock depends on the number of
+        // heartbeats.
         heartbeatMs: isInstant ? 100 : 50,
         quiesceAfterMs,
         leaseReads: settings.leaseReads === true,

@@ -1,6 +1,6 @@
 /**
- * Encodes a run in virtual time as a short text that others can replay. The text holds the seed, the nodes and all external
- * input. It is untrusted, so decoding validates everything. The format is:
+ * Encodes a run in virtual time as a short text that others can replay. The text holds the seed, the nodes and all
+ * external input. It is untrusted, so decoding validates everything. The format is:
  *
  * okv1.<body>.<CRC-32 of the body>, where the body is the binary run (lib/codec/schema.ts), deflated and in base64url
  */
@@ -40,8 +40,8 @@ const FORMAT_VERSION = '1';
 const TEXT_CHARS_MAX = 8 * 1024 * 1024;
 const INFLATED_BYTES_MAX = 64 * 1024 * 1024;
 /**
- * State hashes detect a replay that diverges. A hash takes as much space as two actions, so only every 50th action keeps its
- * hash.
+ * State hashes detect a replay that diverges. A hash takes as much space as two actions, so only every 50th action
+ * keeps its hash.
  */
 const ACTIONS_PER_HASH = 50;
 /** A run may last one day of virtual time. A longer one would take hours to replay. */
@@ -89,8 +89,8 @@ export async function encodeRun(run: RecordedRun): Promise<string> {
 }
 
 /**
- * Decodes a run from a text. The text may have been pasted from a terminal, so it may also contain whitespace, box borders, or
- * the `oxide-kv replay` command around it.
+ * Decodes a run from a text. The text may have been pasted from a terminal, so it may also contain whitespace, box
+ * borders, or the `oxide-kv replay` command around it.
  */
 export async function decodeRun(text: string): Promise<RecordedRun> {
   if (text.length > TEXT_CHARS_MAX) throw createDecodeError(`it has more than ${TEXT_CHARS_MAX} characters`);
@@ -122,7 +122,8 @@ export async function unpackBytes(text: string, bytesMax: number = INFLATED_BYTE
 }
 
 /**
- * Pipes `bytes` through a web stream, which works in both Node.js and browsers. Rejects if the output is larger than `bytesMax`.
+ * Pipes `bytes` through a web stream, which works in both Node.js and browsers. Rejects if the output is larger than
+ * `bytesMax`.
  */
 async function pipeBytes(
   bytes: Uint8Array,
@@ -151,7 +152,9 @@ function computeChecksum(body: string): string {
   return crc32(encodeUtf8(body)).toString(16).padStart(8, '0');
 }
 
-/** Whether the version is well-formed, the settings fit together, and the positions are in order and within the limits. */
+/**
+ * Whether the version is well-formed, the settings fit together, and the positions are in order and within the limits.
+ */
 function isValidRun({ version, actions, position, leaseReads, extensions }: RecordedRun): boolean {
   if (leaseReads === true && extensions !== undefined) return false;
   const positions = [...actions.map((each) => each.position), position];

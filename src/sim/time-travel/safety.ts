@@ -1,10 +1,13 @@
 /**
- * Checks the five safety properties of Figure 3 of the Raft paper on each frame of a trace. The trace may come from any Raft
- * implementation.
+ * Checks the five safety properties of Figure 3 of the Raft paper on each frame of a trace. The trace may come from any
+ * Raft implementation.
  */
 import type { Frame, LogEntry, SafetyProperty, ServerState, Violation } from './trace.ts';
 
-/** The checker remembers at most this many committed entries, applied entries and leaders. Older ones are no longer checked. */
+/**
+ * The checker remembers at most this many committed entries, applied entries and leaders. Older ones are no longer
+ * checked.
+ */
 const TRACKED_ITEMS_MAX = 20_000;
 
 /** An entry, with the first server that committed or applied it, and that server's term at the time. */
@@ -25,8 +28,8 @@ export class SafetyChecker {
   readonly #appliedEntries: Map<number, ObservedEntry> = new Map();
 
   /**
-   * Checks the next frame, and returns the violations that it reveals. The violations of each server are in the order of Figure
-   * 3.
+   * Checks the next frame, and returns the violations that it reveals. The violations of each server are in the order
+   * of Figure 3.
    */
   check({ servers }: Frame, frameIndex: number): readonly Violation[] {
     const findings: (Finding | undefined)[] = [];
@@ -66,7 +69,10 @@ export class SafetyChecker {
     });
   }
 
-  /** State Machine Safety: if a server has applied an entry at an index, no other server ever applies a different one there (§5.4.3). */
+  /**
+   * State Machine Safety: if a server has applied an entry at an index, no other server ever applies a different one
+   * there (§5.4.3).
+   */
   #checkApplied(server: ServerState, afterIndex: number): Finding | undefined {
     let finding: Finding | undefined;
     for (const observedEntry of listObservedEntries(server, afterIndex, server.lastApplied)) {
@@ -88,7 +94,9 @@ function checkAppendOnly(previous: ServerState, leader: ServerState): Finding | 
   return createFinding('Leader Append-Only', [leader.id], entry, text);
 }
 
-/** Log Matching: if two logs contain an entry with the same index and term, they are identical up to that index (§5.3). */
+/**
+ * Log Matching: if two logs contain an entry with the same index and term, they are identical up to that index (§5.3).
+ */
 function checkLogMatching(server: ServerState, other: ServerState): Finding | undefined {
   if (other === server) return undefined;
   const lastSharedEntry = server.log.findLast(({ index, term }) => findTerm(other, index) === term);
@@ -100,7 +108,8 @@ function checkLogMatching(server: ServerState, other: ServerState): Finding | un
 }
 
 /**
- * Leader Completeness: an entry that is committed in a given term is in the logs of the leaders of all higher terms (§5.4).
+ * Leader Completeness: an entry that is committed in a given term is in the logs of the leaders of all higher terms
+ * (§5.4).
  *
  * @param changedServerId the server whose change of state is being checked. It is listed first in the violation.
  */
@@ -117,14 +126,16 @@ function checkCompleteness(
   return undefined;
 }
 
-/** Returns the entry at an index, or undefined if the index is past the end of the log or is covered by the snapshot. */
+/**
+ * Returns the entry at an index, or undefined if the index is past the end of the log or is covered by the snapshot.
+ */
 export function findEntry({ log }: ServerState, index: number): LogEntry | undefined {
   return log[index - (log[0]?.index ?? 0)];
 }
 
 /**
- * Returns the term at an index. The term is also known for the last index of the snapshot, and is 0 at index 0 if there is no
- * snapshot.
+ * Returns the term at an index. The term is also known for the last index of the snapshot, and is 0 at index 0 if there
+ * is no snapshot.
  */
 export function findTerm(server: ServerState, index: number): number | undefined {
   const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};
@@ -137,8 +148,8 @@ export function isSameEntry(one: LogEntry, other: LogEntry | undefined): boolean
 }
 
 /**
- * Whether a server has an entry. A snapshot is assumed to contain every entry that it replaces. The term is compared only for the
- * snapshot's last entry, because the snapshot records no other terms.
+ * Whether a server has an entry. A snapshot is assumed to contain every entry that it replaces. The term is compared
+ * only for the snapshot's last entry, because the snapshot records no other terms.
  */
 function hasEntry(server: ServerState, entry: LogEntry): boolean {
   const { lastIncludedIndex = 0, lastIncludedTerm = 0 } = server.snapshot ?? {};
@@ -156,7 +167,10 @@ function listObservedEntries(
   return entries.map((entry) => ({ entry, server: id, term: currentTerm }));
 }
 
-/** Stores a value if the key is absent, and returns the key's current value. If the map is full, its oldest key is evicted. */
+/**
+ * Stores a value if the key is absent, and returns the key's current value. If the map is full, its oldest key is
+ * evicted.
+ */
 function setIfAbsent<T>(map: Map<number, T>, key: number, value: T): T {
   const existingValue = map.get(key);
   if (existingValue !== undefined) return existingValue;

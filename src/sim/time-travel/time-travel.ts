@@ -1,7 +1,7 @@
 /**
- * Implements the user's controls over a cluster in virtual time, such as step, undo and restart. The user can step back through
- * stored views of the cluster. To act at such a past moment, the run is rewound: it is replayed from its start up to that moment,
- * and continues from there as a new branch.
+ * Implements the user's controls over a cluster in virtual time, such as step, undo and restart. The user can step back
+ * through stored views of the cluster. To act at such a past moment, the run is rewound: it is replayed from its start
+ * up to that moment, and continues from there as a new branch.
  */
 import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -41,7 +41,10 @@ interface RewindOptions {
   readonly reason: string;
   /** The text of the command that this rewind undoes, if any. */
   readonly undoneCommand?: string | undefined;
-  /** If settings are given, a new run starts with them. Otherwise the current run continues from `target` as a new branch. */
+  /**
+   * If settings are given, a new run starts with them. Otherwise the current run continues from `target` as a new
+   * branch.
+   */
   readonly settings?: RunSettings;
 }
 
@@ -228,13 +231,14 @@ export class TimeTravel implements TimeControl {
   }
 
   /**
-   * Replays the run up to the target position. During the replay, the view shows the target position. If a new run replaces the
-   * current run, the view shows the end of the current run instead.
+   * Replays the run up to the target position. During the replay, the view shows the target position. If a new run
+   * replaces the current run, the view shows the end of the current run instead.
    */
   async #rewind({ target, reason, undoneCommand, settings }: RewindOptions): Promise<void> {
     const { run, pastViews, clock, clients, nodes, resetNodes, onRewound, onChange } = this.#options;
     if (this.#isRewinding) throw new OxideError('paused', 'the run is being replayed: wait a moment');
-    // This call throws if the recording is incomplete. It is made here so that the rewind fails before it changes anything.
+    // This call throws if the recording is incomplete. It is made here so that the rewind fails before it changes
+    // anything.
     run.listActionsBefore(target);
     this.#isRewinding = true;
     clock.control('stop');

@@ -9,8 +9,8 @@ import type { LogEntry, TraceEvent, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './request-recorder.ts';
 
 /**
- * The maximum number of pending attempts that are remembered. An attempt is one transmission of a request. The oldest attempts
- * can be dropped, because a response that does not arrive soon never arrives.
+ * The maximum number of pending attempts that are remembered. An attempt is one transmission of a request. The oldest
+ * attempts can be dropped, because a response that does not arrive soon never arrives.
  */
 const PENDING_ATTEMPTS_MAX = 1000;
 
@@ -25,7 +25,8 @@ export class ClientTracer {
   }
 
   /**
-   * Records that a request was sent, and returns its trace event. Returns undefined unless the request operates on a single key.
+   * Records that a request was sent, and returns its trace event. Returns undefined unless the request operates on a
+   * single key.
    */
   recordRequest(id: number, server: number, request: Request): TraceEvent | undefined {
     const attempt = this.#recorder.begin(request, id);

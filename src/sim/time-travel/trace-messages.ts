@@ -1,6 +1,6 @@
 /**
- * Describes this store's messages and log entries in the terms of Figure 2 of the Raft paper. A note explains each difference
- * from the paper.
+ * Describes this store's messages and log entries in the terms of Figure 2 of the Raft paper. A note explains each
+ * difference from the paper.
  */
 import { unreachable } from '../../lib/assert.ts';
 import type { Envelope } from '../../net/protocol.ts';
@@ -45,7 +45,10 @@ export function isSentForClient({ kind, note }: Message): boolean {
   return kind === 'request' && (note === NOTES.forward || note === NOTES.readIndex);
 }
 
-/** Converts a log entry of the Raft core to an entry of the trace. Configuration entries are named as in §6 of the paper. */
+/**
+ * Converts a log entry of the Raft core to an entry of the trace. Configuration entries are named as in §6 of the
+ * paper.
+ */
 export function describeEntry(entry: Entry): LogEntry {
   const { index, term } = entry;
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;

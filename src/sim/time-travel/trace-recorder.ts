@@ -1,4 +1,7 @@
-/** Records the trace of one run of a simulated cluster, and checks its safety properties. Recording does not affect the run. */
+/**
+ * Records the trace of one run of a simulated cluster, and checks its safety properties. Recording does not affect the
+ * run.
+ */
 import type { LinkView } from '../../cluster/view.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
@@ -12,8 +15,8 @@ import type { Frame, TraceEvent, SafetyProperty, Trace, Violation } from './trac
 /** The maximum number of frames in a trace, which is enough for about a minute of heartbeats between five servers. */
 export const FRAMES_MAX = 10_000;
 /**
- * The limit on the product of the frame count and the length of the longest log. It bounds memory use, because each frame that
- * changes a log holds a copy of that log.
+ * The limit on the product of the frame count and the length of the longest log. It bounds memory use, because each
+ * frame that changes a log holds a copy of that log.
  */
 const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
 /** The frames that lead up to a violation are never dropped, so that it can still be explained. */
@@ -96,8 +99,8 @@ export class TraceRecorder {
   }
 
   /**
-   * Called after every step of the scheduler. It records the step unless {@link recordStep} has already done so. This covers
-   * steps in which no server took a turn, such as the loss of a message.
+   * Called after every step of the scheduler. It records the step unless {@link recordStep} has already done so. This
+   * covers steps in which no server took a turn, such as the loss of a message.
    */
   finishStep(): void {
     if (this.#lastRecordedStep !== this.#scheduler.stepCount) this.recordStep();
@@ -106,8 +109,8 @@ export class TraceRecorder {
   /**
    * Adds a frame unless nothing has changed.
    *
-   * @param cause the id of the server that took a turn (processed its inbox and timers), `action` for an external input, or
-   * `step` for any other step of the scheduler
+   * @param cause the id of the server that took a turn (processed its inbox and timers), `action` for an external
+   *   input, or `step` for any other step of the scheduler
    */
   #record(cause: number | 'action' | 'step', event: TraceEvent | undefined): void {
     const { nodes, nowMs } = this.#scheduler;
@@ -132,8 +135,8 @@ export class TraceRecorder {
       frame.servers === lastFrame.servers &&
       frame.links === lastFrame.links
     ) {
-      // The arrival of a message in the receiver's inbox gets no frame of its own, because the receiver processes it in the next
-      // step. The loss of a message does get a frame.
+      // The arrival of a message in the receiver's inbox gets no frame of its own, because the receiver processes it in
+      // the next step. The loss of a message does get a frame.
       const isArrival =
         cause !== 'action' && nodes.some((node) => node.inboxFrames.length > 0 && node.pausedUntilMs <= nowMs);
       const changedMessages = pending.filter((each) => !lastFrame.pending.includes(each));

@@ -14,7 +14,10 @@ interface CachedState {
   readonly state: ServerState;
   /** The state is read again only if one of these values has changed. */
   readonly dependencies: readonly unknown[];
-  /** The node's report from which the state was read. Unlike `state`, it gives the election deadline on the node's own clock. */
+  /**
+   * The node's report from which the state was read. Unlike `state`, it gives the election deadline on the node's own
+   * clock.
+   */
   readonly lastObservation: ScheduledNode['observation'];
 }
 
@@ -42,7 +45,10 @@ export class ServerTracer {
     this.#host = host;
   }
 
-  /** Must be called after every turn (event loop iteration), because an observation contains only the log changes of that turn. */
+  /**
+   * Must be called after every turn (event loop iteration), because an observation contains only the log changes of
+   * that turn.
+   */
   readStates(received: readonly Message[]): readonly ServerState[] {
     const { nodes, config, nowMs } = this.#scheduler;
     return nodes.map((node) => {
@@ -128,7 +134,8 @@ function convertRaftState({
 }
 
 /**
- * Returns the entries of `log` after `baseIndex` and up to `lastIndex`, with `changedEntries` replacing the tail of that range.
+ * Returns the entries of `log` after `baseIndex` and up to `lastIndex`, with `changedEntries` replacing the tail of
+ * that range.
  */
 function updateLog(
   log: readonly LogEntry[],
@@ -150,7 +157,8 @@ function updateLog(
 }
 
 /**
- * Returns `previous` if the new state equals it. If only the logs are equal, returns the new state with the previous log object.
+ * Returns `previous` if the new state equals it. If only the logs are equal, returns the new state with the previous
+ * log object.
  */
 function reuseUnchanged(previous: ServerState | undefined, state: ServerState): ServerState {
   if (previous === undefined) return state;

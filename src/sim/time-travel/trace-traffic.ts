@@ -1,6 +1,6 @@
 /**
- * Follows each message of a traced run from its sender to its receiver. Messages are told apart by the object identity of their
- * envelopes.
+ * Follows each message of a traced run from its sender to its receiver. Messages are told apart by the object identity
+ * of their envelopes.
  */
 import type { Envelope } from '../../net/protocol.ts';
 import { type InFlightMessage, decodeFrameMessages } from '../engine/in-flight-message.ts';
@@ -16,8 +16,8 @@ export class MessageTracer {
   /** The latest description of every message that is shown. */
   readonly #messages: WeakMap<Envelope, Message> = new WeakMap();
   /**
-   * When each Raft message was sent. A duplicated message has a new envelope but the same message object, so it gets the send
-   * time of the original.
+   * When each Raft message was sent. A duplicated message has a new envelope but the same message object, so it gets
+   * the send time of the original.
    */
   readonly #sentMs: WeakMap<object, number> = new WeakMap();
   #pendingMessages: readonly PendingMessage[] = [];
@@ -111,8 +111,9 @@ export class MessageTracer {
 }
 
 /**
- * Builds the selector of a message, which is the text by which a command refers to it, such as `next vote n1>n2`. Messages of the
- * same kind on the same link are numbered, starting with the messages in flight and ending with the held messages.
+ * Builds the selector of a message, which is the text by which a command refers to it, such as `next vote n1>n2`.
+ * Messages of the same kind on the same link are numbered, starting with the messages in flight and ending with the
+ * held messages.
  *
  * @param counts the number of messages seen so far for each kind and link, which this call updates
  */

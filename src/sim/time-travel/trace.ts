@@ -1,10 +1,10 @@
 /**
- * A run of a Raft cluster as plain data, in the terms of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The web page draws
- * only this data, and the safety properties are checked on it, so it may come from our simulator or from any other
- * implementation.
+ * A run of a Raft cluster as plain data, in the terms of Figure 2 of the paper (Ongaro and Ousterhout, 2014). The web
+ * page draws only this data, and the safety properties are checked on it, so it may come from our simulator or from any
+ * other implementation.
  *
- * Times are milliseconds of virtual time. Texts may come from a student's code or a shared URL, and must never be treated as
- * markup.
+ * Times are milliseconds of virtual time. Texts may come from a student's code or a shared URL, and must never be
+ * treated as markup.
  */
 import type { LostLog } from '../../raft/messages.ts';
 
@@ -22,10 +22,14 @@ export interface ServerState {
   readonly status: 'running' | 'frozen' | 'crashed';
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
   /**
-   * During joint consensus (§6), a `joining` server is a voter only in C-new, and a `leaving` server is a voter only in C-old.
+   * During joint consensus (§6), a `joining` server is a voter only in C-new, and a `leaving` server is a voter only in
+   * C-old.
    */
   readonly membership: 'voter' | 'learner' | 'joining' | 'leaving' | 'none';
-  /** The voters in this server's configuration: one group, or C-old and C-new. It is undefined in the lab, where all vote. */
+  /**
+   * The voters in this server's configuration: one group, or C-old and C-new. It is undefined in the lab, where all
+   * vote.
+   */
   readonly voterGroups?: readonly (readonly number[])[];
   readonly currentTerm: number;
   readonly votedFor: number | undefined;
@@ -37,23 +41,31 @@ export interface ServerState {
   readonly log: readonly LogEntry[];
   readonly commitIndex: number;
   readonly lastApplied: number;
-  /** The first keys of the state machine, such as `x=1 y=2`. It is undefined in the lab, and if the keys are stored on disk. */
+  /**
+   * The first keys of the state machine, such as `x=1 y=2`. It is undefined in the lab, and if the keys are stored on
+   * disk.
+   */
   readonly stateMachine?: string | undefined;
   /** What a leader knows about each other server. It is empty on all other servers. */
   readonly progress: readonly {
     readonly id: number;
-    /** This is undefined in the lab, where students run their own Raft code, because the lab does not read a node's nextIndex. */
+    /**
+     * This is undefined in the lab, where students run their own Raft code, because the lab does not read a node's
+     * nextIndex.
+     */
     readonly nextIndex: number | undefined;
     readonly matchIndex: number;
   }[];
   /** The running election timer. Leaders and crashed servers have none. */
   readonly electionTimer: { readonly startMs: number; readonly deadlineMs: number } | undefined;
   /**
-   * The time until which a follower assumes that its leader is alive (§6). It is the time of the last message from the leader
-   * plus the minimum election timeout, as measured by the follower's clock.
+   * The time until which a follower assumes that its leader is alive (§6). It is the time of the last message from the
+   * leader plus the minimum election timeout, as measured by the follower's clock.
    */
   readonly trustsLeaderUntilMs?: number | undefined;
-  /** The entries that the server's disk may have lost, which restrict its votes. The paper does not consider this case. */
+  /**
+   * The entries that the server's disk may have lost, which restrict its votes. The paper does not consider this case.
+   */
   readonly lostLog?: LostLog | undefined;
   /** The faults of the server's disk or clock, such as `slow clock`. */
   readonly faults: readonly string[];
@@ -94,7 +106,10 @@ export interface PendingMessage {
   readonly message: Message;
   /** A lost message is still drawn for a moment, but never arrives. */
   readonly status: 'inFlight' | 'held' | 'lost';
-  /** Selects the message in commands such as `deliver` and `drop`. It is undefined if the user cannot act on the message. */
+  /**
+   * Selects the message in commands such as `deliver` and `drop`. It is undefined if the user cannot act on the
+   * message.
+   */
   readonly selector: string | undefined;
   /** Whether the receiver would drop the message now, because the two servers have not completed their handshake. */
   readonly lacksHandshake?: boolean;

@@ -2,18 +2,19 @@
 import type { HostResult, Observation } from '../engine/host.ts';
 
 /**
- * After an event or a request, a view is stored for every turn (event loop iteration) during this many milliseconds. That is long
- * enough for a message and its reply.
+ * After an event or a request, a view is stored for every turn (event loop iteration) during this many milliseconds.
+ * That is long enough for a message and its reply.
  */
 const CAPTURE_WINDOW_MS = 12;
 /**
- * Requests that follow each other within this interval count as a continuous workload. Views are stored only for the first
- * request of a workload.
+ * Requests that follow each other within this interval count as a continuous workload. Views are stored only for the
+ * first request of a workload.
  */
 const WORKLOAD_GAP_MS = 100;
 
 /**
  * The kind of change that a turn has made:
+ *
  * - `event`: a new role, a new term, a truncated log or a crash.
  * - `request`: progress of a client request, such as a commit or a reply.
  * - `turn`: any other change.
@@ -21,8 +22,8 @@ const WORKLOAD_GAP_MS = 100;
 export type ChangeKind = 'event' | 'request' | 'turn';
 
 /**
- * Classifies the turns of nodes. In one turn, a node processes its inbox and its timers. Most turns change nothing, such as those
- * that only handle heartbeats.
+ * Classifies the turns of nodes. In one turn, a node processes its inbox and its timers. Most turns change nothing,
+ * such as those that only handle heartbeats.
  */
 export class TurnClassifier {
   readonly #observations: Map<number, Observation> = new Map();
@@ -33,8 +34,8 @@ export class TurnClassifier {
   #lastRequestMs = -Infinity;
 
   /**
-   * Records a change, and returns whether a view of it should be stored for the user to step back to. Storing a view of every
-   * turn would cost too much under load.
+   * Records a change, and returns whether a view of it should be stored for the user to step back to. Storing a view of
+   * every turn would cost too much under load.
    */
   recordChange(kind: ChangeKind, nowMs: number): boolean {
     const isCapturing = nowMs < this.#captureUntilMs;

@@ -31,8 +31,8 @@ export interface ClientProcess {
   /** Whether messages between the process and the nodes arrive. */
   readonly isConnected: boolean;
   /**
-   * The callback delivers a reply or a connection change to a client in this process. It runs as soon as the process is not
-   * paused. For a reply, `request` and `reply` are given too.
+   * The callback delivers a reply or a connection change to a client in this process. It runs as soon as the process is
+   * not paused. For a reply, `request` and `reply` are given too.
    */
   deliver(callback: () => void, request?: Request, reply?: Reply): void;
 }
@@ -49,8 +49,8 @@ export class VirtualClients {
   readonly #openClients: Map<StoreClient, PortTransport> = new Map();
   readonly #transportOwners: Map<PortTransport, ClientProcess> = new Map();
   /**
-   * The clients that must not outlive the current run, such as those that change the membership. They are closed before each
-   * replay.
+   * The clients that must not outlive the current run, such as those that change the membership. They are closed before
+   * each replay.
    */
   readonly #runScopedClients: Set<StoreClient> = new Set();
   /** The requests that await a response, by id, with their callbacks and the times at which they were sent. */
@@ -77,7 +77,9 @@ export class VirtualClients {
     this.#onRequest = onRequest;
   }
 
-  /** Opens a client, which the caller may close. If `isRunScoped` is true, the client is closed when another run begins. */
+  /**
+   * Opens a client, which the caller may close. If `isRunScoped` is true, the client is closed when another run begins.
+   */
   open(options: ClientOptions, isRunScoped = false): StoreClient {
     const transport = new PortTransport(options.node);
     const client: StoreClient = new StoreClient(transport, {
@@ -145,8 +147,8 @@ export class VirtualClients {
 
   /** Fails all requests with an unknown outcome and the message `reason`. It is called before the run is replayed. */
   async failAllRequests(reason: string): Promise<void> {
-    // A failed membership change opens another client to roll itself back. The loop closes that client too, so that it cannot
-    // affect the next run.
+    // A failed membership change opens another client to roll itself back. The loop closes that client too, so that it
+    // cannot affect the next run.
     while (this.#runScopedClients.size > 0) {
       await Promise.all([...this.#runScopedClients].map((client) => client.close()));
       await yieldToEventLoop();
@@ -166,8 +168,8 @@ export class VirtualClients {
   }
 
   /**
-   * Sends a request to a node, and returns a function that abandons the request. An abandoned request does not call `onResponse`,
-   * and no longer makes the clock advance automatically.
+   * Sends a request to a node, and returns a function that abandons the request. An abandoned request does not call
+   * `onResponse`, and no longer makes the clock advance automatically.
    */
   submit(
     node: number,
@@ -203,8 +205,8 @@ export class VirtualClients {
   }
 
   /**
-   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not recorded. When the
-   * watch needs the current revision of the cluster, it sends a read request with `submit`.
+   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not
+   * recorded. When the watch needs the current revision of the cluster, it sends a read request with `submit`.
    */
   watch(
     node: number,
@@ -235,8 +237,8 @@ export class VirtualClients {
   }
 
   /**
-   * Whether a request may still get a response. Timed-out requests do not count, because a frozen node would otherwise keep time
-   * running forever.
+   * Whether a request may still get a response. Timed-out requests do not count, because a frozen node would otherwise
+   * keep time running forever.
    */
   get hasPendingRequests(): boolean {
     const cutoffMs = this.#time.nowMs() - RESPONSE_MS_MAX;

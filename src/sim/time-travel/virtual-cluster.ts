@@ -55,7 +55,9 @@ const COMPACT_TIMEOUT_MS = 30_000;
 const USER_EVENT = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
 const IDLE_STEP_EVENT = { kind: 'time', text: 'nothing happened for a second' } as const;
 
-/** The event text for each action on a message. The sender is the subject of the sentence, and the receiver is appended. */
+/**
+ * The event text for each action on a message. The sender is the subject of the sentence, and the receiver is appended.
+ */
 const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
   hold: 'is held back from delivering its message to',
   release: 'releases its held message to',
@@ -73,31 +75,35 @@ export interface VirtualClusterOptions
   /** See {@link RunSetup}. Default: none. */
   readonly timeoutOrder?: readonly number[];
   /**
-   * Looks up mutants by name. A mutant is a variant of the code with one safety rule disabled. The registry is required if
-   * `mutantName` is set.
+   * Looks up mutants by name. A mutant is a variant of the code with one safety rule disabled. The registry is required
+   * if `mutantName` is set.
    */
   readonly mutantRegistry?: MutantRegistry;
   /** If true, the nodes are not started until {@link VirtualCluster.playRecordedRun} is called. Default false. */
   readonly isForReplay?: boolean;
   /**
-   * If true, virtual time advances even when paused, as long as a client waits for a response. The real timers that drive the
-   * simulation then do not keep the process alive. Default false.
+   * If true, virtual time advances even when paused, as long as a client waits for a response. The real timers that
+   * drive the simulation then do not keep the process alive. Default false.
    */
   readonly autoAdvances?: boolean;
   /**
-   * If true, healthy links, disks and nodes add no latency, so a running clock keeps up with real time under any load. The run is
-   * not recorded, so it cannot be rewound. The test server uses this mode. It requires `autoAdvances`. Default false.
+   * If true, healthy links, disks and nodes add no latency, so a running clock keeps up with real time under any load.
+   * The run is not recorded, so it cannot be rewound. The test server uses this mode. It requires `autoAdvances`.
+   * Default false.
    */
   readonly isInstant?: boolean;
   /** The memory quota of each node. By default there is none. */
   readonly memoryBytesMax?: number;
-  /** If true, time advances only in `runFor`. The cluster then owns no real timer, and uses no CPU in between. Default false. */
+  /**
+   * If true, time advances only in `runFor`. The cluster then owns no real timer, and uses no CPU in between. Default
+   * false.
+   */
   readonly isManual?: boolean;
 }
 
 /**
- * Opens the cluster's data, which is kept in memory unless a directory is given. The code for directories is imported on demand,
- * because it cannot run in a browser.
+ * Opens the cluster's data, which is kept in memory unless a directory is given. The code for directories is imported
+ * on demand, because it cannot run in a browser.
  */
 async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Promise<ClusterData> {
   const options = { nodes, engine, name: 'demo' };
@@ -126,7 +132,8 @@ export class VirtualCluster implements InteractiveCluster {
   #hasImportantChangeSinceLastView = false;
 
   /**
-   * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is left running.
+   * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is
+   * left running.
    */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
     const { mutantName, mutantRegistry } = options;
@@ -242,8 +249,8 @@ export class VirtualCluster implements InteractiveCluster {
   }
 
   /**
-   * Replays a recorded run to its end, with all events. Call it once, on a cluster that was started with `isForReplay` and with the
-   * run's seed, nodes and engine.
+   * Replays a recorded run to its end, with all events. Call it once, on a cluster that was started with `isForReplay`
+   * and with the run's seed, nodes and engine.
    *
    * @throws OxideError if the run diverges, or an action is impossible
    */
@@ -343,8 +350,8 @@ export class VirtualCluster implements InteractiveCluster {
   }
 
   /**
-   * Creates a service that routes each request to a working node. The service stays available when any minority of the nodes
-   * fails.
+   * Creates a service that routes each request to a working node. The service stays available when any minority of the
+   * nodes fails.
    */
   createProxy(isDown: () => boolean): NodeService {
     const proxy = new ClusterProxy({

@@ -38,7 +38,10 @@ export class VirtualNode implements ClusterNode {
   /** The last status, which is stale while the node is frozen or crashed. */
   #status: NodeView['status'];
   #hardware: Hardware = { disk: 'healthy', clock: 'normal' };
-  /** The time and the scheduler's event count at which the status was read. The status is reused until one of them changes. */
+  /**
+   * The time and the scheduler's event count at which the status was read. The status is reused until one of them
+   * changes.
+   */
   #statusReadAt: { readonly ms: number; readonly eventCount: number } | undefined;
   /** The callers that wait for the node to start. */
   #startWaiters: StartWaiter[] = [];

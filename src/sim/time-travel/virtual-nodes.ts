@@ -11,7 +11,10 @@ import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/** After a node is added, virtual time advances by at most this much until the node's directory and client port are ready. */
+/**
+ * After a node is added, virtual time advances by at most this much until the node's directory and client port are
+ * ready.
+ */
 const PREPARE_MS = 1;
 
 interface VirtualNodesOptions extends NodeContext {
@@ -123,7 +126,9 @@ export class VirtualNodes {
     return node;
   }
 
-  /** Prepares the directory and the client port of a new node. Resolves with the error if the directory is unavailable. */
+  /**
+   * Prepares the directory and the client port of a new node. Resolves with the error if the directory is unavailable.
+   */
   async #prepareResources(id: number): Promise<unknown> {
     const { data, logPortNotice } = this.#options;
     try {

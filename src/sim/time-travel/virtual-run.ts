@@ -1,4 +1,7 @@
-/** The run of a cluster in virtual time. All external input is plain data and is recorded, so that the run can be replayed. */
+/**
+ * The run of a cluster in virtual time. All external input is plain data and is recorded, so that the run can be
+ * replayed.
+ */
 import { performance } from 'node:perf_hooks';
 import { assert, unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
@@ -90,8 +93,8 @@ export class VirtualRun {
   }
 
   /**
-   * Whether a follower that the leader can reach still has committed entries to apply. It is always false once `CATCH_UP_MS` has
-   * passed since the last action.
+   * Whether a follower that the leader can reach still has committed entries to apply. It is always false once
+   * `CATCH_UP_MS` has passed since the last action.
    */
   get isCatchingUp(): boolean {
     const { leader, nowMs, runningNodes } = this.#scheduler;
@@ -144,8 +147,8 @@ export class VirtualRun {
   /**
    * Replays the run with new nodes from its beginning to `position`, and drops all later actions.
    *
-   * @param actions all actions before the position. They are validated, because they may come from a shared link. Default: the
-   * recorded actions.
+   * @param actions all actions before the position. They are validated, because they may come from a shared link.
+   *   Default: the recorded actions.
    * @throws OxideError if the recording is incomplete. Nothing has changed in that case.
    * @throws OxideError if the replay diverges from the recorded run. The replay stops at that point.
    */

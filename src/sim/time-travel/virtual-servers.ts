@@ -1,6 +1,6 @@
 /**
- * The servers on the client ports of a cluster in virtual time. They run on the simulator's thread, because each request must be
- * recorded as an action of the run.
+ * The servers on the client ports of a cluster in virtual time. They run on the simulator's thread, because each
+ * request must be recorded as an action of the run.
  */
 import { defined } from '../../lib/assert.ts';
 import type { NodeSummary, NodeService, NodeStatus } from '../../net/protocol.ts';
@@ -107,7 +107,10 @@ export class VirtualServers {
   }
 }
 
-/** Creates the service behind a client port. It rejects requests while time is stopped, because they would get no response. */
+/**
+ * Creates the service behind a client port. It rejects requests while time is stopped, because they would get no
+ * response.
+ */
 function createService(
   id: number,
   { time, clients, cluster, getNodeSummary, onClientRequest }: VirtualServersOptions,

@@ -12,15 +12,16 @@ const SPEEDS = [0.001, 0.01, 0.1, 1, 10, 100, Infinity] as const;
 const FULL_SPEED = 1000;
 const TICK_MS = 20;
 /**
- * The tick interval of an instant run, which is a run without simulated latency (see `VirtualClusterOptions.isInstant`). The
- * interval is longer to save CPU: there is no screen to update, and requests do not wait for a tick.
+ * The tick interval of an instant run, which is a run without simulated latency (see
+ * `VirtualClusterOptions.isInstant`). The interval is longer to save CPU: there is no screen to update, and requests do
+ * not wait for a tick.
  */
 const INSTANT_TICK_MS = 100;
 /** After this much real time, the simulation yields to the event loop, so that key presses are handled. */
 const SLICE_MS = 10;
 /**
- * If the process was suspended, virtual time makes up for at most this much of the missed real time. The limit does not apply to
- * an instant run.
+ * If the process was suspended, virtual time makes up for at most this much of the missed real time. The limit does not
+ * apply to an instant run.
  */
 const LAG_MS_MAX = 100;
 /** A single step by the user ends after this much virtual time if nothing happens. */
@@ -35,8 +36,8 @@ const AWAITED_INTERVAL_MS = 100;
 const EPSILON_MS = 1e-6;
 
 /**
- * Events that are at most this far in the future count as due now. This includes the next turn of a node that has work left,
- * which the node schedules with the shortest possible timer.
+ * Events that are at most this far in the future count as due now. This includes the next turn of a node that has work
+ * left, which the node schedules with the shortest possible timer.
  */
 const DUE_TOLERANCE_MS = 2 * TIMER_MS_MIN;
 /** The maximum number of due turns that run in a row, so that a busy node cannot block the event loop. */
@@ -50,7 +51,8 @@ interface PeriodicTimer {
 }
 
 /**
- * `untilTurn` and `untilEvent` are the modes during a single step, and `untilDone` is the mode during {@link VirtualTime.runFor}.
+ * `untilTurn` and `untilEvent` are the modes during a single step, and `untilDone` is the mode during
+ * {@link VirtualTime.runFor}.
  */
 type ClockMode = 'stopped' | 'running' | 'untilTurn' | 'untilEvent' | 'untilDone';
 
@@ -59,7 +61,10 @@ export async function yieldToEventLoop(): Promise<void> {
   await new Promise((resolve) => setImmediate(resolve));
 }
 
-/** Drives the scheduler of a run. Time is stopped at first. The instance owns a real timer until {@link close} is called. */
+/**
+ * Drives the scheduler of a run. Time is stopped at first. The instance owns a real timer until {@link close} is
+ * called.
+ */
 export class VirtualTime implements Clock {
   readonly #run: { readonly scheduler: Scheduler; readonly isReplaying: boolean };
   readonly #onChange: (wasStepIdle: boolean) => void;
@@ -79,7 +84,8 @@ export class VirtualTime implements Clock {
   /** Whether the current advance must stop and yield to the event loop, so that pending promises can continue. */
   #shouldYield = false;
   /**
-   * Maps each pending task of {@link blockUntilDone} to the virtual time that the clock must not reach before the task is done.
+   * Maps each pending task of {@link blockUntilDone} to the virtual time that the clock must not reach before the task
+   * is done.
    */
   readonly #blockingTasks: Map<Promise<unknown>, number> = new Map();
   /** The set keeps the timers in the order of their creation. */
@@ -88,10 +94,10 @@ export class VirtualTime implements Clock {
   readonly #deferredCallbacks: (() => void)[] = [];
 
   /**
-   * @param options.onChange called when time starts, stops or changes its speed; `wasStepIdle` is true if nothing happened during
-   * a step
-   * @param options.shouldAutoAdvance if given, the stopped clock advances automatically while this function returns true, or
-   * while a client waits for a timer
+   * @param options.onChange called when time starts, stops or changes its speed; `wasStepIdle` is true if nothing
+   *   happened during a step
+   * @param options.shouldAutoAdvance if given, the stopped clock advances automatically while this function returns
+   *   true, or while a client waits for a timer
    * @param options.isInstant see `VirtualClusterOptions`; requires `shouldAutoAdvance`
    */
   constructor(options: {
@@ -127,8 +133,8 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * Runs the callback in a microtask, or after the replay if one is in progress. It runs even while time is stopped, so that a
-   * client's request is recorded before the user's next command.
+   * Runs the callback in a microtask, or after the replay if one is in progress. It runs even while time is stopped, so
+   * that a client's request is recorded before the user's next command.
    */
   runSoon(callback: () => void): void {
     queueMicrotask(() => {
@@ -151,8 +157,8 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * Sends the request of an external client. During {@link runFor}, the request is queued until that call ends. In an instant
-   * run, the request is queued until virtual time has caught up with real time.
+   * Sends the request of an external client. During {@link runFor}, the request is queued until that call ends. In an
+   * instant run, the request is queued until virtual time has caught up with real time.
    */
   admitRequest(send: () => void): void {
     if (!this.#isInstant && this.#mode !== 'untilDone') return send();
@@ -187,8 +193,8 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * Must be called after each change in the cluster, because the change may complete the user's single step. `isEvent` is true
-   * for a change that ends an `untilEvent` step, such as a new term or a commit.
+   * Must be called after each change in the cluster, because the change may complete the user's single step. `isEvent`
+   * is true for a change that ends an `untilEvent` step, such as a new term or a commit.
    */
   reportChange(isEvent: boolean): void {
     this.#isStepDone ||= this.#mode === 'untilTurn' || (this.#mode === 'untilEvent' && isEvent);
@@ -199,12 +205,12 @@ export class VirtualTime implements Clock {
   /** See `TimeControl.runFor`. */
   async runFor(ms: number, isDone: () => boolean): Promise<boolean> {
     const wasRunning = this.#isInstant && this.#mode === 'running';
-    // In an instant run, nothing advances the clock after this call. `DUE_TOLERANCE_MS` is therefore added, so that a lease that
-    // is due at the last moment still expires.
+    // In an instant run, nothing advances the clock after this call. `DUE_TOLERANCE_MS` is therefore added, so that a
+    // lease that is due at the last moment still expires.
     const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_TOLERANCE_MS : 0);
     this.#mode = 'untilDone';
-    // Work that the caller has started but not awaited must begin now. Otherwise it would begin after the first slice, whose
-    // length in virtual time depends on the speed of the machine.
+    // Work that the caller has started but not awaited must begin now. Otherwise it would begin after the first slice,
+    // whose length in virtual time depends on the speed of the machine.
     await yieldToEventLoop();
     let isGoalReached = isDone();
     while (!isGoalReached && this.#mode === 'untilDone' && this.nowMs() < untilMs) {
@@ -252,7 +258,9 @@ export class VirtualTime implements Clock {
     clearInterval(this.#tickTimer);
   }
 
-  /** Makes the stopped clock advance for as long as a client waits. Does nothing without the option `shouldAutoAdvance`. */
+  /**
+   * Makes the stopped clock advance for as long as a client waits. Does nothing without the option `shouldAutoAdvance`.
+   */
   scheduleAutoAdvance(): void {
     const shouldAutoAdvance = this.#shouldAutoAdvance;
     if (shouldAutoAdvance === undefined || this.#isAutoAdvanceScheduled) return;
@@ -272,13 +280,16 @@ export class VirtualTime implements Clock {
     });
   }
 
-  /** Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether any event ran. */
+  /**
+   * Sends the waiting requests, and runs the events that are due without letting time pass. Returns whether any event
+   * ran.
+   */
   #serveRequests(): boolean {
     this.#advance();
     const scheduler = this.#scheduler;
     const { stepCount } = scheduler;
-    // Due events run before the requests are sent. Otherwise real time would decide which events precede a request, and a run
-    // whose clock is stopped would not be repeatable.
+    // Due events run before the requests are sent. Otherwise real time would decide which events precede a request, and
+    // a run whose clock is stopped would not be repeatable.
     const runDueEvents = (): void => {
       for (let i = 0; i < DUE_TURNS_MAX && scheduler.nextMs <= scheduler.nowMs + DUE_TOLERANCE_MS; i++) {
         scheduler.run(scheduler.nextMs);
@@ -295,8 +306,8 @@ export class VirtualTime implements Clock {
   }
 
   /**
-   * How far the clock of an instant run is behind real time, which it catches up with at the next tick. A timer that starts now
-   * is extended by this lag, so that it does not fire early.
+   * How far the clock of an instant run is behind real time, which it catches up with at the next tick. A timer that
+   * starts now is extended by this lag, so that it does not fire early.
    */
   get #lagMs(): number {
     return this.#isInstant && this.#mode === 'running' ? performance.now() - this.#advancedToRealMs : 0;
@@ -349,7 +360,8 @@ export class VirtualTime implements Clock {
     const untilMs =
       this.nowMs() + speed * Math.min(this.#isInstant ? Infinity : LAG_MS_MAX, realNowMs - this.#advancedToRealMs);
     this.#advanceTo(Math.min(untilMs, this.#limitMs), sliceEndMs, () => false);
-    // Client code or the end of the time slice may have interrupted the advance. In that case, the rest is scheduled right away.
+    // Client code or the end of the time slice may have interrupted the advance. In that case, the rest is scheduled
+    // right away.
     const remainingMs = Math.max(0, untilMs - this.nowMs()) / speed;
     this.#advancedToRealMs = realNowMs - remainingMs;
     if (remainingMs > REMAINDER_MS_MIN || this.#shouldYield) this.#scheduleAdvance();

@@ -7,7 +7,10 @@ import { ENTRY_FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, computeBl
 /** An upper bound for the size of an entry, excluding its key and value. */
 const ENTRY_OVERHEAD_BYTES_MAX = 80;
 
-/** Collects the entries of a block. The caller adds them in order, and calls {@link finish} when the block is large enough. */
+/**
+ * Collects the entries of a block. The caller adds them in order, and calls {@link finish} when the block is large
+ * enough.
+ */
 export class BlockBuilder {
   readonly #restartInterval: number;
   #bytes: Uint8Array;
@@ -67,7 +70,10 @@ export class BlockBuilder {
     this.#length += value.length;
   }
 
-  /** Adds an entry of an index block, which holds the last key and revision of a data block, and that block's offset and size. */
+  /**
+   * Adds an entry of an index block, which holds the last key and revision of a data block, and that block's offset and
+   * size.
+   */
   addIndexEntry(key: string, revision: number, offset: number, blockBytes: number): void {
     this.#beginEntry(key, measureVarint(revision) + measureVarint(offset) + measureVarint(blockBytes));
     this.#writeVarint(revision);
@@ -99,8 +105,8 @@ export class BlockBuilder {
   }
 
   /**
-   * Writes the lengths and the key of an entry. The caller must then write the tail, which is everything after the key. The key
-   * is stored without the prefix that it shares with the previous key.
+   * Writes the lengths and the key of an entry. The caller must then write the tail, which is everything after the key.
+   * The key is stored without the prefix that it shares with the previous key.
    */
   #beginEntry(key: string, tailBytes: number): void {
     this.#ensureCapacity(this.#length + key.length + tailBytes + ENTRY_OVERHEAD_BYTES_MAX);

@@ -1,7 +1,7 @@
 /**
- * The block cache that all tables of a tree share, with a limit in bytes. It uses the clock algorithm (Corbató 1968), in which a
- * hand cycles through the blocks and evicts the first one that has not been used since the hand last passed it. A hit only sets a
- * flag, and blocks that a long scan reads once are evicted first.
+ * The block cache that all tables of a tree share, with a limit in bytes. It uses the clock algorithm (Corbató 1968),
+ * in which a hand cycles through the blocks and evicts the first one that has not been used since the hand last passed
+ * it. A hit only sets a flag, and blocks that a long scan reads once are evicted first.
  */
 import { assert, at } from '../../lib/assert.ts';
 import type { Block } from './block.ts';
@@ -10,9 +10,9 @@ import type { Block } from './block.ts';
 const ENTRY_OVERHEAD_BYTES = 200;
 
 /**
- * Buffers up to this size are reused for the next block. They are allocated in multiples of `BUFFER_UNIT_BYTES`, so that their
- * sizes often match. Allocating a buffer for every block would cost more than reading the block, since memory outside the heap
- * triggers garbage collections.
+ * Buffers up to this size are reused for the next block. They are allocated in multiples of `BUFFER_UNIT_BYTES`, so
+ * that their sizes often match. Allocating a buffer for every block would cost more than reading the block, since
+ * memory outside the heap triggers garbage collections.
  */
 const REUSED_BUFFER_BYTES_MAX = 64 * 1024;
 const BUFFER_UNIT_BYTES = 1024;
@@ -43,7 +43,8 @@ export class BlockCache {
   /**
    * Evicts blocks until a block of this size fits.
    *
-   * @returns a buffer for the block, to be passed to {@link CachedTableBlocks.set}; undefined if the caller must allocate one
+   * @returns a buffer for the block, to be passed to {@link CachedTableBlocks.set}; undefined if the caller must
+   *   allocate one
    */
   allocate(bytes: number): Uint8Array | undefined {
     const capacity = Math.ceil(bytes / BUFFER_UNIT_BYTES) * BUFFER_UNIT_BYTES;
@@ -56,7 +57,10 @@ export class BlockCache {
     return buffer ?? new Uint8Array(capacity);
   }
 
-  /** Adds a block, evicting others if needed. Returns undefined if the block is too large. Only {@link CachedTableBlocks} calls this. */
+  /**
+   * Adds a block, evicting others if needed. Returns undefined if the block is too large. Only
+   * {@link CachedTableBlocks} calls this.
+   */
   insert(
     tableBlocks: CachedTableBlocks,
     blockNumber: number,

@@ -1,6 +1,6 @@
 /**
- * Reads blocks of tables. `table-writer.ts` describes the format. A block in memory stays encoded, and versions are decoded on
- * demand.
+ * Reads blocks of tables. `table-writer.ts` describes the format. A block in memory stays encoded, and versions are
+ * decoded on demand.
  */
 import { toLatin1, readLatin1, readUint32At } from '../../lib/bytes.ts';
 import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
@@ -14,7 +14,9 @@ export const BLOCK_BYTES_MAX = 8192;
 
 /** Number of entries from one restart point of a data block to the next. A restart point stores its whole key. */
 export const RESTART_INTERVAL = 16;
-/** A larger old version was costly to read, so a scan must see it, in order to count that work and avoid it next time. */
+/**
+ * A larger old version was costly to read, so a scan must see it, in order to count that work and avoid it next time.
+ */
 const SKIPPED_BYTES_MAX = 4096;
 
 /** The kinds of blocks, with the number that identifies each in the trailer. */
@@ -23,8 +25,8 @@ export const BLOCK_KINDS = { data: 1, filter: 2, index: 3, properties: 4 } as co
 export type BlockKind = (typeof BLOCK_KINDS)[keyof typeof BLOCK_KINDS];
 
 /**
- * The flags of an entry in a data block. `subRevision` and `lease` mean that the entry stores that field. `firstPut` marks
- * the put that created the key, so the entry omits `createRevision` and `version`.
+ * The flags of an entry in a data block. `subRevision` and `lease` mean that the entry stores that field. `firstPut`
+ * marks the put that created the key, so the entry omits `createRevision` and `version`.
  */
 export const ENTRY_FLAGS = { tombstone: 1, firstPut: 2, subRevision: 4, lease: 8 } as const;
 
@@ -66,16 +68,16 @@ export interface BlockHandle {
 }
 
 /*
- * The keys of a block are decoded into this buffer, which is converted to one string and then sliced. Creating a string from
- * bytes for each key would cost several times as much.
+ * The keys of a block are decoded into this buffer, which is converted to one string and then sliced. Creating a string
+ * from bytes for each key would cost several times as much.
  */
 let keyBuffer = Buffer.alloc(4096);
 
 /**
  * A data or index block. It is valid only until the next block is read, because the cache may reuse its memory.
  *
- * As in LevelDB, keys are prefix-compressed, except at restart points. An interval (short for restart interval) is the sequence
- * of entries from one restart point to the next.
+ * As in LevelDB, keys are prefix-compressed, except at restart points. An interval (short for restart interval) is the
+ * sequence of entries from one restart point to the next.
  */
 export class Block {
   readonly #bytes: Uint8Array;
@@ -112,7 +114,8 @@ export class Block {
       const version = this.#findInInterval(nextIntervalIndex - 1, key, revision);
       if (version !== undefined) return version;
     }
-    // All entries of the searched interval come before (key, revision), so only the first entry of the next interval can match.
+    // All entries of the searched interval come before (key, revision), so only the first entry of the next interval
+    // can match.
     return nextIntervalIndex < this.restartCount ? this.#readFirstVersion(nextIntervalIndex, key) : undefined;
   }
 
@@ -129,16 +132,16 @@ export class Block {
   }
 
   /**
-   * Returns the interval at which a scan from `start` must begin. The first key at or after `start` is in that interval or in the
-   * next one.
+   * Returns the interval at which a scan from `start` must begin. The first key at or after `start` is in that interval
+   * or in the next one.
    */
   findInterval(start: string): number {
     return Math.max(0, this.lowerBound(start, Number.MAX_SAFE_INTEGER, 0) - 1);
   }
 
   /**
-   * Decodes the versions in the intervals from `firstInterval` to `lastInterval`, inclusive. Once a key has a version at or
-   * below `revision`, its older ones are skipped, unless they are large.
+   * Decodes the versions in the intervals from `firstInterval` to `lastInterval`, inclusive. Once a key has a version
+   * at or below `revision`, its older ones are skipped, unless they are large.
    */
   decodeVersions(firstInterval = 0, lastInterval: number = this.restartCount - 1, revision = 0): readonly Version[] {
     const end = this.#readIntervalEnd(lastInterval);
@@ -232,9 +235,9 @@ export class Block {
     const end = this.#readIntervalEnd(interval);
     let entryOffset = this.#readRestartOffset(interval);
     /*
-     * `matchedLength` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An entry that
-     * shares a longer prefix with the previous entry also sorts before `key`, and one that shares a shorter prefix sorts after
-     * it. Only an entry that shares exactly `matchedLength` bytes must be compared.
+     * `matchedLength` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An
+     * entry that shares a longer prefix with the previous entry also sorts before `key`, and one that shares a shorter
+     * prefix sorts after it. Only an entry that shares exactly `matchedLength` bytes must be compared.
      */
     let matchedLength = 0;
     while (entryOffset < end) {
@@ -286,8 +289,8 @@ export class Block {
   }
 
   /**
-   * Compares the stored key at offset `start` with `key`. It skips the first `prefixLength` characters, which are known to be
-   * equal.
+   * Compares the stored key at offset `start` with `key`. It skips the first `prefixLength` characters, which are known
+   * to be equal.
    */
   #compareKeyAt(start: number, length: number, key: string, prefixLength: number): number {
     const bytes = this.#bytes;
@@ -312,7 +315,10 @@ export class Block {
     return length;
   }
 
-  /** Decodes a version from the tail of its entry, which is everything after the key. The tail lies between `start` and `end`. */
+  /**
+   * Decodes a version from the tail of its entry, which is everything after the key. The tail lies between `start` and
+   * `end`.
+   */
   #decodeVersion(key: string, start: number, end: number): Version {
     const bytes = this.#bytes;
     this.#position = start;

@@ -1,7 +1,7 @@
 /**
- * Bloom filters (Bloom 1970): each table has one, which rules out most keys that are not in the table. All bits of a key
- * lie within 64 consecutive bytes, so that a lookup touches only one CPU cache line ("Cache-, Hash- and Space-Efficient
- * Bloom Filters", Putze, Sanders and Singler 2007). The price is slightly more false positives.
+ * Bloom filters (Bloom 1970): each table has one, which rules out most keys that are not in the table. All bits of a
+ * key lie within 64 consecutive bytes, so that a lookup touches only one CPU cache line ("Cache-, Hash- and
+ * Space-Efficient Bloom Filters", Putze, Sanders and Singler 2007). The price is slightly more false positives.
  *
  * ```text
  * bytes 0..n-2   cache lines of 64 bytes (512 bits), least significant bit first
@@ -16,19 +16,25 @@ const PROBES_MAX = 30;
 const CACHE_LINE_BYTES = 64;
 
 /**
- * The number of probes (the bits that each key sets) is the bits per key times this factor. The factor is a little below ln 2,
- * which is the optimum for a classic Bloom filter.
+ * The number of probes (the bits that each key sets) is the bits per key times this factor. The factor is a little
+ * below ln 2, which is the optimum for a classic Bloom filter.
  */
 const PROBE_COUNT_FACTOR = 0.62;
 
-/** This is 2^32 divided by the golden ratio. Multiplying by it spreads a number over all higher bits (Knuth, vol. 3, 6.4). */
+/**
+ * This is 2^32 divided by the golden ratio. Multiplying by it spreads a number over all higher bits (Knuth, vol. 3,
+ * 6.4).
+ */
 const GOLDEN_RATIO_MULTIPLIER = 0x9e3779b1;
 
 /* `hashKey` stores its two results in these variables, because returning them would allocate an object. */
 let cacheLineHash = 0;
 let probeHash = 0;
 
-/** Computes two multiplicative hashes in one pass, and mixes each with the other, so that every bit depends on every byte. */
+/**
+ * Computes two multiplicative hashes in one pass, and mixes each with the other, so that every bit depends on every
+ * byte.
+ */
 function hashKey(key: string): void {
   let a = 0x9e3779b1 ^ key.length;
   let b = 0x85ebca77;

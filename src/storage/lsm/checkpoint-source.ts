@@ -1,7 +1,7 @@
 /**
- * Sends the newest checkpoint to a peer (checkpoint-stream.ts), by reading the files of the tree. The files are not deleted until
- * the source is closed. Each file is verified before its first byte is sent. If a slice of the file must be read from disk again,
- * it is compared with the checksum from that verification.
+ * Sends the newest checkpoint to a peer (checkpoint-stream.ts), by reading the files of the tree. The files are not
+ * deleted until the source is closed. Each file is verified before its first byte is sent. If a slice of the file must
+ * be read from disk again, it is compared with the checksum from that verification.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { formatHex32 } from '../../lib/bytes.ts';
@@ -16,8 +16,8 @@ import { getTablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
 /**
- * Files up to this size stay in memory after verification; larger ones are read again for sending. Most tables are half this
- * size.
+ * Files up to this size stay in memory after verification; larger ones are read again for sending. Most tables are half
+ * this size.
  */
 const CACHED_FILE_BYTES_MAX = 16 * 2 ** 20;
 
@@ -67,7 +67,8 @@ export class LsmCheckpointSource implements SnapshotSource {
   }
 
   verifyNext(): boolean {
-    // There is nothing to verify in advance: the size and the checksum come from the manifest, and `read` verifies the files.
+    // There is nothing to verify in advance: the size and the checksum come from the manifest, and `read` verifies the
+    // files.
     return true;
   }
 

@@ -25,7 +25,10 @@ import type { VerifyResult } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';
 
-/** The format version that this program sends, and the newest that it accepts. It must change whenever the table format does. */
+/**
+ * The format version that this program sends, and the newest that it accepts. It must change whenever the table format
+ * does.
+ */
 const STREAM_FORMAT = 2;
 
 /** The size of the fixed part of the header. */

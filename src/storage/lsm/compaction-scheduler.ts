@@ -1,6 +1,6 @@
 /**
- * Schedules compactions: picks one at a time, runs it in short steps or on another thread, and commits the result to the
- * manifest.
+ * Schedules compactions: picks one at a time, runs it in short steps or on another thread, and commits the result to
+ * the manifest.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import {
@@ -17,7 +17,10 @@ import { type CompactionPlan, pickCompaction, mayHoldCompacted } from './pick.ts
 import { type CompactionJob, type CompactionResult, type Compactor, LEVELS_MAX, getTablePath } from './table-format.ts';
 import type { Tree } from './tree.ts';
 
-/** The shortest and the longest back-off after resource exhaustion, counted in calls of {@link CompactionScheduler.work}. */
+/**
+ * The shortest and the longest back-off after resource exhaustion, counted in calls of
+ * {@link CompactionScheduler.work}.
+ */
 const BACKOFF_CALLS_MIN = 64;
 const BACKOFF_CALLS_MAX = 4096;
 
@@ -64,7 +67,9 @@ export class CompactionScheduler {
     this.#compactor = compactor;
   }
 
-  /** Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle. */
+  /**
+   * Describes the running compaction, or the exhausted resource that delays the next one. It is undefined when idle.
+   */
   get statusText(): string | undefined {
     if (this.#runningCompaction !== undefined) return describeCompaction(this.#runningCompaction.plan);
     return this.#backoffCallsLeft > 0 ? `waiting for ${RESOURCE_NAMES[this.#exhaustedResource]}` : undefined;
@@ -88,7 +93,10 @@ export class CompactionScheduler {
     return true;
   }
 
-  /** Aborts the running compaction. If another thread runs it, its result is discarded, either now or when the result arrives. */
+  /**
+   * Aborts the running compaction. If another thread runs it, its result is discarded, either now or when the result
+   * arrives.
+   */
   stop(): void {
     const running = this.#runningCompaction;
     this.#runningCompaction = undefined;
@@ -150,8 +158,8 @@ export class CompactionScheduler {
       this.#runningCompaction = { plan, job, steps: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
-    // The other thread may still be writing files after this node has been stopped and restarted. This empty edit makes the
-    // reserved file numbers durable, so that the restarted node does not reuse them.
+    // The other thread may still be writing files after this node has been stopped and restarted. This empty edit makes
+    // the reserved file numbers durable, so that the restarted node does not reuse them.
     tree.commit({ added: [], removed: [] });
     const running: RunningCompaction = { plan, job, steps: undefined, result: undefined };
     this.#runningCompaction = running;
@@ -224,7 +232,10 @@ export class CompactionScheduler {
   }
 }
 
-/** Returns an upper bound for the number of new tables. Each table has at least one version, and all but the last are full. */
+/**
+ * Returns an upper bound for the number of new tables. Each table has at least one version, and all but the last are
+ * full.
+ */
 function computeMaxOutputs({ inputs }: CompactionPlan, tableBytesMax: number): number {
   let versionCount = 0;
   for (const { meta } of inputs) versionCount += meta.versionCount;

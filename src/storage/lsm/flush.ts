@@ -1,6 +1,6 @@
 /**
- * Writes a checkpoint. The memtable becomes a table of level 0, and the rest of the state machine goes into a state file. One
- * edit of the manifest adds both files, which makes the checkpoint atomic.
+ * Writes a checkpoint. The memtable becomes a table of level 0, and the rest of the state machine goes into a state
+ * file. One edit of the manifest adds both files, which makes the checkpoint atomic.
  */
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import type { Checkpoint } from '../checkpoint.ts';
@@ -23,8 +23,8 @@ interface FlushOptions {
 }
 
 /**
- * Writes a checkpoint in steps for a `StepwiseCheckpointWriter`. If the generator fails or is aborted, it removes the files that
- * it wrote.
+ * Writes a checkpoint in steps for a `StepwiseCheckpointWriter`. If the generator fails or is aborted, it removes the
+ * files that it wrote.
  */
 export function* flushMemtables(options: FlushOptions): Generator<undefined, void> {
   const { tree, memtables, compactedRevision, checkpoint } = options;
@@ -48,7 +48,8 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
     const addedTables = metas.map((meta) => ({ level: 0, meta, compactedRevision: 0 }));
     yield undefined;
     const stateFile = yield* writeStateFile(fs, directory, stateNumber, checkpoint);
-    // Each sync is a step of its own. On a slow disk, several in a row would keep the node from its input for an election timeout.
+    // Each sync is a step of its own. On a slow disk, several in a row would keep the node from its input for an
+    // election timeout.
     yield undefined;
     fs.syncDirectory(directory);
     yield undefined;

@@ -1,8 +1,8 @@
 /**
- * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to temporary
- * tables, and are merged when they are read. In those tables each key is prefixed with its revision and sub-revision, so that key order
- * is revision order. The manifest does not list these tables, so after a crash the next start removes them.
- * If the disk has no room for them, the tree is instead read several times, which is slower.
+ * Sorts the history of a tree, which may be larger than memory, with an external merge sort. Sorted runs are written to
+ * temporary tables, and are merged when they are read. In those tables each key is prefixed with its revision and
+ * sub-revision, so that key order is revision order. The manifest does not list these tables, so after a crash the next
+ * start removes them. If the disk has no room for them, the tree is instead read several times, which is slower.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
@@ -17,7 +17,10 @@ import { writeTables } from './table-writer.ts';
 import { Table } from './table.ts';
 import type { Tree } from './tree.ts';
 
-/** The size of a run, as a fraction of the memtable size. The last run stays in memory, so that a small store needs no files. */
+/**
+ * The size of a run, as a fraction of the memtable size. The last run stays in memory, so that a small store needs no
+ * files.
+ */
 const RUN_SIZE_RATIO = 1 / 4;
 /** The approximate memory that a version takes, excluding its key and value. */
 const VERSION_OVERHEAD_BYTES = 256;
@@ -92,7 +95,10 @@ function* readKept({ openRun, pin, upToRevision }: HistorySource, filter: Compac
   }
 }
 
-/** Yields the history in revision order without files. Each pass selects the earliest remaining versions that fit into `bytesMax`. */
+/**
+ * Yields the history in revision order without files. Each pass selects the earliest remaining versions that fit into
+ * `bytesMax`.
+ */
 function* readInPasses(source: HistorySource, bytesMax: number): Run {
   for (let after: Version | undefined = PAUSE; after !== undefined;) {
     let [kept, bytes]: [Version[], number] = [[], 0];
@@ -138,8 +144,8 @@ function* addRevisionPrefix(versions: Iterable<Version>): Run {
 }
 
 /**
- * Reverses {@link addRevisionPrefix}. Damage to these temporary tables does not affect the store, so it is reported as an
- * `unavailable` error, which does not stop the node.
+ * Reverses {@link addRevisionPrefix}. Damage to these temporary tables does not affect the store, so it is reported as
+ * an `unavailable` error, which does not stop the node.
  */
 function* stripRevisionPrefix(run: Run): Run {
   try {

@@ -1,9 +1,9 @@
 /**
- * The files of a checkpoint that is being received from a peer. The state file and the tables are written under their final
- * names, so that installing the checkpoint takes one edit of the manifest and no renames.
+ * The files of a checkpoint that is being received from a peer. The state file and the tables are written under their
+ * final names, so that installing the checkpoint takes one edit of the manifest and no renames.
  *
- * The header is saved as `incoming-<index>-<term>-<bytes>-<crc32>-000123.header`. Here 000123 is the number of the state file.
- * The tables take the following numbers, in the order in which the header lists them.
+ * The header is saved as `incoming-<index>-<term>-<bytes>-<crc32>-000123.header`. Here 000123 is the number of the
+ * state file. The tables take the following numbers, in the order in which the header lists them.
  */
 import { at } from '../../lib/assert.ts';
 import { type SnapshotIdentity, formatIncomingPrefix } from '../checkpoint.ts';
@@ -39,7 +39,9 @@ export function listIncomingPaths(directory: string, { header, firstNumber }: In
   return [getStatePath(directory, firstNumber), ...tablePaths];
 }
 
-/** Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged. */
+/**
+ * Finds the incoming checkpoints whose transfer can be resumed. It skips those that are installed, outdated or damaged.
+ */
 export function findIncomingFiles(fs: FileSystem, directory: string, state: TreeState): readonly IncomingFiles[] {
   const usedNumbers = new Set<number>();
   for (const { meta } of iterateTables(state.levels)) usedNumbers.add(meta.fileNumber);

@@ -1,7 +1,7 @@
 /**
- * A checkpoint that is being received from a peer (checkpoint-stream.ts). The header arrives first, and then the files, which are
- * written under the names that the tree will use (incoming-files.ts). The checkpoint has no effect until it is verified and
- * installed.
+ * A checkpoint that is being received from a peer (checkpoint-stream.ts). The header arrives first, and then the files,
+ * which are written under the names that the tree will use (incoming-files.ts). The checkpoint has no effect until it
+ * is verified and installed.
  */
 import { assert, at, defined } from '../../lib/assert.ts';
 import { concatBytes } from '../../lib/bytes.ts';
@@ -102,8 +102,8 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
   }
 
   /**
-   * Transfers ownership of the files to the caller, and returns what the tree needs to install them. This method may be called
-   * again to retry an installation.
+   * Transfers ownership of the files to the caller, and returns what the tree needs to install them. This method may be
+   * called again to retry an installation.
    */
   takeFiles(): VerifiedCheckpoint {
     const isReady = this.#areFilesTaken || !this.#isClosed;
@@ -135,8 +135,8 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
   }
 
   /**
-   * Resumes an earlier attempt. That attempt created each file only after the previous ones were durable, so only the last
-   * existing file must be received again.
+   * Resumes an earlier attempt. That attempt created each file only after the previous ones were durable, so only the
+   * last existing file must be received again.
    */
   #resume(files: IncomingFiles): void {
     const { fs, directory } = this.#tree;
@@ -166,8 +166,8 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
     const encodedHeader = bufferedBytes.subarray(0, headerBytes);
     const decoded = decodeHeader(encodedHeader, this.identity);
     if (decoded.kind !== 'header') {
-      // The rest of the stream is useless without a valid header. The transfer is marked as complete, so that `verify()` is
-      // called next and reports the rejection.
+      // The rest of the stream is useless without a valid header. The transfer is marked as complete, so that
+      // `verify()` is called next and reports the rejection.
       this.#rejection = decoded;
       this.receivedBytes = totalBytes;
       return NO_BYTES;
@@ -178,8 +178,8 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
   }
 
   /**
-   * Writes bytes to the current file, and returns the bytes that belong to later files. Each file is made durable before the next
-   * one is created.
+   * Writes bytes to the current file, and returns the bytes that belong to later files. Each file is made durable
+   * before the next one is created.
    */
   #writeFile(bytes: Uint8Array): Uint8Array {
     const { fs, directory } = this.#tree;

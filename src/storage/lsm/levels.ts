@@ -1,7 +1,7 @@
 /**
- * Describes which tables are in each level. The data is immutable, so that a reader keeps the levels that it started with. Level
- * 0 has the flushed tables, newest first, and their keys may overlap. In every other level each key is in at most one table. A
- * key's newer versions are in the lower-numbered levels.
+ * Describes which tables are in each level. The data is immutable, so that a reader keeps the levels that it started
+ * with. Level 0 has the flushed tables, newest first, and their keys may overlap. In every other level each key is in
+ * at most one table. A key's newer versions are in the lower-numbered levels.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { findLowerBound } from '../../lib/binary-search.ts';
@@ -12,13 +12,16 @@ export interface LevelTable {
   readonly level: number;
   readonly meta: TableMeta;
   /**
-   * The compacted revision at the time when this table was written, or 0 if it is unknown. The table no longer has the history
-   * before that revision, including tombstones.
+   * The compacted revision at the time when this table was written, or 0 if it is unknown. The table no longer has the
+   * history before that revision, including tombstones.
    */
   readonly compactedRevision: number;
 }
 
-/** Element k holds the tables of level k. Level 0 is sorted from newest to oldest, and all other levels are in key order. */
+/**
+ * Element k holds the tables of level k. Level 0 is sorted from newest to oldest, and all other levels are in key
+ * order.
+ */
 export type Levels = readonly (readonly LevelTable[])[];
 
 interface LevelsEdit {
@@ -92,7 +95,10 @@ export function findTablesInRange(
   return tables.slice(startIndex, endIndex);
 }
 
-/** Returns the index of the first table of a sorted level whose last key is at or after `key`, or `tables.length` if none is. */
+/**
+ * Returns the index of the first table of a sorted level whose last key is at or after `key`, or `tables.length` if
+ * none is.
+ */
 function findTableIndex(tables: readonly LevelTable[], key: string): number {
   return findLowerBound(tables, ({ meta }) => meta.lastKey < key);
 }
@@ -129,8 +135,8 @@ export function computeLevelLimit(level: number, options: LsmOptions): number {
 }
 
 /**
- * Sorts the newest table first. Tables flushed later have higher revisions. Two tables may share their boundary revision, but
- * each then holds different keys of that revision.
+ * Sorts the newest table first. Tables flushed later have higher revisions. Two tables may share their boundary
+ * revision, but each then holds different keys of that revision.
  */
 function compareByAge(a: LevelTable, b: LevelTable): number {
   return b.meta.revisionMax - a.meta.revisionMax || b.meta.revisionMin - a.meta.revisionMin;
@@ -141,9 +147,9 @@ function compareByKey(a: LevelTable, b: LevelTable): number {
 }
 
 /**
- * Describes the first overlap between tables of a level, if there is one. In level 0 the revision ranges must not overlap,
- * because a reader stops at the newest table that has the key. In other levels the key ranges must not overlap, because a reader
- * reads only one table per level.
+ * Describes the first overlap between tables of a level, if there is one. In level 0 the revision ranges must not
+ * overlap, because a reader stops at the newest table that has the key. In other levels the key ranges must not
+ * overlap, because a reader reads only one table per level.
  */
 function describeOverlap(level: number, tables: readonly LevelTable[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {

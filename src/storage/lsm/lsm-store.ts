@@ -1,6 +1,6 @@
 /**
- * Stores checkpoints of the on-disk engine. Writing a checkpoint flushes the memtable, sending one streams the existing files, and installing one
- * switches the manifest to the received files. The node's log is the write-ahead log.
+ * Stores checkpoints of the on-disk engine. Writing a checkpoint flushes the memtable, sending one streams the existing
+ * files, and installing one switches the manifest to the received files. The node's log is the write-ahead log.
  *
  * ```text
  * lsm/CURRENT, lsm/MANIFEST-000007     the files in use (manifest.ts)
@@ -115,9 +115,9 @@ export class LsmStore implements CheckpointStore {
     const { tables, stateFile, checkpoint, headerPath } = incoming.takeFiles();
     const levels = applyLevelsEdit(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);
-    // The engine is suspended first, so that it cannot edit the manifest until the installation has succeeded. If `replace()`
-    // fails, the next successful edit deletes the files that `replace()` tried to add. A flush or a compaction would thus delete
-    // the received files before the installation is retried.
+    // The engine is suspended first, so that it cannot edit the manifest until the installation has succeeded. If
+    // `replace()` fails, the next successful edit deletes the files that `replace()` tried to add. A flush or a
+    // compaction would thus delete the received files before the installation is retried.
     this.engine.suspend();
     this.#tree.replace({ levels, checkpoint: stateFile, compactedRevision: 0 });
     this.engine.resumeAfterInstall();

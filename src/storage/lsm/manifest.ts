@@ -8,8 +8,9 @@
  *                   then edits, each followed by a sync mark (an empty record) once it is durable
  * ```
  *
- * An invalid record with no later sync mark is a torn tail, and is dropped. Records before a sync mark were durable, so an invalid one
- * means corruption. If a crash left a torn tail or an edit without its sync mark, the state is written to a new manifest.
+ * An invalid record with no later sync mark is a torn tail, and is dropped. Records before a sync mark were durable, so
+ * an invalid one means corruption. If a crash left a torn tail or an edit without its sync mark, the state is written
+ * to a new manifest.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
@@ -45,7 +46,10 @@ interface ManifestOptions {
   readonly directory: string;
   /** Defaults to {@link MANIFEST_EDIT_BYTES_MAX}. */
   readonly editBytesMax?: number | undefined;
-  /** This function is called with an existing manifest before anything is changed on disk. It throws to reject the manifest. */
+  /**
+   * This function is called with an existing manifest before anything is changed on disk. It throws to reject the
+   * manifest.
+   */
   readonly verify?: (manifest: StoredManifest) => void;
 }
 
@@ -60,8 +64,8 @@ export interface StoredManifest {
   /** The size of the first record, which holds the whole state. */
   readonly firstRecordBytes: number;
   /**
-   * Whether invalid bytes follow the valid records. This is usually a torn tail, but damage to both the last edit and its sync mark
-   * looks the same.
+   * Whether invalid bytes follow the valid records. This is usually a torn tail, but damage to both the last edit and
+   * its sync mark looks the same.
    */
   readonly isTorn: boolean;
   /** Whether there is no torn tail, and the last edit is known to be durable. */
@@ -83,8 +87,8 @@ export class Manifest {
   #durableOffset = 0;
   #firstRecordBytes = 0;
   /**
-   * Whether a write has failed. The flag is set before each write and cleared once the write succeeds. After a failure it is
-   * unknown which manifest on disk is current, or where that manifest ends.
+   * Whether a write has failed. The flag is set before each write and cleared once the write succeeds. After a failure
+   * it is unknown which manifest on disk is current, or where that manifest ends.
    */
   #hasFailedWrite = false;
   /** The numbers of older manifests, which are removed once a newer one is current. */
@@ -124,8 +128,8 @@ export class Manifest {
   }
 
   /**
-   * Appends an edit, which is durable on return. After a StorageError it is unknown whether the edit is durable, so the files of
-   * both the old and the new state must be kept until another edit succeeds.
+   * Appends an edit, which is durable on return. After a StorageError it is unknown whether the edit is durable, so the
+   * files of both the old and the new state must be kept until another edit succeeds.
    */
   append(edit: TreeEdit): void {
     const newState = applyTreeEdit(this.#state, edit);
@@ -186,8 +190,8 @@ export class Manifest {
   }
 
   /**
-   * Calls {@link replace}, and closes the file if that fails. The constructor needs this, because its caller cannot call
-   * {@link close} after it throws.
+   * Calls {@link replace}, and closes the file if that fails. The constructor needs this, because its caller cannot
+   * call {@link close} after it throws.
    */
   #replaceOrClose(state: TreeState): void {
     try {
@@ -216,8 +220,8 @@ export class Manifest {
 }
 
 /**
- * Reads the current manifest. In a new directory it returns undefined, and removes any manifest left by an interrupted first
- * start.
+ * Reads the current manifest. In a new directory it returns undefined, and removes any manifest left by an interrupted
+ * first start.
  */
 export function readManifest({ fs, directory }: ManifestOptions): StoredManifest | undefined {
   // Directory entries that were created or removed just before a crash may not be durable yet.

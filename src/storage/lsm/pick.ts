@@ -14,12 +14,14 @@ import {
 } from './levels.ts';
 import { LEVELS_MAX, type LsmOptions } from './table-format.ts';
 
-/** A table is rewritten to drop old history only if that would probably remove at least this fraction of its versions. */
+/**
+ * A table is rewritten to drop old history only if that would probably remove at least this fraction of its versions.
+ */
 const OBSOLETE_RATIO_MIN = 1 / 4;
 
 /**
- * A merge that starts in level 1 or deeper is limited to about this many full tables, so that it does not delay an urgent
- * compaction of level 0 for long.
+ * A merge that starts in level 1 or deeper is limited to about this many full tables, so that it does not delay an
+ * urgent compaction of level 0 for long.
  */
 const MERGED_TABLES_MAX = 16;
 
@@ -55,9 +57,9 @@ export function computeUrgentThreshold(level0TablesMax: number): number {
 }
 
 /**
- * Returns the most urgent compaction, or undefined if none is due. Level 0 comes first if it is so full that writes would soon be
- * rejected. Otherwise the level that is furthest over its limit is chosen. If no level is over its limit, a table may be
- * compacted to drop old history.
+ * Returns the most urgent compaction, or undefined if none is due. Level 0 comes first if it is so full that writes
+ * would soon be rejected. Otherwise the level that is furthest over its limit is chosen. If no level is over its limit,
+ * a table may be compacted to drop old history.
  */
 export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   const { levels, options } = input;
@@ -96,9 +98,9 @@ function planMergeDown(
 }
 
 /**
- * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. One large
- * merge is cheaper than several small ones: the next merge starts only when the node's event loop gets to it, and adjacent tables
- * often overlap the same table of the next level.
+ * Picks the table after the level's cursor, and enough of the following tables to bring the level within its limit. One
+ * large merge is cheaper than several small ones: the next merge starts only when the node's event loop gets to it, and
+ * adjacent tables often overlap the same table of the next level.
  */
 function pickNextTables({ levels, options, cursors }: PickInput, level: number): readonly LevelTable[] {
   const tables = at(levels, level);
@@ -110,7 +112,8 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
   let end = start;
   for (const table of tables.slice(start)) {
     const pickedTables = tables.slice(start, end + 1);
-    // A table that overlaps nothing in the next level is picked alone, so that it can move down without being rewritten.
+    // A table that overlaps nothing in the next level is picked alone, so that it can move down without being
+    // rewritten.
     const hasNoOverlap = findOverlapping(nextLevelTables, table.meta).length === 0;
     const mergedBytes =
       sumTableBytes(pickedTables) + sumTableBytes(findOverlapping(nextLevelTables, computeKeyRange(pickedTables)));
@@ -123,9 +126,9 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
 }
 
 /**
- * Picks the table with the largest fraction of history to drop. If a deeper level overlaps the table's keys, the table is merged
- * one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in its own level,
- * without the old history.
+ * Picks the table with the largest fraction of history to drop. If a deeper level overlaps the table's keys, the table
+ * is merged one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in
+ * its own level, without the old history.
  */
 function pickHistoryCompaction({ levels, compactedRevision, reclaimRevision }: PickInput): CompactionPlan | undefined {
   let bestTable: LevelTable | undefined;
@@ -152,7 +155,9 @@ function pickHistoryCompaction({ levels, compactedRevision, reclaimRevision }: P
   return { reason: 'history', fromLevel: level, toLevel: level, inputs, isDeepest: true, isTrivialMove: false };
 }
 
-/** Whether a table may hold versions that a compaction to `revision` has made obsolete, or hide such versions below it. */
+/**
+ * Whether a table may hold versions that a compaction to `revision` has made obsolete, or hide such versions below it.
+ */
 export function mayHoldCompacted(levels: Levels, table: LevelTable, revision: number): boolean {
   const { level, meta } = table;
   if (meta.revisionMin > revision) return false;
@@ -162,9 +167,9 @@ export function mayHoldCompacted(levels: Levels, table: LevelTable, revision: nu
 }
 
 /**
- * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The versions that may be dropped
- * lie between `compactedRevisionAtWrite`, the compacted revision when the table was written, and the current `compactedRevision`.
- * Revisions are assumed to be spread evenly.
+ * Estimates how many versions a rewrite would drop, or returns 0 if a rewrite is not worthwhile. The versions that may
+ * be dropped lie between `compactedRevisionAtWrite`, the compacted revision when the table was written, and the current
+ * `compactedRevision`. Revisions are assumed to be spread evenly.
  */
 function estimateDroppableVersions(
   { meta, compactedRevision: compactedRevisionAtWrite }: LevelTable,

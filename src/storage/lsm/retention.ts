@@ -1,6 +1,7 @@
 /**
- * Deletes files that the tree no longer uses, once no reader can still read them. Each change of the tree begins a new epoch. A
- * reader acquires the current epoch when it begins, and the files of that epoch are not deleted until the reader releases it.
+ * Deletes files that the tree no longer uses, once no reader can still read them. Each change of the tree begins a new
+ * epoch. A reader acquires the current epoch when it begins, and the files of that epoch are not deleted until the
+ * reader releases it.
  */
 import { assert } from '../../lib/assert.ts';
 
@@ -42,7 +43,9 @@ export class FileRetention {
     for (const file of files) this.#retiredFiles.push({ ...file, retiredEpoch: this.epoch });
   }
 
-  /** Deletes the retired files that no reader uses. A reader that began before a file was added does not use that file. */
+  /**
+   * Deletes the retired files that no reader uses. A reader that began before a file was added does not use that file.
+   */
   deleteUnreferenced(): void {
     if (this.#retiredFiles.length === 0) return;
     const heldEpochs = [...this.#readerCounts.keys()];

@@ -1,6 +1,6 @@
 /**
- * A state file holds everything in a checkpoint except the key-value versions, which are in the tables. It has the format of a
- * snapshot file (../snapshot-file.ts).
+ * A state file holds everything in a checkpoint except the key-value versions, which are in the tables. It has the
+ * format of a snapshot file (../snapshot-file.ts).
  */
 import { crc32 } from '../checksum.ts';
 import { CorruptionError } from '../../lib/errors.ts';

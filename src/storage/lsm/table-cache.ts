@@ -1,6 +1,6 @@
 /**
- * Holds the tables of a tree by file number, and limits how many of their files are open. A table whose file was closed reopens
- * the file on the next read.
+ * Holds the tables of a tree by file number, and limits how many of their files are open. A table whose file was closed
+ * reopens the file on the next read.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { StorageError } from '../../lib/errors.ts';
@@ -23,13 +23,14 @@ export class TableCache {
   readonly #options: TableCacheOptions;
   readonly #tables = new Map<number, Table>();
   /**
-   * The tables whose files are open, in eviction order. A table that was used recently is moved to the end instead of being
-   * evicted (the second-chance algorithm).
+   * The tables whose files are open, in eviction order. A table that was used recently is moved to the end instead of
+   * being evicted (the second-chance algorithm).
    */
   readonly #openTables = new Set<Table>();
   /**
-   * This file is open only to reserve a file descriptor, because applying a Raft entry must not fail for lack of descriptors. The
-   * placeholder is closed as a last resort, when a table cannot be opened and there is no other table to close.
+   * This file is open only to reserve a file descriptor, because applying a Raft entry must not fail for lack of
+   * descriptors. The placeholder is closed as a last resort, when a table cannot be opened and there is no other table
+   * to close.
    */
   #placeholderFile: File | undefined;
 

@@ -1,6 +1,6 @@
 /**
- * The shared types of the tree. Tables are immutable sorted files of versions: `table-writer.ts` writes them and describes
- * their format, and `table.ts` reads them.
+ * The shared types of the tree. Tables are immutable sorted files of versions: `table-writer.ts` writes them and
+ * describes their format, and `table.ts` reads them.
  */
 import { type Codec, type Schema, createCodec, custom, latin1, natural, struct } from '../../lib/codec/schema.ts';
 import type { ExhaustedResource } from '../../lib/errors.ts';
@@ -18,7 +18,10 @@ export interface TableMeta {
   readonly revisionMin: number;
   readonly revisionMax: number;
   readonly versionCount: number;
-  /** The number of versions that a compaction may eventually drop: tombstones, and versions with a newer one in this table. */
+  /**
+   * The number of versions that a compaction may eventually drop: tombstones, and versions with a newer one in this
+   * table.
+   */
   readonly obsoleteCount: number;
 }
 
@@ -102,7 +105,9 @@ export interface LsmOptions {
   readonly level0CompactionTrigger: number;
   /** Writes are rejected when level 0 has this many tables. */
   readonly level0TablesMax: number;
-  /** The size limit of level 1. Each deeper level may hold `levelSizeMultiplier` times as much as the level above it. */
+  /**
+   * The size limit of level 1. Each deeper level may hold `levelSizeMultiplier` times as much as the level above it.
+   */
   readonly level1Bytes: number;
   readonly levelSizeMultiplier: number;
   readonly openTablesMax: number;
@@ -133,14 +138,20 @@ export interface CompactionJob {
   readonly directory: string;
   /** Of two input tables that overlap, the newer one comes first. */
   readonly inputs: readonly TableMeta[];
-  /** The range of file numbers that is reserved for the output tables. The range has more numbers than the job can use. */
+  /**
+   * The range of file numbers that is reserved for the output tables. The range has more numbers than the job can use.
+   */
   readonly firstNumber: number;
   readonly lastNumber: number;
   /** The compacted revision. History before this revision may be dropped (see `VersionEngine.compact`). */
   readonly compactedRevision: number;
-  /** Whether no deeper level has any of these keys, so that tombstones at or below `compactedRevision` may be dropped. */
+  /**
+   * Whether no deeper level has any of these keys, so that tombstones at or below `compactedRevision` may be dropped.
+   */
   readonly isDeepest: boolean;
-  /** When free space drops below this limit, the job fails as if the disk were full, to leave space for other writes. */
+  /**
+   * When free space drops below this limit, the job fails as if the disk were full, to leave space for other writes.
+   */
   readonly freeBytesMin: number;
   readonly options: LsmOptions;
 }
@@ -149,8 +160,8 @@ export interface CompactionJob {
 export type CompactionResult =
   | { readonly kind: 'done'; readonly outputs: readonly TableMeta[] }
   /**
-   * An input table has a wrong checksum (`damaged`), or a valid checksum but invalid content (`corrupt`). `message` names the
-   * file and the offset.
+   * An input table has a wrong checksum (`damaged`), or a valid checksum but invalid content (`corrupt`). `message`
+   * names the file and the offset.
    */
   | { readonly kind: 'damaged' | 'corrupt'; readonly tableNumber: number; readonly message: string }
   /** The disk failed. If `exhaustedResource` is set, the job may be retried. */

@@ -1,6 +1,7 @@
 /**
- * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are packed into a
- * number, called an abbreviated key (as in PostgreSQL). A search compares whole keys only when their abbreviated keys are equal.
+ * The index of a table in memory, which finds the data block for a key. A few bytes of each block's last key are packed
+ * into a number, called an abbreviated key (as in PostgreSQL). A search compares whole keys only when their abbreviated
+ * keys are equal.
  */
 import { at } from '../../lib/assert.ts';
 import { BLOCK_BYTES_MAX, type Block, type BlockHandle } from './block.ts';
@@ -17,7 +18,10 @@ export class TableIndex {
   readonly prefixLength: number;
   readonly #abbreviatedKeys: Float64Array;
 
-  /** `range` has the first and the last key of the table. Throws {@link CorruptionError} if a handle or key cannot be read. */
+  /**
+   * `range` has the first and the last key of the table. Throws {@link CorruptionError} if a handle or key cannot be
+   * read.
+   */
   constructor(block: Block, range: { readonly firstKey: string; readonly lastKey: string }) {
     this.#block = block;
     this.#firstKey = range.firstKey;
@@ -31,7 +35,8 @@ export class TableIndex {
   }
 
   /**
-   * Finds the first block whose last key and revision are not before (key, revision). Returns `handles.length` if there is none.
+   * Finds the first block whose last key and revision are not before (key, revision). Returns `handles.length` if there
+   * is none.
    */
   find(key: string, revision: number): number {
     if (key < this.#firstKey) return 0;
@@ -55,8 +60,9 @@ export class TableIndex {
   }
 
   /**
-   * Whether a block holds one large version, whose key is at or after `end`. The budget of a log entry does not count keys outside
-   * its ranges, so such a block must not be read. The writer gives each version that exceeds the block size a block of its own.
+   * Whether a block holds one large version, whose key is at or after `end`. The budget of a log entry does not count
+   * keys outside its ranges, so such a block must not be read. The writer gives each version that exceeds the block
+   * size a block of its own.
    */
   isLargeVersionAfter(blockNumber: number, end: string): boolean {
     return at(this.handles, blockNumber).bytes > 2 * BLOCK_BYTES_MAX && this.#block.readFirstKey(blockNumber) >= end;

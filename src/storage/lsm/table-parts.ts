@@ -65,7 +65,8 @@ export function checkHandles(
 }
 
 /**
- * Throws {@link CorruptionError} if the properties differ, which means that the file is not the one that the manifest describes.
+ * Throws {@link CorruptionError} if the properties differ, which means that the file is not the one that the manifest
+ * describes.
  */
 export function checkProperties(
   expected: TableProperties,

@@ -15,9 +15,9 @@
  * entry       shared varint, unshared varint, tail length varint, the last `unshared` bytes of the key, tail
  * ```
  *
- * The key begins with the first `shared` bytes of the previous key. `shared` is 0 at a restart point, which is every 16th entry of a data
- * block and every entry of an index block. Each byte of a key is one latin-1 character. Entries are sorted by key, then
- * by descending revision.
+ * The key begins with the first `shared` bytes of the previous key. `shared` is 0 at a restart point, which is every
+ * 16th entry of a data block and every entry of an index block. Each byte of a key is one latin-1 character. Entries
+ * are sorted by key, then by descending revision.
  *
  * ```text
  * data tail   revision varint, flags (1), [create revision varint, count of puts varint], [sub-revision varint],
@@ -67,8 +67,8 @@ const VERSIONS_PER_STEP = 512;
 const BYTES_PER_STEP = 256 * 1024;
 
 /**
- * Writes a run to tables, in short steps. A table may slightly exceed `tableBytesMax`. If the generator fails or is aborted, it
- * removes its files.
+ * Writes a run to tables, in short steps. A table may slightly exceed `tableBytesMax`. If the generator fails or is
+ * aborted, it removes its files.
  *
  * @returns the metadata of the tables. The files are synced, but the caller must still sync the directory.
  */
@@ -79,7 +79,10 @@ export function* writeTables(
     readonly firstNumber: number;
     readonly lastNumber: number;
     readonly tableBytesMax: number;
-    /** When free space drops below this limit, the write fails as if the disk were full, to leave space for other writes. */
+    /**
+     * When free space drops below this limit, the write fails as if the disk were full, to leave space for other
+     * writes.
+     */
     readonly freeBytesMin?: number;
   },
 ): Generator<undefined, readonly TableMeta[]> {
@@ -93,7 +96,8 @@ export function* writeTables(
   let isDone = false;
   try {
     for (const version of run) {
-      // All versions of a key must be in the same table, because a reader reads only one table per level, except in level 0.
+      // All versions of a key must be in the same table, because a reader reads only one table per level, except in
+      // level 0.
       if (writer !== undefined && writer.estimatedBytes >= tableBytesMax && version.key !== lastKey) {
         metas.push(writer.finish());
         writer = undefined;
@@ -187,8 +191,8 @@ export class TableFileWriter {
     );
     assert(this.#collector.add(version), 'Versions must be added in sorted order');
     if (lastVersion?.key !== key) this.#bloom.add(key);
-    // The block is ended before it would exceed `blockBytes`. Blocks then fit into buffers of one size, which the cache can
-    // reuse. Readers rely on this too: a much larger block has only one version (table-index.ts).
+    // The block is ended before it would exceed `blockBytes`. Blocks then fit into buffers of one size, which the cache
+    // can reuse. Readers rely on this too: a much larger block has only one version (table-index.ts).
     if (lastVersion !== undefined && !this.#dataBlock.isEmpty) {
       const freeBytes = this.#options.blockBytes - this.#dataBlock.byteLength - ENTRY_OVERHEAD_BYTES;
       if (key.length + version.value.length > freeBytes) this.#endBlock(lastVersion);
@@ -197,8 +201,8 @@ export class TableFileWriter {
   }
 
   /**
-   * Writes the remaining blocks and the footer, and makes the file durable. The caller syncs the directory. There must be at
-   * least one version.
+   * Writes the remaining blocks and the footer, and makes the file durable. The caller syncs the directory. There must
+   * be at least one version.
    */
   finish(): TableMeta {
     const { lastVersion } = this.#collector;

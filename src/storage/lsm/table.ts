@@ -1,6 +1,6 @@
 /**
- * Reads tables. `table-writer.ts` describes the format. Footer, index and filter are read and checked when a table is first
- * used, and can be released and read again. Data blocks are checked when they are read into the shared cache.
+ * Reads tables. `table-writer.ts` describes the format. Footer, index and filter are read and checked when a table is
+ * first used, and can be released and read again. Data blocks are checked when they are read into the shared cache.
  */
 import { assert, at } from '../../lib/assert.ts';
 import { formatHex32 } from '../../lib/bytes.ts';
@@ -27,7 +27,9 @@ import { TableIndex } from './table-index.ts';
 
 /** A scan caches only this many blocks, so that a long scan does not evict the blocks of other readers. */
 const CACHED_BLOCKS_PER_SCAN = 3;
-/** A scan that seeks past the history of its keys is a series of lookups, and this many of them cache their block too. */
+/**
+ * A scan that seeks past the history of its keys is a series of lookups, and this many of them cache their block too.
+ */
 const CACHED_SEEKS_PER_SCAN = 512;
 const VERIFY_BYTES_PER_STEP = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
@@ -52,9 +54,9 @@ interface OpenTable {
 }
 
 /**
- * A table file. All readers share one instance, and only the owner of the instance closes it. The file is opened on demand. All
- * reads throw {@link CorruptionError} with the file and offset if bytes are damaged, and {@link StorageError} if the disk fails
- * or the file has a newer format.
+ * A table file. All readers share one instance, and only the owner of the instance closes it. The file is opened on
+ * demand. All reads throw {@link CorruptionError} with the file and offset if bytes are damaged, and
+ * {@link StorageError} if the disk fails or the file has a newer format.
  */
 export class Table {
   readonly meta: TableMeta;
@@ -78,7 +80,10 @@ export class Table {
     this.#cachedBlocks = new CachedTableBlocks(options.cache);
   }
 
-  /** Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter rules out most absent keys. */
+  /**
+   * Returns the newest version of `key` at or below `revision`, if there is one. The Bloom filter rules out most absent
+   * keys.
+   */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
     if (revision < meta.revisionMin || key < meta.firstKey || key > meta.lastKey) return undefined;
@@ -110,8 +115,8 @@ export class Table {
 
       const isFirstBatch = interval === undefined;
       interval ??= block.findInterval(start);
-      // An interval is the group of entries between two restart points. Most scans are short, so the first batch decodes only one
-      // interval. Later batches decode the rest of a block.
+      // An interval is the group of entries between two restart points. Most scans are short, so the first batch
+      // decodes only one interval. Later batches decode the rest of a block.
       const versions = block.decodeVersions(interval, isFirstBatch ? interval : undefined, revision);
       const last = at(versions, versions.length - 1);
       const isLastBatch = end !== undefined && last.key >= end;
@@ -163,7 +168,8 @@ export class Table {
 
   /** Works like {@link verify}, but verifies about 1 MiB per step. */
   *verifyInSteps(): Generator<undefined, void> {
-    // The file is opened again, and the loaded index and filter are ignored, because the bytes on disk must be verified.
+    // The file is opened again, and the loaded index and filter are ignored, because the bytes on disk must be
+    // verified.
     const file = this.#openForReading();
     try {
       yield* this.#verifyFile(file);
@@ -219,7 +225,10 @@ export class Table {
     this.#isClosed = true;
   }
 
-  /** Closes the file and releases all memory except cached blocks, until the next use. Returns whether the file was open. */
+  /**
+   * Closes the file and releases all memory except cached blocks, until the next use. Returns whether the file was
+   * open.
+   */
   unload(): boolean {
     const openTable = this.#openTable;
     this.#openTable = undefined;
@@ -308,7 +317,10 @@ export class Table {
   }
 }
 
-/** Flattens batches of versions into a run. It is not a generator, because scans and merges spend most of their time here. */
+/**
+ * Flattens batches of versions into a run. It is not a generator, because scans and merges spend most of their time
+ * here.
+ */
 class BatchRun implements Run {
   readonly #batches: Iterator<readonly Version[]>;
   #batch: readonly Version[] = [];

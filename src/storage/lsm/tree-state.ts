@@ -1,7 +1,7 @@
 /**
- * The content of the manifest: the durable state of a tree, the edits of that state, and their JSON encoding. Keys are latin-1
- * strings, which JSON preserves. All fields are validated when they are read, because they may come from a damaged disk or, for
- * tables, from a peer.
+ * The content of the manifest: the durable state of a tree, the edits of that state, and their JSON encoding. Keys are
+ * latin-1 strings, which JSON preserves. All fields are validated when they are read, because they may come from a
+ * damaged disk or, for tables, from a peer.
  */
 import {
   type Validator,
@@ -37,9 +37,9 @@ export interface TreeState {
   /** The newest checkpoint, whose versions are in the tables. */
   readonly checkpoint: StateFile | undefined;
   /**
-   * The compacted revision at the time of the checkpoint. History before this revision may be dropped. The value advances only
-   * with the next checkpoint, because a restart replays the entries after the checkpoint, and those entries may read the older
-   * history.
+   * The compacted revision at the time of the checkpoint. History before this revision may be dropped. The value
+   * advances only with the next checkpoint, because a restart replays the entries after the checkpoint, and those
+   * entries may read the older history.
    */
   readonly compactedRevision: number;
   /** The lowest number for new files. No file in a manifest has ever had this number or a higher one. */

@@ -1,6 +1,6 @@
 /**
- * Keeps the tables of a tree consistent with the manifest that names them. An edit is made durable first and then applied in
- * memory. The files that it removes are deleted once no iterator reads them.
+ * Keeps the tables of a tree consistent with the manifest that names them. An edit is made durable first and then
+ * applied in memory. The files that it removes are deleted once no iterator reads them.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
@@ -93,11 +93,12 @@ export class Tree {
   }
 
   /**
-   * Deletes the orphans, which are the files that the manifest does not list. The first write calls this method automatically.
+   * Deletes the orphans, which are the files that the manifest does not list. The first write calls this method
+   * automatically.
    *
-   * Opening the tree does not delete orphans, because a manifest that was truncated at a record boundary looks valid, and live
-   * tables then look like orphans. To rule that out, the caller must first check that there is no gap between the tree's
-   * checkpoint and the Raft log.
+   * Opening the tree does not delete orphans, because a manifest that was truncated at a record boundary looks valid,
+   * and live tables then look like orphans. To rule that out, the caller must first check that there is no gap between
+   * the tree's checkpoint and the Raft log.
    *
    * @throws StorageError if an orphan cannot be removed
    */
@@ -125,8 +126,8 @@ export class Tree {
   /**
    * Applies an edit durably. The caller must already have synced the added files and their directory.
    *
-   * @throws StorageError when it is unknown whether the edit is durable; the files of the old and the new state are kept until the next edit
-   *   succeeds
+   * @throws StorageError when it is unknown whether the edit is durable; the files of the old and the new state are
+   *   kept until the next edit succeeds
    */
   commit(edit: Omit<TreeEdit, 'nextFileNumber'>): void {
     this.removeOrphans();
@@ -224,7 +225,10 @@ export class Tree {
     }
   }
 
-  /** Checks that all files belong to a tree, and finds the orphans. Returns the lowest number that is free for new files. */
+  /**
+   * Checks that all files belong to a tree, and finds the orphans. Returns the lowest number that is free for new
+   * files.
+   */
   #checkFiles(): number {
     const { fs, directory, state } = this;
     const livePaths = listLivePaths(directory, state);
@@ -258,9 +262,9 @@ function listLivePaths(directory: string, state: TreeState): ReadonlySet<string>
 }
 
 /**
- * Throws if a file that the manifest lists is missing. A file is deleted only after the edit that drops it is durable. So if a
- * file is missing and the manifest has an invalid tail, that tail held a durable edit. The tail is then reported as damage, and
- * not as an interrupted write.
+ * Throws if a file that the manifest lists is missing. A file is deleted only after the edit that drops it is durable.
+ * So if a file is missing and the manifest has an invalid tail, that tail held a durable edit. The tail is then
+ * reported as damage, and not as an interrupted write.
  */
 function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: StoredManifest): void {
   const presentPaths = new Set(fs.list(directory).map((name) => `${directory}/${name}`));

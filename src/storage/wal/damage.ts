@@ -1,8 +1,8 @@
 /**
- * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before and after the damage. The
- * records after the damage prove that it is not just a torn tail, and show where the log ended. A node may continue with the
- * records before the damage only if it knows where its log ended, and if its peers have the lost entries (Alagappan et al.,
- * "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
+ * Salvages a write-ahead log that recovery rejects as damaged. It finds the intact records before and after the damage.
+ * The records after the damage prove that it is not just a torn tail, and show where the log ended. A node may continue
+ * with the records before the damage only if it knows where its log ended, and if its peers have the lost entries
+ * (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
  */
 import { StorageError } from '../../lib/errors.ts';
 import { getParentPath, readFile, replaceFile } from '../files.ts';
@@ -41,7 +41,8 @@ export interface WalDamage {
 /**
  * Examines a log that recovery has rejected, and changes nothing.
  *
- * @returns undefined if the log cannot be salvaged, because no later record proves that the damaged bytes were durable, or because the last record may be damaged too
+ * @returns undefined if the log cannot be salvaged, because no later record proves that the damaged bytes were durable,
+ *   or because the last record may be damaged too
  * @throws CorruptionError when a whole segment is missing, StorageError when the log cannot be read
  */
 export function findDamage(fs: FileSystem, directory: string): WalDamage | undefined {
@@ -65,9 +66,9 @@ interface DamagedLog {
 }
 
 /**
- * Durably truncates the log at the truncation point, and moves the later segments to the quarantine directory, which this
- * function creates. The damaged segment is copied there if there is space. If a crash interrupts this call, repeating the call
- * completes it.
+ * Durably truncates the log at the truncation point, and moves the later segments to the quarantine directory, which
+ * this function creates. The damaged segment is copied there if there is space. If a crash interrupts this call,
+ * repeating the call completes it.
  */
 export function quarantineDamage(fs: FileSystem, log: DamagedLog): void {
   const { directory, quarantineDirectory, truncationPoint } = log;
@@ -107,7 +108,10 @@ function copyDamagedSegment(fs: FileSystem, log: DamagedLog): void {
   }
 }
 
-/** Reads all segments, and keeps the records before the first gap and after the last one. A gap is a damaged or missing part. */
+/**
+ * Reads all segments, and keeps the records before the first gap and after the last one. A gap is a damaged or missing
+ * part.
+ */
 class DamageSearch {
   truncationPoint: TruncationPoint | undefined;
   readonly recordsBefore: WalRecord[] = [];
@@ -126,9 +130,9 @@ class DamageSearch {
       if (isLast && bytes.length <= SEGMENT_HEADER_BYTES) return true;
       this.#markGap({ segment: number, offset: 0 });
     } else if (previous !== undefined && previous.bytes !== header.previousSegmentBytes) {
-      // The size of the previous segment differs from the size stored in this header. A segment that is too short has lost
-      // records, which is a gap. Damage cannot add records, so a segment that is too long makes the log unsalvageable, unless the
-      // log is truncated at earlier damage anyway.
+      // The size of the previous segment differs from the size stored in this header. A segment that is too short has
+      // lost records, which is a gap. Damage cannot add records, so a segment that is too long makes the log
+      // unsalvageable, unless the log is truncated at earlier damage anyway.
       if (previous.bytes > header.previousSegmentBytes && this.truncationPoint === undefined) return false;
       this.#markGap({ segment: previous.number, offset: previous.bytes });
     }

@@ -10,8 +10,8 @@
  * 13      n     payload
  * ```
  *
- * The checksum covers the position of the record, which is not stored. So a record that was copied, moved, or written by a client into a
- * payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
+ * The checksum covers the position of the record, which is not stored. So a record that was copied, moved, or written
+ * by a client into a payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
  */
 import { assert } from '../../lib/assert.ts';
 import { formatHex32 } from '../../lib/bytes.ts';
@@ -19,7 +19,10 @@ import { crc32 } from '../checksum.ts';
 
 export const RECORD_HEADER_BYTES = 13;
 
-/** The maximum payload size. It is far above the size of any request, and limits the length that a damaged record can claim. */
+/**
+ * The maximum payload size. It is far above the size of any request, and limits the length that a damaged record can
+ * claim.
+ */
 const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 
 const REUSED_BUFFER_BYTES_MAX = 1 << 20;

@@ -1,6 +1,6 @@
 /**
- * Recovery of the write-ahead log: reads all records, truncates a torn tail, and fails on corruption. It is idempotent, even if a
- * crash interrupts it.
+ * Recovery of the write-ahead log: reads all records, truncates a torn tail, and fails on corruption. It is idempotent,
+ * even if a crash interrupts it.
  */
 import { at } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
@@ -59,10 +59,10 @@ export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
 }
 
 /**
- * Truncates the file at offset `to`, and makes the new size and the bytes between `from` and `to` durable. Those bytes are
- * rewritten first. After a failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can Applications
- * Recover from fsync Failures?", 2020), so a sync alone would do nothing. The bytes do not change, so a power cut during the
- * rewrite does no harm.
+ * Truncates the file at offset `to`, and makes the new size and the bytes between `from` and `to` durable. Those bytes
+ * are rewritten first. After a failed sync the operating system may mark unwritten pages as clean (Rebello et al., "Can
+ * Applications Recover from fsync Failures?", 2020), so a sync alone would do nothing. The bytes do not change, so a
+ * power cut during the rewrite does no harm.
  */
 export function rewriteAndTruncate(
   fs: FileSystem,
@@ -71,11 +71,12 @@ export function rewriteAndTruncate(
 ): void {
   withFile(fs, path, 'readWrite', (file) => {
     if (to > from) file.write(file.read(from, to - from), from);
-    // A failed sync may also have lost an earlier truncation, and the removed bytes would then reappear after new records. So the
-    // truncation must be repeated. Truncating to the current size would do nothing, so the file first grows by one byte.
+    // A failed sync may also have lost an earlier truncation, and the removed bytes would then reappear after new
+    // records. So the truncation must be repeated. Truncating to the current size would do nothing, so the file first
+    // grows by one byte.
     //
-    // The file is synced before it grows. Otherwise a power cut could leave a torn segment header followed by that byte, and
-    // recovery treats an invalid header as damage if any byte follows it.
+    // The file is synced before it grows. Otherwise a power cut could leave a torn segment header followed by that
+    // byte, and recovery treats an invalid header as damage if any byte follows it.
     if (file.size() === to) {
       file.sync();
       file.truncate(to + 1);
@@ -85,7 +86,9 @@ export function rewriteAndTruncate(
   });
 }
 
-/** Lists the segment numbers in ascending order. Throws if a segment is missing, or if the directory has a foreign file. */
+/**
+ * Lists the segment numbers in ascending order. Throws if a segment is missing, or if the directory has a foreign file.
+ */
 export function listSegmentNumbers(fs: FileSystem, directory: string): readonly number[] {
   const numbers: number[] = [];
   for (const name of fs.list(directory)) {
@@ -110,7 +113,10 @@ function getSegmentPath(directory: string, number: number): string {
   return `${directory}/${formatSegmentName(number)}`;
 }
 
-/** Creates the error for a problem in a segment. A newer format is not reported as damage, because the segment is intact. */
+/**
+ * Creates the error for a problem in a segment. A newer format is not reported as damage, because the segment is
+ * intact.
+ */
 function createProblemError(directory: string, { segment, offset, reason, isNewerFormat }: SegmentProblem): Error {
   const prefix = `Cannot open segment "${getSegmentPath(directory, segment)}"`;
   if (isNewerFormat) return new StorageError(`${prefix}: ${reason}`);

@@ -1,6 +1,6 @@
 /**
- * Segment files of the write-ahead log: the header, the records, and whether an invalid record is a torn tail or damage. Works
- * on the bytes of a whole file.
+ * Segment files of the write-ahead log: the header, the records, and whether an invalid record is a torn tail or
+ * damage. Works on the bytes of a whole file.
  *
  * ```text
  * offset  size  field
@@ -25,8 +25,8 @@ const SEGMENT_FORMAT = 2;
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 
 /**
- * A search for records computes checksums over at most this many bytes. Searching an ordinary torn tail takes far fewer bytes.
- * The limit keeps a payload that imitates many record headers from delaying a node's start for hours.
+ * A search for records computes checksums over at most this many bytes. Searching an ordinary torn tail takes far fewer
+ * bytes. The limit keeps a payload that imitates many record headers from delaying a node's start for hours.
  */
 export const SEARCH_BYTES_MAX: number = 1 << 30;
 
@@ -65,8 +65,8 @@ export function encodeSegmentHeader(number: number, previousSegmentBytes: number
 }
 
 /**
- * Says why a header is invalid. If `isDamaged` is true, the bytes are not what was written; otherwise they belong to another
- * format or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
+ * Says why a header is invalid. If `isDamaged` is true, the bytes are not what was written; otherwise they belong to
+ * another format or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
  */
 interface InvalidHeader {
   readonly reason: string;
@@ -178,8 +178,8 @@ export function readSegment(
   };
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
-    // A header is durable before the first record is written, so only a segment without records can have a torn header. In
-    // addition, the previous segment must still exist, because it is removed only after the new header is durable.
+    // A header is durable before the first record is written, so only a segment without records can have a torn header.
+    // In addition, the previous segment must still exist, because it is removed only after the new header is durable.
     const isHeaderOnly = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
     const isTorn = isLast && header.isDamaged && isHeaderOnly;
     if (!isTorn) addProblem(number, 0, header.reason, header.isNewerFormat);
@@ -200,11 +200,13 @@ export function readSegment(
 }
 
 /**
- * Decides whether the invalid bytes at `invalidOffset` of the last segment are a torn tail or damage. A power cut may lose, tear
- * or reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not). So a later valid
- * record proves damage only if its `syncedOffset` shows that the invalid bytes were already durable when it was written.
+ * Decides whether the invalid bytes at `invalidOffset` of the last segment are a torn tail or damage. A power cut may
+ * lose, tear or reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not).
+ * So a later valid record proves damage only if its `syncedOffset` shows that the invalid bytes were already durable
+ * when it was written.
  *
- * @returns `torn`, or the reason why the bytes count as damage. `isProven` is false if the search for such a record reached `SEARCH_BYTES_MAX`.
+ * @returns `torn`, or the reason why the bytes count as damage. `isProven` is false if the search for such a record
+ *   reached `SEARCH_BYTES_MAX`.
  */
 export function classifyTail(
   bytes: Uint8Array,

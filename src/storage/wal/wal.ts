@@ -1,14 +1,15 @@
 /**
- * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is a type and
- * a payload. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
+ * The write-ahead log of a node: a sequence of records in numbered segment files. It knows nothing of Raft: a record is
+ * a type and a payload. recovery.ts reads the log after a restart; segment.ts and record.ts define the format.
  *
  * ```text
  * wal/000001.wal   header | record | record | …
  * wal/000002.wal   header | record | … | zeros    ← appended to
  * ```
  *
- * The current file is preallocated beyond its records. While its size and its allocated blocks stay the same, a sync writes only the
- * records. Otherwise the sync also waits for the file system's journal, and takes two to four times as long.
+ * The current file is preallocated beyond its records. While its size and its allocated blocks stay the same, a sync
+ * writes only the records. Otherwise the sync also waits for the file system's journal, and takes two to four times as
+ * long.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { equalBytes } from '../../lib/bytes.ts';
@@ -45,12 +46,12 @@ export interface OpenWalResult {
 }
 
 /**
- * After a permanent failure every method throws {@link StorageError}, because the contents of the disk are unknown and a retry
- * could seem to succeed without writing anything.
+ * After a permanent failure every method throws {@link StorageError}, because the contents of the disk are unknown and
+ * a retry could seem to succeed without writing anything.
  *
- * Resource exhaustion (of disk space, file descriptors or memory) is not a permanent failure, and {@link Wal.hasFailed} stays
- * false. {@link Wal.append} and {@link Wal.roll} undo what they had begun, and may be called again. A failed sync is always
- * permanent.
+ * Resource exhaustion (of disk space, file descriptors or memory) is not a permanent failure, and {@link Wal.hasFailed}
+ * stays false. {@link Wal.append} and {@link Wal.roll} undo what they had begun, and may be called again. A failed sync
+ * is always permanent.
  */
 export class Wal {
   /** The number of the current segment. */
@@ -73,20 +74,22 @@ export class Wal {
   #failure: unknown;
   #isClosed = false;
   /**
-   * Whether a failed {@link append} may have left part of its record, which must be truncated before anything else is written.
+   * Whether a failed {@link append} may have left part of its record, which must be truncated before anything else is
+   * written.
    */
   #hasPartialRecord = false;
   /**
-   * Whether a failed {@link roll} may have left the next segment's file, which must be removed durably before the next append.
+   * Whether a failed {@link roll} may have left the next segment's file, which must be removed durably before the next
+   * append.
    */
   #hasLeftoverSegment = false;
 
   /**
    * Opens the log in a directory, and creates segment 1 if the directory is empty. On return all records are durable.
    *
-   * Throws {@link CorruptionError}, with the file and offset, when durable records are damaged or missing. This method cannot
-   * detect missing segments at the beginning or the end of the log. The caller checks the beginning against its snapshot, and the
-   * end cannot be checked.
+   * Throws {@link CorruptionError}, with the file and offset, when durable records are damaged or missing. This method
+   * cannot detect missing segments at the beginning or the end of the log. The caller checks the beginning against its
+   * snapshot, and the end cannot be checked.
    */
   static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
@@ -145,9 +148,9 @@ export class Wal {
   }
 
   /**
-   * Whether the file at the current segment's path still has the last appended record. This detects a file that was replaced by
-   * an older copy. Comparing sizes would not be enough, because files are preallocated. A {@link StorageError} from this getter
-   * does not mark the log as failed.
+   * Whether the file at the current segment's path still has the last appended record. This detects a file that was
+   * replaced by an older copy. Comparing sizes would not be enough, because files are preallocated. A
+   * {@link StorageError} from this getter does not mark the log as failed.
    */
   get isSegmentFileCurrent(): boolean {
     const readLastHeader = (file: File): Uint8Array => file.read(this.#lastRecordOffset, RECORD_HEADER_BYTES);
@@ -161,8 +164,8 @@ export class Wal {
   }
 
   /**
-   * Appends one record in one write call. Its payload is a copy of `parts`, concatenated. The record is durable after {@link
-   * sync}.
+   * Appends one record in one write call. Its payload is a copy of `parts`, concatenated. The record is durable after
+   * {@link sync}.
    *
    * @param type 1..255
    */
@@ -194,8 +197,9 @@ export class Wal {
   }
 
   /**
-   * Finishes the current segment and begins the next. On return all records are durable. Since {@link removeBefore} deletes old
-   * segments, the caller must begin the new segment by appending again any state that it still needs from them.
+   * Finishes the current segment and begins the next. On return all records are durable. Since {@link removeBefore}
+   * deletes old segments, the caller must begin the new segment by appending again any state that it still needs from
+   * them.
    */
   roll(): void {
     this.#runGuarded('roll', () => {
@@ -228,8 +232,8 @@ export class Wal {
     let removedCount = 0;
     this.#runGuarded('remove segments of', () => {
       assert(!this.isDirty || this.firstSegment >= segment, 'The log must be synced before segments are removed');
-      // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a gap
-      // between segments counts as corruption.
+      // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a
+      // gap between segments counts as corruption.
       for (
         let first = this.#finishedSegments[0];
         first !== undefined && first.number < segment && removedCount < countMax;
@@ -249,8 +253,8 @@ export class Wal {
     try {
       if (this.#failure === undefined) this.#finishFile();
     } catch (error) {
-      // There were no resources to truncate the preallocated zeros. They are harmless, because recovery truncates them at the
-      // next start.
+      // There were no resources to truncate the preallocated zeros. They are harmless, because recovery truncates them
+      // at the next start.
       if (!(error instanceof RetryableError)) throw error;
       this.#syncFile();
     } finally {
@@ -272,7 +276,8 @@ export class Wal {
   }
 
   /**
-   * Makes all records durable, and truncates the file after the last one, because the next segment's header records this size.
+   * Makes all records durable, and truncates the file after the last one, because the next segment's header records
+   * this size.
    */
   #finishFile(): void {
     if (this.#fileBytes > this.#endOffset) runRetryable(() => this.#file.truncate(this.#endOffset));
@@ -287,8 +292,8 @@ export class Wal {
   }
 
   /**
-   * Undoes an append or a roll that was interrupted by resource exhaustion. If the undo also runs out of resources, it may be
-   * retried.
+   * Undoes an append or a roll that was interrupted by resource exhaustion. If the undo also runs out of resources, it
+   * may be retried.
    */
   #undoInterruptedWrite(): void {
     if (this.#hasPartialRecord) {
@@ -310,7 +315,10 @@ export class Wal {
     runRetryable(remove);
   }
 
-  /** Runs `call` unless the log has failed. Any error other than a {@link RetryableError} marks the log as permanently failed. */
+  /**
+   * Runs `call` unless the log has failed. Any error other than a {@link RetryableError} marks the log as permanently
+   * failed.
+   */
   #runGuarded(action: string, call: () => void): void {
     assert(!this.#isClosed, 'The log is closed');
     if (this.#failure !== undefined) {

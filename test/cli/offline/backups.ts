@@ -41,8 +41,8 @@ export function createKeyValue(
 export const LOW_ID = -(2n ** 62n) - 4097n;
 
 /**
- * The sample data includes a binary key, and two keys with the same revision. The backup has a record for one lease, but none for
- * lease 99.
+ * The sample data includes a binary key, and two keys with the same revision. The backup has a record for one lease,
+ * but none for lease 99.
  */
 export const KEY_VALUES = [
   createKeyValue('apple', 'red', 7, { createRevision: 3, version: 4 }),
@@ -52,7 +52,8 @@ export const KEY_VALUES = [
 ];
 
 /**
- * Builds a backup in the format of `snapshot save`. Besides `keyValues`, it holds an older version of a key and a deleted key.
+ * Builds a backup in the format of `snapshot save`. Besides `keyValues`, it holds an older version of a key and a
+ * deleted key.
  */
 export function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
   const defaults = { subRevision: 0, lease: 0n, value: 'old' };

@@ -1,4 +1,7 @@
-/** Tests `inspect` on data directories that are intact, end in a torn write, are damaged at any byte, or have a newer format. */
+/**
+ * Tests `inspect` on data directories that are intact, end in a torn write, are damaged at any byte, or have a newer
+ * format.
+ */
 import { describe, expect, test } from 'vitest';
 import { inspect, listNodeDirectories } from '../../../src/cli/offline/inspect.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
@@ -72,8 +75,8 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     const paths = listFiles(fs, DIRECTORY);
     expect(paths.length).toBeGreaterThan(4);
     for (const path of paths) {
-      // A manifest ends with an empty record that confirms that the previous edit is durable. Damage to this last record looks
-      // like a torn write, so its bytes are skipped.
+      // A manifest ends with an empty record that confirms that the previous edit is durable. Damage to this last
+      // record looks like a torn write, so its bytes are skipped.
       const skippedBytes = path.includes('MANIFEST') ? RECORD_HEADER_BYTES : 0;
       const length = fs.peekFile(path).length - skippedBytes;
       const missedOffsets: number[] = [];

@@ -1,4 +1,7 @@
-/** Builds small data directories of both engines, for testing the tools that read a data directory without starting a node. */
+/**
+ * Builds small data directories of both engines, for testing the tools that read a data directory without starting a
+ * node.
+ */
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { BASE_RECORD, WRITE_RECORD, encodeBase, encodeWrite } from '../../../src/node/log-replay.ts';
 import { PeerStore } from '../../../src/node/peer-store.ts';
@@ -19,7 +22,9 @@ import { VersionWriter } from '../../support/version-model.ts';
 export const DIRECTORY = 'data/node-1';
 const CONFIG = bootstrapConfig([1, 2, 3]);
 
-/** Creates a directory of node 1 with a log of ten entries in two segments, and a checkpoint of three keys at index 4. */
+/**
+ * Creates a directory of node 1 with a log of ten entries in two segments, and a checkpoint of three keys at index 4.
+ */
 export function createDataDirectory(kind: 'memory' | 'lsm'): CrashFileSystem {
   const fs = new CrashFileSystem();
   fillDirectory(fs, DIRECTORY, kind);

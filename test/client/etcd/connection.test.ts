@@ -1,6 +1,6 @@
 /**
- * Tests the client against a fake etcd that returns errors, stops responding, or fragments its responses. The other client tests
- * also run against etcd, through `test/support/transports.ts`.
+ * Tests the client against a fake etcd that returns errors, stops responding, or fragments its responses. The other
+ * client tests also run against etcd, through `test/support/transports.ts`.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';

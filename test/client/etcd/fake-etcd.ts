@@ -34,8 +34,8 @@ export class FakeEtcd {
   /** All calls except Status and MemberList, in order of arrival. */
   readonly calls: ReceivedCall[] = [];
   /**
-   * Returns the response to every call except Status and MemberList. If it returns undefined, nothing is sent, and the test may
-   * respond later with {@link ReceivedCall.send}. It may throw an EtcdError to reject the call.
+   * Returns the response to every call except Status and MemberList. If it returns undefined, nothing is sent, and the
+   * test may respond later with {@link ReceivedCall.send}. It may throw an EtcdError to reject the call.
    */
   respond: (call: ReceivedCall) => object | undefined;
   endpoint = '';

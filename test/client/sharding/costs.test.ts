@@ -1,6 +1,6 @@
 /**
- * Tests the costs of a sharded transaction: the number of log entries, the number of round trips, and how long a dead client
- * blocks other clients.
+ * Tests the costs of a sharded transaction: the number of log entries, the number of round trips, and how long a dead
+ * client blocks other clients.
  */
 import { describe, expect, test } from 'vitest';
 import type { TransactionAttempt } from '../../../src/client/transaction.ts';
@@ -14,7 +14,10 @@ function createShards(): VirtualShards {
   return new VirtualShards(2, () => REQUEST_MS);
 }
 
-/** Creates a client that uses the first digit of a key as its shard number. The client dies after `writesBeforeDeath` writes. */
+/**
+ * Creates a client that uses the first digit of a key as its shard number. The client dies after `writesBeforeDeath`
+ * writes.
+ */
 function createClient(shards: VirtualShards, name: string, writesBeforeDeath?: number): TwoPhaseCommit {
   return new TwoPhaseCommit(new Map(shards.createConnections(writesBeforeDeath).entries()), {
     findShard: ({ start }) => Number(start[0]),

@@ -24,7 +24,9 @@ export function formatTxn({ compares, success }: Txn): string {
 
 const ID_CACHE = new WeakMap<KeyValue, string>();
 
-/** Returns a string that identifies a key-value by its content, so that the states of different runs can be compared. */
+/**
+ * Returns a string that identifies a key-value by its content, so that the states of different runs can be compared.
+ */
 export function identifyKeyValue(keyValue: KeyValue): string {
   const id = ID_CACHE.get(keyValue) ?? `${keyValue.key}@${keyValue.modRevision}=${toLatin1(keyValue.value)}`;
   ID_CACHE.set(keyValue, id);

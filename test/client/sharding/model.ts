@@ -1,7 +1,7 @@
 /**
- * A model of a few clients and shards in one thread. The test chooses every step: which request takes effect next, which response
- * is lost, which client dies, which request arrives late, and which key expires. The clients run the real code of
- * src/client/sharding/two-phase.ts.
+ * A model of a few clients and shards in one thread. The test chooses every step: which request takes effect next,
+ * which response is lost, which client dies, which request arrives late, and which key expires. The clients run the
+ * real code of src/client/sharding/two-phase.ts.
  */
 import type { Clock } from '../../../src/client/clock.ts';
 import type { StoreConnection } from '../../../src/client/transaction.ts';
@@ -18,8 +18,8 @@ export const KEYS = ['a', 'b', 'c', 'd'];
 const STEPS_MAX = 2000;
 
 /**
- * An action is either a transaction or a sweep. A sweep garbage-collects the locks and coordinator records of dead clients. In a
- * transaction, writing undefined deletes the key, and a key whose value starts with `ttl` may expire.
+ * An action is either a transaction or a sweep. A sweep garbage-collects the locks and coordinator records of dead
+ * clients. In a transaction, writing undefined deletes the key, and a key whose value starts with `ttl` may expire.
  */
 export type Action =
   | {
@@ -36,8 +36,8 @@ interface Client {
   clockMs: number;
   coordinatorCount: number;
   /**
-   * The sum of the hashes of all responses that the client has received. It identifies the client's state, whatever the order in
-   * which concurrent responses arrived.
+   * The sum of the hashes of all responses that the client has received. It identifies the client's state, whatever the
+   * order in which concurrent responses arrived.
    */
   responseHash: number;
   currentTransaction: ObservedTransaction | undefined;
@@ -59,8 +59,8 @@ type PendingRequest = Extract<PendingEvent, { readonly kind: 'read' | 'write' }>
 type LateRequest = Pick<PendingRequest, 'shard' | 'txn'>;
 
 /**
- * A possible next step of the model. `complete` fires a timer, or applies a request and delivers its response. `isLate` means
- * that the request is still in transit when its client times out or dies. `deliverLate` applies such a request.
+ * A possible next step of the model. `complete` fires a timer, or applies a request and delivers its response. `isLate`
+ * means that the request is still in transit when its client times out or dies. `deliverLate` applies such a request.
  */
 export type Transition =
   | { readonly kind: 'complete'; readonly pending: PendingEvent }
@@ -74,8 +74,8 @@ export interface ModelOptions {
   readonly faultsMax?: number;
   readonly expiriesMax?: number;
   /**
-   * The maximum number of attempts per transaction. If it is set, the clients' clocks also run faster, which keeps runs short: a
-   * blocked client then aborts the blocking transaction after checking its state once, instead of three times.
+   * The maximum number of attempts per transaction. If it is set, the clients' clocks also run faster, which keeps runs
+   * short: a blocked client then aborts the blocking transaction after checking its state once, instead of three times.
    */
   readonly attemptsMax?: number;
   /** The protocol under test. */
@@ -345,8 +345,9 @@ export class Model {
   }
 
   /**
-   * Hashes the state, so that two runs with the same hash have the same possible continuations. A client's state is determined by
-   * the responses that it has received. The hash includes the real-time order of the transactions, but not their step numbers.
+   * Hashes the state, so that two runs with the same hash have the same possible continuations. A client's state is
+   * determined by the responses that it has received. The hash includes the real-time order of the transactions, but
+   * not their step numbers.
    */
   #hashState(): number {
     const order = this.history.flatMap(({ name, endStep }) =>

@@ -1,6 +1,6 @@
 /**
- * Searches for a run of the model in which two-phase commit is incorrect. The search is either random, or exhaustive within a
- * small scenario.
+ * Searches for a run of the model in which two-phase commit is incorrect. The search is either random, or exhaustive
+ * within a small scenario.
  */
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './format.ts';
@@ -97,8 +97,8 @@ export const SCENARIOS: ReadonlyMap<string, Scenario> = new Map<string, Scenario
 ]);
 
 /**
- * How long an exhaustive search takes, for the scenarios in which it is slow. The `infeasible` ones are searched only with a
- * limit on preemptions.
+ * How long an exhaustive search takes, for the scenarios in which it is slow. The `infeasible` ones are searched only
+ * with a limit on preemptions.
  */
 export const SLOW_SCENARIOS: ReadonlyMap<string, 'seconds' | 'infeasible'> = new Map([
   ['two conflicting transfers', 'seconds'],
@@ -158,8 +158,8 @@ const ALREADY_VISITED = new Error('This state was already visited');
 /**
  * Explores every run of a small scenario by backtracking, and skips states that it has seen before.
  *
- * @param preemptionsMax how often a client that could continue may be preempted. Most bugs need few preemptions (Musuvathi and
- * Qadeer, 2007)
+ * @param preemptionsMax how often a client that could continue may be preempted. Most bugs need few preemptions
+ *   (Musuvathi and Qadeer, 2007)
  * @returns a result in which `isExhaustive` is false if the search ended early
  */
 export async function searchExhaustively(
@@ -206,8 +206,8 @@ export async function searchExhaustively(
 }
 
 /**
- * Explores the runs that follow this schedule: client c1 takes some steps, client c2 takes some steps, c1 continues and dies, and
- * c2 finishes alone.
+ * Explores the runs that follow this schedule: client c1 takes some steps, client c2 takes some steps, c1 continues and
+ * dies, and c2 finishes alone.
  */
 export async function searchClientDeaths({ programs }: Scenario, options: ModelOptions = {}): Promise<SearchResult> {
   let runCount = 0;
@@ -246,7 +246,9 @@ function createSeededRandom(seed: number): RandomBelow {
   };
 }
 
-/** Creates a random scheduler that favors one client for many steps in a row, and only occasionally switches to another. */
+/**
+ * Creates a random scheduler that favors one client for many steps in a row, and only occasionally switches to another.
+ */
 function createBiasedScheduler(randomBelow: RandomBelow): (transitions: readonly Transition[]) => Transition {
   const priorities = new Map<unknown, number>();
   const getPriority = (client: unknown): number => {
@@ -268,8 +270,8 @@ function createBiasedScheduler(randomBelow: RandomBelow): (transitions: readonly
 }
 
 /**
- * Generates the programs of two or three clients. Each has one or two transactions over two or three keys. Sometimes a further
- * client runs sweeps.
+ * Generates the programs of two or three clients. Each has one or two transactions over two or three keys. Sometimes a
+ * further client runs sweeps.
  */
 function generatePrograms(randomBelow: RandomBelow): readonly (readonly Action[])[] {
   const keys = ['a', 'b', 'c'].slice(0, 2 + randomBelow(2));

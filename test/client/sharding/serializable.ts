@@ -1,6 +1,6 @@
 /**
- * Checks that a history is strictly serializable. There must be an order of its transactions that respects real time, and in
- * which each transaction reads the latest earlier write. Transactions with an unknown outcome may be left out.
+ * Checks that a history is strictly serializable. There must be an order of its transactions that respects real time,
+ * and in which each transaction reads the latest earlier write. Transactions with an unknown outcome may be left out.
  */
 
 /** A transaction as its client saw it. Values are strings, and undefined stands for an absent or deleted key. */
@@ -15,8 +15,8 @@ export interface ObservedTransaction {
   /** Whether the transaction is known to have committed. */
   isCommitted: boolean;
   /**
-   * Set if this entry represents a lease expiry. It holds the expiring key and its value. The expiry has no effect if the key has
-   * been overwritten with another value.
+   * Set if this entry represents a lease expiry. It holds the expiring key and its value. The expiry has no effect if
+   * the key has been overwritten with another value.
    */
   readonly expiry?: readonly [key: string, value: string | undefined];
 }

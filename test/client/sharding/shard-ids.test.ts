@@ -37,8 +37,8 @@ afterEach(() => {
 });
 
 /**
- * Runs shard discovery on the clusters whose indexes are in `list`, and resolves with whether the list was accepted. The promise
- * never settles if the client dies.
+ * Runs shard discovery on the clusters whose indexes are in `list`, and resolves with whether the list was accepted.
+ * The promise never settles if the client dies.
  */
 async function tryDiscoverShards(
   simulation: VirtualShards,

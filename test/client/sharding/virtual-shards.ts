@@ -30,6 +30,7 @@ export class VirtualShards {
 
   /**
    * Returns the shards as one client sees them.
+   *
    * @param writesBeforeDeath the number of writes after which the client dies
    */
   createConnections(writesBeforeDeath = Infinity): readonly StoreConnection[] {

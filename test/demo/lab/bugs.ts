@@ -1,6 +1,7 @@
 /**
- * Typical mistakes, each expressed as edits to a correct solution. Many are from Jon Gjengset's "Students' Guide to Raft". The
- * edits apply to the reference solution, unless the bug's name begins with the name of another solution, such as `ticking:`.
+ * Typical mistakes, each expressed as edits to a correct solution. Many are from Jon Gjengset's "Students' Guide to
+ * Raft". The edits apply to the reference solution, unless the bug's name begins with the name of another solution,
+ * such as `ticking:`.
  */
 import type { CodeError, Stage } from '../../../src/demo/lab/protocol.ts';
 import { EMPTY_HEARTBEATS, type Edit, type Fixture, STRICT_CHECK_QUORUM, createBatchEdits } from './fixtures.ts';
@@ -420,8 +421,8 @@ export interface Deviation extends Fixture {
 }
 
 /**
- * These nodes deviate from Figure 2, but they are safe, and they make progress as long as election timeouts are random. The lab
- * passes them, and adds a note to its report.
+ * These nodes deviate from Figure 2, but they are safe, and they make progress as long as election timeouts are random.
+ * The lab passes them, and adds a note to its report.
  */
 export const DEVIATIONS: readonly Deviation[] = [
   {
@@ -459,8 +460,8 @@ export const DEVIATIONS: readonly Deviation[] = [
 ];
 
 /**
- * These nodes implement Raft correctly, but use features that the lab forbids, such as real timers and `await`. The error must
- * point to a line that uses such a feature.
+ * These nodes implement Raft correctly, but use features that the lab forbids, such as real timers and `await`. The
+ * error must point to a line that uses such a feature.
  */
 export const UNCONVENTIONAL_NODES: readonly Fixture[] = [
   { name: 'course: real timers', file: 'course/raft.ts' },

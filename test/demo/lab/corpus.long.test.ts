@@ -8,8 +8,8 @@ import { type Fixture, SOLUTIONS } from './fixtures.ts';
 import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from './verdicts.ts';
 
 /**
- * The sample consists of the bugs that are hardest to find, one bug for each check of the lab, and the solutions whose styles
- * differ most.
+ * The sample consists of the bugs that are hardest to find, one bug for each check of the lab, and the solutions whose
+ * styles differ most.
  */
 const SAMPLE: ReadonlySet<string> = new Set([
   'repeated vote counted',

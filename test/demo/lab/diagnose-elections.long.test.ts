@@ -1,6 +1,6 @@
 /**
- * Tests the diagnosis of stalled elections, and the notes on harmless deviations. `diagnose.long.test.ts` covers the mistakes
- * that only later stages find.
+ * Tests the diagnosis of stalled elections, and the notes on harmless deviations. `diagnose.long.test.ts` covers the
+ * mistakes that only later stages find.
  */
 import { expect, test } from 'vitest';
 import { diagnose } from '../../../src/demo/lab/diagnose.ts';
@@ -200,7 +200,10 @@ function deliver(simulation: LabSimulation, { sent }: Step, node: number): void 
   simulation.execute({ id: simulation.steps.length, node, trigger: { kind: 'message', message }, randomValue: 0 });
 }
 
-/** Delivers the request of a step to a node with an inbox, and its response to the sender. Returns the sender's next timer step. */
+/**
+ * Delivers the request of a step to a node with an inbox, and its response to the sender. Returns the sender's next
+ * timer step.
+ */
 function completeRequest(simulation: LabSimulation, step: Step, node: number): Step {
   deliver(simulation, step, node);
   deliver(simulation, fireTimer(simulation, node), step.node);

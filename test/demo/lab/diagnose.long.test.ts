@@ -1,6 +1,6 @@
 /**
- * Tests that a report identifies the node and the step in which a mistake was made, and cites only the rule of Figure 2 that was
- * violated.
+ * Tests that a report identifies the node and the step in which a mistake was made, and cites only the rule of Figure 2
+ * that was violated.
  */
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/demo/lab/figure2.ts';

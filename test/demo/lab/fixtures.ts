@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /**
- * The build does not copy the solutions to `dist/`, so they are always read from the source tree. The compiled version of this
- * module is one directory deeper, and needs an extra `../`.
+ * The build does not copy the solutions to `dist/`, so they are always read from the source tree. The compiled version
+ * of this module is one directory deeper, and needs an extra `../`.
  */
 const SOLUTIONS_FOLDER = fileURLToPath(
   new URL(`${import.meta.url.endsWith('.js') ? '../' : ''}../../../test/demo/lab/solutions`, import.meta.url),
@@ -49,8 +49,8 @@ export async function withFixture<T>(fixture: Fixture, use: (path: string) => T 
 }
 
 /**
- * These edits make the leader send heartbeats without entries, which is correct. They expose bugs that stay harmless as long as
- * every message carries all missing entries.
+ * These edits make the leader send heartbeats without entries, which is correct. They expose bugs that stay harmless as
+ * long as every message carries all missing entries.
  */
 export const EMPTY_HEARTBEATS: readonly Edit[] = [
   ['replicate(peer: number) {', 'replicate(peer: number, hasEntries = false) {'],

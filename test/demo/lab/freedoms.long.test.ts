@@ -1,4 +1,7 @@
-/** Tests that the search uses each freedom that the skeleton grants, and that the report on such a failure is short and true. */
+/**
+ * Tests that the search uses each freedom that the skeleton grants, and that the report on such a failure is short and
+ * true.
+ */
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';

@@ -1,4 +1,7 @@
-/** Tests that a student's code either loads and runs, or produces an error that shows the source line and suggests a fix. */
+/**
+ * Tests that a student's code either loads and runs, or produces an error that shows the source line and suggests a
+ * fix.
+ */
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, NodeEvent, NodeState, EventResult } from '../../../src/demo/lab/protocol.ts';

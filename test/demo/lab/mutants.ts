@@ -1,4 +1,7 @@
-/** Mechanical mutants of the reference solution: changed operators, numbers off by one, deleted statements, negated conditions. */
+/**
+ * Mechanical mutants of the reference solution: changed operators, numbers off by one, deleted statements, negated
+ * conditions.
+ */
 import { type ESTree, Visitor, parseSync } from 'rolldown/utils';
 import { type Fixture, readSource } from './fixtures.ts';
 
@@ -16,8 +19,8 @@ const OPERATOR_REPLACEMENTS: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * Returns the mutants. Each is named after its class member and its change, such as `stepDown: delete this.save();`, so that the
- * name stays the same when other members are edited.
+ * Returns the mutants. Each is named after its class member and its change, such as `stepDown: delete this.save();`, so
+ * that the name stays the same when other members are edited.
  */
 export function createMutants(): readonly Fixture[] {
   const source = readSource({ name: 'reference' });

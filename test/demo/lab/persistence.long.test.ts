@@ -1,6 +1,6 @@
 /**
- * Tests stage 4 of the lab, which crashes a node whenever it has sent a message that depends on state it has not persisted. Such
- * a run fails only if the lost state leads to a safety violation.
+ * Tests stage 4 of the lab, which crashes a node whenever it has sent a message that depends on state it has not
+ * persisted. Such a run fails only if the lost state leads to a safety violation.
  */
 import { expect, test } from 'vitest';
 import { Adversary } from '../../../src/demo/lab/adversary.ts';

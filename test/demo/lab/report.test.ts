@@ -1,6 +1,6 @@
 /**
- * Tests what a report shows of a run, and that nothing in the student's code can break the report's layout or control the
- * terminal.
+ * Tests what a report shows of a run, and that nothing in the student's code can break the report's layout or control
+ * the terminal.
  */
 import { expect, test } from 'vitest';
 import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/demo/lab/protocol.ts';
@@ -121,7 +121,8 @@ test('a failure shows its steps with what they printed, the final state, the cau
 });
 
 test('the report of a long run collapses each uneventful election into one line', () => {
-  // An election is shown in full if it is the last one, contains the step that caused the failure, or has printed output.
+  // An election is shown in full if it is the last one, contains the step that caused the failure, or has printed
+  // output.
   const steps = createElections(5).map((step, i) => (i === 4 ? { ...step, printed: ['hello'] } : step));
   const text = format(createResult(steps, { cause: { text: 'Here.', step: 7 } }));
   expect(text.match(/\d+–\d+.*/g)).toEqual([

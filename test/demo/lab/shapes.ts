@@ -1,6 +1,7 @@
 /**
- * A matrix of typical mistakes in nodes of different shapes. The search knows nothing about a node's messages and timers, so it
- * must find the same mistake however the node is built. A shape lacks a mistake if it has no code in which one could make it.
+ * A matrix of typical mistakes in nodes of different shapes. The search knows nothing about a node's messages and
+ * timers, so it must find the same mistake however the node is built. A shape lacks a mistake if it has no code in
+ * which one could make it.
  */
 import type { Stage } from '../../../src/demo/lab/protocol.ts';
 import type { Bug } from './bugs.ts';

@@ -8,7 +8,8 @@ import { type Edit, createOutboxEdits, withFixture } from './fixtures.ts';
 import { checkFixture } from './verdicts.ts';
 
 test('a node that the adversary cannot drive is not tested, although it works on a reliable network', async () => {
-  // The adversary derives its patience from a node's first timeout. This node's first timeout is far shorter than its later ones.
+  // The adversary derives its patience from a node's first timeout. This node's first timeout is far shorter than its
+  // later ones.
   const edits: readonly Edit[] = [
     ...createOutboxEdits(20),
     ['150 + 150 * this.io.random()', '(this.currentTerm === 0 ? 0.03 : 1) * (150 + 150 * this.io.random())'],

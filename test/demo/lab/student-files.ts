@@ -4,7 +4,10 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { onTestFinished } from 'vitest';
 
-/** Returns the source of a node whose `onTimer` has the given body, on line 7. `top` goes on line 1, and `members` on line 5. */
+/**
+ * Returns the source of a node whose `onTimer` has the given body, on line 7. `top` goes on line 1, and `members` on
+ * line 5.
+ */
 export function createNodeSource(body: string, { top = '', members = '' } = {}): string {
   return `${top}
 export default class Raft {

@@ -1,6 +1,6 @@
 /**
- * The mutants of the reference solution that pass the lab, each with the reason why passing is the right verdict. `npm run tool
- * -- lab` checks this list.
+ * The mutants of the reference solution that pass the lab, each with the reason why passing is the right verdict.
+ * `npm run tool -- lab` checks this list.
  */
 
 export interface SurvivorGroup {

@@ -1,6 +1,6 @@
 /**
- * Runs the lab on fixtures, and decides whether its verdicts are correct. Both the tests and `test/bench/lab.ts` use these
- * functions.
+ * Runs the lab on fixtures, and decides whether its verdicts are correct. Both the tests and `test/bench/lab.ts` use
+ * these functions.
  */
 import { loadProgram } from '../../../src/demo/lab/load-program.ts';
 import type { CodeError, LabResult } from '../../../src/demo/lab/protocol.ts';
@@ -8,7 +8,10 @@ import { checkProgram } from '../../../src/demo/lab/search.ts';
 import type { Bug, Deviation } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 
-/** Checks a fixture as `oxide-kv lab` does, but without a worker, so that the benchmark can measure the CPU time of the check. */
+/**
+ * Checks a fixture as `oxide-kv lab` does, but without a worker, so that the benchmark can measure the CPU time of the
+ * check.
+ */
 export function checkFixture(fixture: Fixture, seed: number, isVerdictOnly = false): Promise<LabResult> {
   return withFixture(fixture, (path) => checkProgram(loadProgram(path), { seed, isVerdictOnly }));
 }
@@ -27,15 +30,15 @@ export function summarizeResult({ outcome, notes, untested }: LabResult): string
 }
 
 /**
- * A bug counts as found if the expected stage or an earlier one fails with the expected kind of error. An edit that merely keeps
- * the code from loading does not count.
+ * A bug counts as found if the expected stage or an earlier one fails with the expected kind of error. An edit that
+ * merely keeps the code from loading does not count.
  */
 export function isBugFound(bug: Bug, result: LabResult): boolean {
   const hasFailedByExpectedStage =
     ['failed', 'error'].includes(result.outcome.kind) && result.passed.length + result.untested.length < bug.stage;
   const errorKind = findCodeError(result)?.kind;
-  // A Raft mistake, such as a wrong index, may cause an exception before it violates a property. That counts as found too,
-  // provided that the node has passed at least one stage.
+  // A Raft mistake, such as a wrong index, may cause an exception before it violates a property. That counts as found
+  // too, provided that the node has passed at least one stage.
   return (
     hasFailedByExpectedStage &&
     (errorKind === bug.errorKind ||

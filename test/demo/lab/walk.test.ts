@@ -18,7 +18,8 @@ test('walks take every kind of step that the skeleton allows, and a correct node
           const name = input.kind === 'timer' ? input.name : input.kind;
           if ('isRepeated' in input && input.isRepeated) seen.add(`repeated ${name}`);
           if (input.kind === 'restart') seen.add(input.cutAfter ?? name);
-          // The batch timer is far shorter than the heartbeat timer, so that one comes first only if time passes between steps.
+          // The batch timer is far shorter than the heartbeat timer, so that one comes first only if time passes
+          // between steps.
           const isSent = effects.some(({ kind }) => kind === 'send');
           if (batchingNodes.has(node) && isSent) seen.add(`${name} before a batch`);
           if (name === 'command') batchingNodes.add(node);

@@ -1,6 +1,6 @@
 /**
- * Tests under random faults that every prediction of `previewDelivery()` comes true, and that no safety check raises a false
- * alarm.
+ * Tests under random faults that every prediction of `previewDelivery()` comes true, and that no safety check raises a
+ * false alarm.
  */
 import { expect, test } from 'vitest';
 import { expectTruePredictions, expectVariedPredictions } from './predictions.ts';

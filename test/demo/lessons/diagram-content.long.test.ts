@@ -1,5 +1,6 @@
 /**
- * A story is the step-by-step explanation of a run. These tests compare the story of each level's solution with the run's trace.
+ * A story is the step-by-step explanation of a run. These tests compare the story of each level's solution with the
+ * run's trace.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
@@ -15,7 +16,10 @@ function parseIds(text = ''): readonly number[] {
   return Array.from(text.matchAll(/n(\d+)/g), ([, id]) => Number(id));
 }
 
-/** Checks the text of each step against the frames of the trace. It does not use `story.history`, which is under test too. */
+/**
+ * Checks the text of each step against the frames of the trace. It does not use `story.history`, which is under test
+ * too.
+ */
 function expectStoryMatchesTrace({ steps, deliveries }: DiagramContent, trace: Trace): void {
   for (const { frameIndex, text, ...step } of steps) {
     const serverId = step.server.id;

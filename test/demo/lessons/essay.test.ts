@@ -1,4 +1,6 @@
-/** Plays each section of the essay, and checks that the state of the servers matches its texts and each of its captions. */
+/**
+ * Plays each section of the essay, and checks that the state of the servers matches its texts and each of its captions.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
 import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
@@ -19,8 +21,8 @@ afterAll(async () => {
 });
 
 /**
- * The facts that a section states, in the format of {@link listFacts} and separated by commas. The first string must hold before the
- * script, and each further one at the next caption. `n2-5` stands for each of those servers.
+ * The facts that a section states, in the format of {@link listFacts} and separated by commas. The first string must
+ * hold before the script, and each further one at the next caption. `n2-5` stands for each of those servers.
  */
 const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   'tour-1': ['n1 leader 1', 'n1 crashed, n2-5 follower 1', 'n2 leader 2'],

@@ -1,4 +1,7 @@
-/** Tests that the level "Figure 8" reproduces that figure of the Raft paper, in whichever way a student performs its steps. */
+/**
+ * Tests that the level "Figure 8" reproduces that figure of the Raft paper, in whichever way a student performs its
+ * steps.
+ */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { listFigureSteps } from '../../../src/demo/lessons/figure-8.ts';
 import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';

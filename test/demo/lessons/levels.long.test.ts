@@ -1,6 +1,6 @@
 /**
- * Checks every level. The solution must solve the level without any unnecessary action. If the level disables a Raft rule, the
- * solution must fail once that rule is enabled. The typical wrong attempts must not solve the level.
+ * Checks every level. The solution must solve the level without any unnecessary action. If the level disables a Raft
+ * rule, the solution must fail once that rule is enabled. The typical wrong attempts must not solve the level.
  */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';

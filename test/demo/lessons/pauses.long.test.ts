@@ -55,8 +55,8 @@ test.each(LEVELS_WITH_DISABLED_RULE)('$name can be solved by acting only at its 
     while (!isSolved(level) && !isWaitOver()) await runUntilPause(level);
   }
   expect(isSolved(level)).toBe(true);
-  // In this run, the actions happen at different times than in the stored solution. `findRuleEffect` must still find the event
-  // that the disabled rule would have prevented.
+  // In this run, the actions happen at different times than in the stored solution. `findRuleEffect` must still find
+  // the event that the disabled rule would have prevented.
   const ruleEffect = await findRuleEffect(level, executor.time.commands(), executor);
   expect(ruleEffect?.text).toMatch(RULE_EFFECTS.get(level.name) ?? /^$/);
 });

@@ -1,4 +1,7 @@
-/** Compares what `previewDelivery()` predicts for a message with what the real node then does, in runs with random faults. */
+/**
+ * Compares what `previewDelivery()` predicts for a message with what the real node then does, in runs with random
+ * faults.
+ */
 import { expect } from 'vitest';
 import { previewDelivery } from '../../../src/demo/lessons/delivery-preview.ts';
 import { at } from '../../../src/lib/assert.ts';
@@ -19,8 +22,8 @@ function findMatchIndex({ progress }: ServerState, { from }: Message): number | 
 }
 
 /**
- * Each pattern matches the end of a prediction's summary. The function next to it checks that the prediction came true, and
- * receives the number at the end of the summary, if there is one.
+ * Each pattern matches the end of a prediction's summary. The function next to it checks that the prediction came true,
+ * and receives the number at the end of the summary, if there is one.
  */
 const PREDICTION_CHECKS: readonly (readonly [RegExp, (delivery: Delivery, trailingNumber: number) => boolean])[] = [
   [/grant (its vote|the pre-vote)$/, ({ reply }) => reply === 'accepted'],
@@ -57,8 +60,8 @@ const PREDICTION_CHECKS: readonly (readonly [RegExp, (delivery: Delivery, traili
 ];
 
 /**
- * Returns the delivery in a frame if the frame delivered exactly one message, and nothing else could have changed the state of
- * its receiver.
+ * Returns the delivery in a frame if the frame delivered exactly one message, and nothing else could have changed the
+ * state of its receiver.
  */
 function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: Frame): Delivery | undefined {
   const [message, ...others] = received;
@@ -73,8 +76,8 @@ function findSingleDelivery(previous: Frame, { atMs, received, sent, servers }: 
 }
 
 /**
- * Runs random commands, checks the predictions for the delivered messages, and returns the patterns that matched a prediction. If
- * no Raft rule is disabled, it also checks that no safety property is violated.
+ * Runs random commands, checks the predictions for the delivered messages, and returns the patterns that matched a
+ * prediction. If no Raft rule is disabled, it also checks that no safety property is violated.
  */
 export function expectTruePredictions(
   seed: number,

@@ -1,6 +1,6 @@
 /**
- * Plays random games. A game is a sequence of random commands in the last level, where no Raft rule is disabled. A safety
- * violation in a game is therefore a real bug in the store.
+ * Plays random games. A game is a sequence of random commands in the last level, where no Raft rule is disabled. A
+ * safety violation in a game is therefore a real bug in the store.
  */
 import { expect } from 'vitest';
 import { parseAction, startLesson } from '../../../src/demo/lessons/lesson.ts';
@@ -15,8 +15,8 @@ import { startExecutor } from './start-executor.ts';
 const COMMANDS_PER_GAME = 12;
 const DELAYS_BETWEEN_COMMANDS_MS = [1, 20, 100, 400];
 /**
- * Nodes report only a short preview of each value. Values that begin with this long prefix all have the same preview, which tests
- * that the safety checks still tell such values apart.
+ * Nodes report only a short preview of each value. Values that begin with this long prefix all have the same preview,
+ * which tests that the safety checks still tell such values apart.
  */
 const LONG_VALUE_PREFIX = `=${'long '.repeat(60)}`;
 const FORBIDDEN_CONDITIONS = ['violated'].map((text) => defined(parseCondition(text), text));
@@ -59,8 +59,8 @@ function generateCommand(syntax: string, random: Random): string {
 }
 
 /**
- * Plays `gameCount` games with the seeds 1, 2, and so on, and checks that none violates a safety property. Returns the number of
- * client requests that got a response.
+ * Plays `gameCount` games with the seeds 1, 2, and so on, and checks that none violates a safety property. Returns the
+ * number of client requests that got a response.
  */
 async function playAndCheckGames(gameCount: number): Promise<number> {
   const executor = await startExecutor();

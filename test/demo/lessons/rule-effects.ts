@@ -1,6 +1,6 @@
 /**
- * A student can replay the solution of a level with the disabled Raft rule enabled again. The lesson then explains what the rule
- * has prevented. This file lists the expected explanations.
+ * A student can replay the solution of a level with the disabled Raft rule enabled again. The lesson then explains what
+ * the rule has prevented. This file lists the expected explanations.
  */
 
 /** The keys are the names of the levels. */

@@ -30,7 +30,8 @@ describe('key presses', () => {
       k: /up 0\/3/,
     };
     for (const { key } of MENU) {
-      // Heal, select n2, open the menu, and choose the item. Leader transfers, snapshots and membership changes need time.
+      // Heal, select n2, open the menu, and choose the item. Leader transfers, snapshots and membership changes need
+      // time.
       await type(`h2m${key}${key === 'v' ? '\r' : ''}`, 'tnav'.includes(key) ? 3000 : 0);
       expect(await draw(SMALL_TERMINAL)).toMatch(effects[key] ?? 'an effect for this item');
     }

@@ -1,4 +1,7 @@
-/** Follows key presses to the rendered dashboard of a simulated cluster. dashboard-frames.long.test.ts has many more cases. */
+/**
+ * Follows key presses to the rendered dashboard of a simulated cluster. dashboard-frames.long.test.ts has many more
+ * cases.
+ */
 import { describe, expect, test } from 'vitest';
 import { splitKeys } from '../../../src/demo/tui/keys.ts';
 import { openSession, SMALL_TERMINAL } from './support.ts';

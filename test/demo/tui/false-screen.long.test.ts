@@ -1,10 +1,11 @@
 /**
- * Sends every hotkey and command to real clusters in random order, and checks that the dashboard shows only what is true. Each
- * frame must obey the rules in oracle/frame-rules.ts. After each action, the screen must come to agree with independent sources
- * (oracle/sources.ts). That includes the outcome line, whose writes the test reads back for itself (oracle/outcome.ts).
+ * Sends every hotkey and command to real clusters in random order, and checks that the dashboard shows only what is
+ * true. Each frame must obey the rules in oracle/frame-rules.ts. After each action, the screen must come to agree with
+ * independent sources (oracle/sources.ts). That includes the outcome line, whose writes the test reads back for itself
+ * (oracle/outcome.ts).
  *
- * A seed determines the clusters, the order of the inputs and the random choices, but not the timing of the threads. `SEED=7` in
- * the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
+ * A seed determines the clusters, the order of the inputs and the random choices, but not the timing of the threads.
+ * `SEED=7` in the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
  */
 import { expect, test } from 'vitest';
 import { HOTKEYS, TIME_KEYS } from '../../../src/demo/tui/actions.ts';
@@ -49,8 +50,8 @@ const ABANDONED_COMPARISONS_MAX = 3;
 type Opening = (episode: Episode, leader: number, followers: readonly number[]) => Promise<void>;
 
 /**
- * Each episode begins with one of these, and goes on with random inputs. They reach situations that take several particular
- * steps, and that a short random sequence would seldom reach.
+ * Each episode begins with one of these, and goes on with random inputs. They reach situations that take several
+ * particular steps, and that a short random sequence would seldom reach.
  */
 const OPENINGS: Readonly<Record<string, Opening>> = {
   async 'the leader crashes and restarts'(episode, leader) {

@@ -7,8 +7,8 @@ import { LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 export const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];
 
 /**
- * Checks that a frame fills the terminal except for its last row and column, that its borders line up, and that it lists the
- * hotkeys.
+ * Checks that a frame fills the terminal except for its last row and column, that its borders line up, and that it
+ * lists the hotkeys.
  */
 export function expectWellFormed(frame: string, { width, height }: typeof SMALL_TERMINAL): void {
   const lines = frame.split('\n');

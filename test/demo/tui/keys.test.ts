@@ -1,4 +1,7 @@
-/** Tests how input becomes keys. The pieces are those that Ink reports: it removes each ESC, and begins a new piece there. */
+/**
+ * Tests how input becomes keys. The pieces are those that Ink reports: it removes each ESC, and begins a new piece
+ * there.
+ */
 import { expect, test, vi } from 'vitest';
 import { createKeyDecoder, editInput } from '../../../src/demo/tui/keys.ts';
 import { createInkInput } from '../../../src/demo/tui/terminal.ts';

@@ -5,9 +5,9 @@ import type { InteractiveCluster } from '../../../src/sim/time-travel/api.ts';
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 
 /**
- * Formats each row like `x=2 = = 1`: the key and its newest value, followed by one item for each of the three replicas. The item
- * is `=` if the replica has the same value, `?` if its value is unknown, and otherwise the replica's value. `-` stands for
- * a missing key.
+ * Formats each row like `x=2 = = 1`: the key and its newest value, followed by one item for each of the three replicas.
+ * The item is `=` if the replica has the same value, `?` if its value is unknown, and otherwise the replica's value.
+ * `-` stands for a missing key.
  */
 export function formatRows({ rows }: KeyspaceView): readonly string[] {
   return rows.map(({ key, value, differences, unknownNodeIds }) => {

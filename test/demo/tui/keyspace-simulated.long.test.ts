@@ -5,7 +5,10 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 import { yieldToEventLoop } from '../../../src/sim/time-travel/virtual-time.ts';
 import { formatRows, readView, readRows } from './keyspace-rows.ts';
 
-/** Starts three simulated nodes, with n1 as the leader. Virtual time advances only while one of the returned helpers runs. */
+/**
+ * Starts three simulated nodes, with n1 as the leader. Virtual time advances only while one of the returned helpers
+ * runs.
+ */
 async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1], engine });
   onTestFinished(() => cluster.stop());
@@ -14,8 +17,8 @@ async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
   const runUntilDone = async (request: Promise<unknown>): Promise<void> => {
     const progress = { isDone: false };
     const completion = request.finally(() => (progress.isDone = true));
-    // The client sends the request in a microtask, so wait for that before advancing virtual time. Otherwise the virtual send
-    // time would depend on real time.
+    // The client sends the request in a microtask, so wait for that before advancing virtual time. Otherwise the
+    // virtual send time would depend on real time.
     await yieldToEventLoop();
     while (!progress.isDone) await cluster.time.runFor(1, () => false);
     await completion;

@@ -1,6 +1,6 @@
 /**
- * Tests the cluster of `demo --slow`. Each phase of an election must last long enough to appear in a cluster view, and all
- * commands must still succeed.
+ * Tests the cluster of `demo --slow`. Each phase of an election must last long enough to appear in a cluster view, and
+ * all commands must still succeed.
  */
 import { test } from 'vitest';
 import { startSlowCluster } from '../../../src/demo/tui/slow-cluster.ts';
@@ -26,8 +26,8 @@ test.concurrent.for(['channel', 'tcp'] as const)(
     }
     expect(cluster.view().links).toEqual([]);
 
-    // A node reports its status ten times a second. Without the network delay of the slow cluster, each phase would last about a
-    // millisecond and would be missed.
+    // A node reports its status ten times a second. Without the network delay of the slow cluster, each phase would
+    // last about a millisecond and would be missed.
     const phases = new Set<string>();
     cluster.onView(({ nodes }) => {
       for (const { state, status } of nodes) {

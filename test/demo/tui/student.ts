@@ -9,7 +9,10 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 
 const ITERATIONS_MAX = 600;
 
-/** Follows the tour as a user would. The tour observes the cluster every 100 ms of virtual time, as it does on a real cluster. */
+/**
+ * Follows the tour as a user would. The tour observes the cluster every 100 ms of virtual time, as it does on a real
+ * cluster.
+ */
 export class Student {
   readonly executor: Executor;
   /** The explanations that the student has read, indexed by step. */

@@ -38,8 +38,8 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
   };
   /** Returns the screen as the dashboard shows it after it has read the keyspace. */
   const draw = async (terminal: Size): Promise<string> => {
-    // The number of key rows depends on the UI snapshot, and changing that number triggers a new read of the keyspace. Three
-    // rounds are enough for the screen to become stable.
+    // The number of key rows depends on the UI snapshot, and changing that number triggers a new read of the keyspace.
+    // Three rounds are enough for the screen to become stable.
     for (let round = 0; round < 3; round++) {
       session.setKeyspaceRowCount(countKeyspaceRows({ dashboard: session.getState(), terminal }));
       await new Promise((resolve) => setImmediate(resolve));
@@ -51,8 +51,8 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
 }
 
 /**
- * Formats events after clearing their `text`, to prove that each line is built from the event's structured fields. The line for a
- * user action consists only of `text`, so it becomes empty.
+ * Formats events after clearing their `text`, to prove that each line is built from the event's structured fields. The
+ * line for a user action consists only of `text`, so it becomes empty.
  */
 export function formatLines(events: readonly ClusterEvent[]): string {
   return events

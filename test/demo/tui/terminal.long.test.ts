@@ -1,6 +1,6 @@
 /**
- * Runs the built demo in a real terminal. No matter how the demo ends, it must restore the terminal and leave no data or process
- * behind.
+ * Runs the built demo in a real terminal. No matter how the demo ends, it must restore the terminal and leave no data
+ * or process behind.
  */
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,8 +16,8 @@ let pty: Pty;
 let folder = '';
 
 /**
- * This script is preloaded into the demo. It writes the process id and the exit code to files, prints on SIGURG, and throws on
- * SIGUSR2. After a suspension, it blocks for a moment, as a busy machine would.
+ * This script is preloaded into the demo. It writes the process id and the exit code to files, prints on SIGURG, and
+ * throws on SIGUSR2. After a suspension, it blocks for a moment, as a busy machine would.
  */
 const PRELOAD_SCRIPT = `
   const { writeFileSync } = require('node:fs');

@@ -1,6 +1,6 @@
 /**
- * For each level, what a student does who meets all its advice and follows each piece at once. A walk is a list of commands and
- * the buttons `Run`, `Undo` and `Reset`. `Ignore` marks advice that is not followed, in order to reach
+ * For each level, what a student does who meets all its advice and follows each piece at once. A walk is a list of
+ * commands and the buttons `Run`, `Undo` and `Reset`. `Ignore` marks advice that is not followed, in order to reach
  * other advice. Every walk ends in a win.
  */
 const TO_FIGURE_8_C = 'set x 9 via n5; crash n5; restart n1; Run; Run';

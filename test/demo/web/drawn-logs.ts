@@ -5,7 +5,9 @@ import { Logs } from '../../../src/demo/web/logs.tsx';
 import type { LogEntry, Trace } from '../../../src/sim/time-travel/trace.ts';
 
 export interface DrawnLog {
-  /** The index of an entry comes from the heading above its cell. Its term and command come from the text in the cell. */
+  /**
+   * The index of an entry comes from the heading above its cell. Its term and command come from the text in the cell.
+   */
   readonly entries: readonly (LogEntry & { readonly isCommitted: boolean })[];
   readonly struckOutEntries: readonly LogEntry[];
   /** The ranges of indexes that a `⋯` stands for. */

@@ -10,7 +10,10 @@ const LAPTOP = { width: 1280, height: 720 };
 const PHONE = { width: 390, height: 844 };
 const SCENES = [...LEVELS, { name: 'free', title: 'Free play' }];
 
-/** Defines `isInView`, which is true if nothing covers or clips the upper edge, the centre and the lower edge of an element. */
+/**
+ * Defines `isInView`, which is true if nothing covers or clips the upper edge, the centre and the lower edge of an
+ * element.
+ */
 const IS_IN_VIEW_SCRIPT = `window.isInView = (element, container = element) => {
   const { x, y, width, height } = element.getBoundingClientRect();
   return [y + 2, y + height / 2, y + height - 2].every((top) => container.contains(document.elementFromPoint(x + width / 2, top)));
@@ -21,8 +24,8 @@ const FIND_LAST_PART_SCRIPT = `['.server', '.logs', '.fields', '.leader-progress
   .findLast((part) => document.querySelector(part)?.checkVisibility())`;
 
 /**
- * Scrolls to each button in turn, and lists what is wrong with the layout. On a phone, the servers and their logs must be in view
- * together with each button that changes them.
+ * Scrolls to each button in turn, and lists what is wrong with the layout. On a phone, the servers and their logs must
+ * be in view together with each button that changes them.
  */
 const LIST_FAULTS_SCRIPT = `(() => {
   const faults = [];

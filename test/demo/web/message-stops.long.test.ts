@@ -1,4 +1,7 @@
-/** Checks that playback stops at the message that a lesson is about, and that a move shows its effect while time is paused. */
+/**
+ * Checks that playback stops at the message that a lesson is about, and that a move shows its effect while time is
+ * paused.
+ */
 import { afterEach, describe, expect, test } from 'vitest';
 import { createLevelFragment } from '../../../src/demo/lessons/level-link.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';

@@ -29,7 +29,10 @@ run until leader n1
 # solution
 crash n1`;
 
-/** This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock or hold its timers. */
+/**
+ * This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock or hold
+ * its timers.
+ */
 const PROBE_SCRIPT = `{
   const pending = new Set();
   for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
@@ -52,7 +55,9 @@ const PROBE_SCRIPT = `{
   performance.now = () => now() + probe.skippedMs;
 }`;
 
-/** Lists what is wrong with the section at the current address on a phone, and measures everything that must not move. */
+/**
+ * Lists what is wrong with the section at the current address on a phone, and measures everything that must not move.
+ */
 const INSPECT_SECTION_SCRIPT = `(() => {
   const section = document.querySelector(location.hash);
   const parts = [...section.querySelectorAll('hgroup, .picture, figcaption, .transport, .prediction button, :scope > button')];
@@ -300,8 +305,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
       {},
       `Object.defineProperty(window, 'localStorage', { get() { throw new Error('Blocked'); } })`,
     );
-    // Many keyboard layouts need AltGr to type `]`. Browsers report that key as Ctrl and Alt, and the hotkey must still double
-    // the speed.
+    // Many keyboard layouts need AltGr to type `]`. Browsers report that key as Ctrl and Alt, and the hotkey must still
+    // double the speed.
     const altGr = { key: ']', ctrlKey: true, altKey: true, modifierAltGraph: true };
     await page.dispatchEvent('body', 'keydown', altGr);
     await expect.poll(() => page.getByLabel('Speed').inputValue()).toBe('0.04');

@@ -1,4 +1,6 @@
-/** Plays every lesson as a student would on the page: it uses only the buttons, and acts only when the player pauses. */
+/**
+ * Plays every lesson as a student would on the page: it uses only the buttons, and acts only when the player pauses.
+ */
 import { afterEach, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';

@@ -1,7 +1,7 @@
 /**
- * Plays the levels through the page's player. Every level is played with its solution and its typical attempts. Of the sequences
- * of offered moves, a small seeded share is played in every fifth level,
- * or all of them if the environment has `EVERYTHING=1`, which takes hours.
+ * Plays the levels through the page's player. Every level is played with its solution and its typical attempts. Of the
+ * sequences of offered moves, a small seeded share is played in every fifth level, or all of them if the environment
+ * has `EVERYTHING=1`, which takes hours.
  */
 import { readFileSync } from 'node:fs';
 import { afterEach, expect, test, vi } from 'vitest';

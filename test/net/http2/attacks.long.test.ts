@@ -23,7 +23,8 @@ const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);
 const BATCH_SIZE = 50;
 
 /**
- * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and the GOAWAY code.
+ * Sends a frame repeatedly, at most `countMax` times. Returns how many were sent before the connection ended, and the
+ * GOAWAY code.
  */
 function flood(
   connection: TestConnection,

@@ -63,7 +63,8 @@ afterEach(async () => {
 
 /** Connects a node:http2 client, which announces the given HTTP/2 settings. */
 function openSession(settings: Settings = {}): ClientHttp2Session {
-  // `maxSessionMemory` is in megabytes. It must be high, because it also counts the data that the client has yet to send.
+  // `maxSessionMemory` is in megabytes. It must be high, because it also counts the data that the client has yet to
+  // send.
   const client = connect(`http://127.0.0.1:${port}`, { settings, maxSessionMemory: 1000 });
   cleanups.push(() => client.destroy());
   return client;

@@ -38,8 +38,8 @@ function createSocketPair(random: Random): readonly [Duplex, Duplex] {
 }
 
 /**
- * Creates a listener that pauses its stream at random. It cancels the stream if `shouldRead` returns false, and calls `respond`
- * at the end of the input.
+ * Creates a listener that pauses its stream at random. It cancels the stream if `shouldRead` returns false, and calls
+ * `respond` at the end of the input.
  */
 function createPausingReader(
   random: Random,

@@ -1,4 +1,7 @@
-/** Tests how a server responds to each kind of valid or invalid frame. The titles cite the sections of RFC 9113 and RFC 7541. */
+/**
+ * Tests how a server responds to each kind of valid or invalid frame. The titles cite the sections of RFC 9113 and
+ * RFC 7541.
+ */
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';

@@ -1,4 +1,7 @@
-/** Fuzzes the input of an HTTP/2 connection. The connection must never throw, since an exception would end the node's thread. */
+/**
+ * Fuzzes the input of an HTTP/2 connection. The connection must never throw, since an exception would end the node's
+ * thread.
+ */
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { assert } from '../../../src/lib/assert.ts';

@@ -1,6 +1,6 @@
 /**
- * Checks that a follower that is far behind receives its snapshot despite faults on either side, without needless resends. The
- * tests run complete nodes in virtual time.
+ * Checks that a follower that is far behind receives its snapshot despite faults on either side, without needless
+ * resends. The tests run complete nodes in virtual time.
  */
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';

@@ -1,4 +1,7 @@
-/** Tests snapshot transfers under faults, and with snapshots that are several times larger than the flow-control windows. */
+/**
+ * Tests snapshot transfers under faults, and with snapshots that are several times larger than the flow-control
+ * windows.
+ */
 import { describe, expect, test } from 'vitest';
 import {
   expectTransferDespiteLosses,
@@ -28,7 +31,8 @@ describe('a follower that is far behind', () => {
       network.run(network.nowMs + 200);
       network.start(3);
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
-      // Up to 24 MiB may not have been durable, and 16 MiB were in flight. A power cut may also lose the file's directory entry.
+      // Up to 24 MiB may not have been durable, and 16 MiB were in flight. A power cut may also lose the file's
+      // directory entry.
       const resentBytesMax = isPowerCut ? totalBytes : 40.5 * 1024 * 1024;
       expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes + resentBytesMax);
     }
@@ -88,7 +92,8 @@ describe('a follower that is far behind', () => {
     network.runUntilElected();
     degradeLinks(network, { lossChance: 0.4 });
     expect(network.runUntil(() => isInstalled(network), 300_000)).toBe(true);
-    // The core gives up on a snapshot after 40 election timeouts of 100 ms. The transfer has taken more than twice as long.
+    // The core gives up on a snapshot after 40 election timeouts of 100 ms. The transfer has taken more than twice as
+    // long.
     expect(network.nowMs).toBeGreaterThan(2 * 40 * 100);
     expect(observer.sentSnapshotBytes.get(3)).toBeLessThan(totalBytes * 4);
   });

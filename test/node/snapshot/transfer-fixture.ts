@@ -1,6 +1,6 @@
 /**
- * Connects a snapshot sender and a receiver over a faulty link, in virtual time and without nodes. The test decides what happens
- * to each envelope.
+ * Connects a snapshot sender and a receiver over a faulty link, in virtual time and without nodes. The test decides
+ * what happens to each envelope.
  */
 import { assert } from '../../../src/lib/assert.ts';
 import { equalBytes } from '../../../src/lib/bytes.ts';
@@ -14,8 +14,8 @@ import { MemoryStore } from '../../../src/storage/memory-store.ts';
 export type Part = Extract<Envelope, { readonly kind: 'snapshotPart' }>;
 
 /**
- * Describes how one envelope is delivered. `delaysMs` has one delay for each copy that arrives, and is empty if the envelope is
- * lost.
+ * Describes how one envelope is delivered. `delaysMs` has one delay for each copy that arrives, and is empty if the
+ * envelope is lost.
  */
 export interface Delivery {
   readonly delaysMs: readonly number[];

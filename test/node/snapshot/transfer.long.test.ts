@@ -1,4 +1,7 @@
-/** Checks that snapshots arrive complete and unchanged, whatever the link does to their parts, and that every transfer ends. */
+/**
+ * Checks that snapshots arrive complete and unchanged, whatever the link does to their parts, and that every transfer
+ * ends.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,7 +28,8 @@ const LOST: Delivery = { delaysMs: [] };
 const FAULTS: readonly Delivery[] = [LOST, { delaysMs: [1, 2] }, { delaysMs: [1], isDamaged: true }, { delaysMs: [7] }];
 
 /**
- * Returns the parts of a transfer over a good link. The first part is the offer, which announces the snapshot and has no bytes.
+ * Returns the parts of a transfer over a good link. The first part is the offer, which announces the snapshot and has
+ * no bytes.
  */
 function collectParts(fixture: TransferFixture): readonly Part[] {
   const parts: Part[] = [];

@@ -1,6 +1,6 @@
 /**
- * Runs the scripts in scripts/calls, which list etcd API calls and their responses. Messages are written as in etcd's JSON
- * gateway, except that field names have no quotes and bytes are plain text.
+ * Runs the scripts in scripts/calls, which list etcd API calls and their responses. Messages are written as in etcd's
+ * JSON gateway, except that field names have no quotes and bytes are plain text.
  *
  * ```text
  * Put {key: "a"}             makes a call
@@ -14,8 +14,8 @@
  * until 2 {key: "a"}         repeats a range request until it returns that many keys
  * ```
  *
- * placeholders.ts describes the placeholders for revisions and leases. Each response is printed with its header's revision first.
- * `"x*1000"` stands for a thousand x's.
+ * placeholders.ts describes the placeholders for revisions and leases. Each response is printed with its header's
+ * revision first. `"x*1000"` stands for a thousand x's.
  */
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { STATUS_CODES } from '../../../src/net/etcd-errors.ts';
@@ -141,7 +141,8 @@ export class CallScript {
   }
 
   /**
-   * Parses a request in the syntax of the scripts. Field names and placeholders are quoted first, which turns the text into JSON.
+   * Parses a request in the syntax of the scripts. Field names and placeholders are quoted first, which turns the text
+   * into JSON.
    */
   #parseRequest(text: string): unknown {
     const json = text.replaceAll(/([{,] ?)(\w+):/g, '$1"$2":').replaceAll(/([:[] ?)([@L]\d+)/g, '$1"$2"');
@@ -169,15 +170,18 @@ export class CallScript {
 }
 
 /**
- * Formats an error. The message of an `unimplemented` error is omitted, because it may differ from etcd's and clients do not rely
- * on it.
+ * Formats an error. The message of an `unimplemented` error is omitted, because it may differ from etcd's and clients
+ * do not rely on it.
  */
 function formatError(code: number, message: string): string {
   const [name = String(code)] = Object.entries(STATUS_CODES).find(([, { grpc }]) => grpc === code) ?? [];
   return name === 'unimplemented' ? name : `${name}: ${message}`;
 }
 
-/** Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the node to call. */
+/**
+ * Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the node to
+ * call.
+ */
 export function testCalls(folder: URL, getPorts: () => Promise<readonly number[]>): void {
   testScripts(folder, async (source) => {
     const client = new GrpcClient(at(await getPorts(), 0));

@@ -1,4 +1,7 @@
-/** Repeats the scripts of calls-at-leader.long.test.ts at a follower, and runs the slow scripts at a leader and a follower. */
+/**
+ * Repeats the scripts of calls-at-leader.long.test.ts at a follower, and runs the slow scripts at a leader and a
+ * follower.
+ */
 import { describe } from 'vitest';
 import { testCalls } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';

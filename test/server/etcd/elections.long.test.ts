@@ -1,6 +1,6 @@
 /**
- * Tests the lock service with a third-party gRPC client, through every node and across a leader crash. Also checks that a real
- * etcd still gives the responses that the scripts in scripts/calls expect.
+ * Tests the lock service with a third-party gRPC client, through every node and across a leader crash. Also checks that
+ * a real etcd still gives the responses that the scripts in scripts/calls expect.
  */
 import { Client, credentials } from '@grpc/grpc-js';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';

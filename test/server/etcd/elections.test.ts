@@ -1,5 +1,6 @@
 /**
- * Tests locks and elections whose clients wait, give up, or read slowly. scripts/calls compares the responses with etcd's.
+ * Tests locks and elections whose clients wait, give up, or read slowly. scripts/calls compares the responses with
+ * etcd's.
  *
  * The gRPC status codes in this file are OK (0), UNKNOWN (2), DEADLINE_EXCEEDED (4) and UNAVAILABLE (14).
  */

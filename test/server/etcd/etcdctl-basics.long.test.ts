@@ -1,4 +1,7 @@
-/** Runs basic `etcdctl` commands at a follower. etcdctl.long.test.ts covers the other commands, and repeats these at a leader. */
+/**
+ * Runs basic `etcdctl` commands at a follower. etcdctl.long.test.ts covers the other commands, and repeats these at a
+ * leader.
+ */
 import { writeFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -16,8 +16,9 @@
  * wait PATTERN get a           repeats a command until it prints a match of the pattern
  * ```
  *
- * Blank lines divide a script into blocks, and each block begins with an empty store. placeholders.ts describes the placeholders for revisions and leases. In JSON output, keys and
- * values are shown as text, and headers show only the revision.
+ * Blank lines divide a script into blocks, and each block begins with an empty store. placeholders.ts describes the
+ * placeholders for revisions and leases. In JSON output, keys and values are shown as text, and headers show only the
+ * revision.
  */
 import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
@@ -41,7 +42,10 @@ function findEtcdctlSkipReason(): string | undefined {
   return `${problem}. "micromamba create -n etcd -c conda-forge etcd" installs 3.4, as does the package "etcd-client" of Debian 12`;
 }
 
-/** Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the default node. */
+/**
+ * Defines a test for every script in a folder. `getPorts` returns the ports of the nodes, beginning with the default
+ * node.
+ */
 export function testEtcdctl(folder: URL, getPorts: () => Promise<readonly number[]>): void {
   testScripts(folder, async (source) => {
     const script = new EtcdctlScript(await getPorts());

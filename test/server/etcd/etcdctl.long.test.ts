@@ -1,5 +1,6 @@
 /**
- * Checks that `etcdctl` prints the same output for every script as with a real etcd, whether it talks to a leader or a follower.
+ * Checks that `etcdctl` prints the same output for every script as with a real etcd, whether it talks to a leader or a
+ * follower.
  */
 import { describe } from 'vitest';
 import { ROLES, useCluster } from './script-cluster.ts';

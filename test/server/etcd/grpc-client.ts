@@ -1,6 +1,6 @@
 /**
- * A gRPC client for etcd's API, built on this project's HTTP/2 implementation. That implementation is tested separately with
- * third-party clients.
+ * A gRPC client for etcd's API, built on this project's HTTP/2 implementation. That implementation is tested separately
+ * with third-party clients.
  */
 import { type Socket, connect } from 'node:net';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';

@@ -1,8 +1,8 @@
 /**
  * Tests the limits on message size, and on the memory and time that a node spends on gRPC clients.
  *
- * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8) and
- * UNAVAILABLE (14).
+ * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8)
+ * and UNAVAILABLE (14).
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -54,8 +54,8 @@ describe('admission control', () => {
   const owner = { unsentBytes: () => unsentBytes, destroy: () => undefined };
 
   /**
-   * Creates an admission controller that is closed when the test ends. Otherwise its polling timer would keep firing during the
-   * tests of other files.
+   * Creates an admission controller that is closed when the test ends. Otherwise its polling timer would keep firing
+   * during the tests of other files.
    */
   function createAdmission(): ConnectionAdmission {
     const admission = new ConnectionAdmission(limits, owner);
@@ -73,7 +73,8 @@ describe('admission control', () => {
     // A request that is canceled before it begins is skipped.
     for (const i of [5, 0, 1]) controller.release(permits[i] ?? expect.fail());
     expect(admittedOrder).toEqual([0, 1, 2, 3, 4, 6]);
-    // Responses fill the write buffer, so no further request is admitted until a check finds that the client has read them.
+    // Responses fill the write buffer, so no further request is admitted until a check finds that the client has read
+    // them.
     expect([2, 2, 2].map((count) => controller.admit(count * MIB))).toEqual([true, true, false]);
     for (const i of [2, 3, 4, 6]) controller.release(permits[i] ?? expect.fail());
     expect(admittedOrder).toHaveLength(6);

@@ -1,5 +1,6 @@
 /**
- * In a streaming call through the JSON gateway, each message of the body is processed as it arrives, over HTTP/1.1 and HTTP/2.
+ * In a streaming call through the JSON gateway, each message of the body is processed as it arrives, over HTTP/1.1 and
+ * HTTP/2.
  */
 import { request as requestHttp1 } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';

@@ -1,6 +1,6 @@
 /**
- * Sends many nonsensical and corrupted requests. The server must respond to each of them, because an uncaught exception would
- * crash the node.
+ * Sends many nonsensical and corrupted requests. The server must respond to each of them, because an uncaught exception
+ * would crash the node.
  */
 import { expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
@@ -30,8 +30,8 @@ const ENUM_FIELDS = ['sort_order', 'sort_target', 'result', 'target'];
 const TXN_OP_FIELDS = ['request_range', 'request_put', 'request_delete_range', 'request_txn'];
 
 /**
- * Generates the fields of all request types, with random values of the right type. Each request type ignores the fields that it
- * does not define.
+ * Generates the fields of all request types, with random values of the right type. Each request type ignores the fields
+ * that it does not define.
  */
 function generateFields(random: Random, depth = 0): Record<string, unknown> {
   const fields: Record<string, unknown> = { key: random.pick(KEYS) };

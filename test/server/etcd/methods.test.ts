@@ -1,8 +1,8 @@
 /**
  * Every method of etcd's API gives the same response over gRPC and through the JSON gateway.
  *
- * The gRPC status codes in this file are OK (0), UNKNOWN (2), INVALID_ARGUMENT (3), NOT_FOUND (5), RESOURCE_EXHAUSTED (8),
- * FAILED_PRECONDITION (9), OUT_OF_RANGE (11), UNIMPLEMENTED (12) and UNAVAILABLE (14).
+ * The gRPC status codes in this file are OK (0), UNKNOWN (2), INVALID_ARGUMENT (3), NOT_FOUND (5), RESOURCE_EXHAUSTED
+ * (8), FAILED_PRECONDITION (9), OUT_OF_RANGE (11), UNIMPLEMENTED (12) and UNAVAILABLE (14).
  */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';

@@ -1,7 +1,7 @@
 /**
- * Formats messages for the scripts that test etcd's API. Field names have no quotes, bytes are text, and numbers that vary between runs become
- * placeholders. `@0` is the revision at which a script begins, and `@1` the next one. `L1` and `H1` are the first lease and the
- * first hash that appear. `~` stands for any time, size or id.
+ * Formats messages for the scripts that test etcd's API. Field names have no quotes, bytes are text, and numbers that
+ * vary between runs become placeholders. `@0` is the revision at which a script begins, and `@1` the next one. `L1` and
+ * `H1` are the first lease and the first hash that appear. `~` stands for any time, size or id.
  */
 import { assert, at } from '../../../src/lib/assert.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
@@ -21,7 +21,10 @@ export class Placeholders {
   readonly #hashes: string[] = [];
   #firstRevision = 0;
 
-  /** Deletes all keys and leases, and makes the resulting revision `@0`. No other test may use the cluster at the same time. */
+  /**
+   * Deletes all keys and leases, and makes the resulting revision `@0`. No other test may use the cluster at the same
+   * time.
+   */
   async reset(client: GrpcClient): Promise<void> {
     const { leases = [] } = asFields(await callMethod(client, 'LeaseLeases'));
     assert(Array.isArray(leases), 'Expected a list of leases');

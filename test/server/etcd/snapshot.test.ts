@@ -1,6 +1,6 @@
 /**
- * The `Snapshot` RPC streams a backup only as fast as the client reads it, and sends the SHA-256 hash only if the backup is
- * complete.
+ * The `Snapshot` RPC streams a backup only as fast as the client reads it, and sends the SHA-256 hash only if the
+ * backup is complete.
  */
 import { createHash } from 'node:crypto';
 import { afterEach, expect, test } from 'vitest';
@@ -15,8 +15,8 @@ const SNAPSHOT_PATH = '/etcdserverpb.Maintenance/Snapshot';
 const PART = new Uint8Array(100_000).fill(120);
 
 /**
- * A backup that produces a given number of parts. The first call of `next()` returns nothing, as if the backup were not ready
- * yet. With `shouldFail`, it returns an error instead of the last part.
+ * A backup that produces a given number of parts. The first call of `next()` returns nothing, as if the backup were not
+ * ready yet. With `shouldFail`, it returns an error instead of the last part.
  */
 class FakeBackup implements Backup {
   sentCount = 0;

@@ -1,6 +1,6 @@
 /**
- * Each watch of etcd's API receives exactly the changes that it asked for, however slowly its client reads. The memory and CPU
- * time that the server spends on a slow client are bounded.
+ * Each watch of etcd's API receives exactly the changes that it asked for, however slowly its client reads. The memory
+ * and CPU time that the server spends on a slow client are bounded.
  */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
@@ -25,8 +25,8 @@ interface ExpectedWatch {
 }
 
 /**
- * Finds the responses from which a client cannot resume. A watch that is opened again after the revision of any response must
- * deliver exactly the events that it has not received yet, and none before its start.
+ * Finds the responses from which a client cannot resume. A watch that is opened again after the revision of any
+ * response must deliver exactly the events that it has not received yet, and none before its start.
  */
 function findUnsafeReports(
   { responses }: Client,
@@ -38,7 +38,8 @@ function findUnsafeReports(
     if (canceled) receivedCounts.delete(id);
     // A response with the watch id -1 is a progress notification for all watches of the stream.
     else if (id !== -1) receivedCounts.set(id, (receivedCounts.get(id) ?? 0) + events.length);
-    // As in etcd, the confirmation of a watch is a point of resumption only if the client has not chosen a start revision.
+    // As in etcd, the confirmation of a watch is a point of resumption only if the client has not chosen a start
+    // revision.
     if (canceled || (created && createRequests[id]?.start_revision !== 0)) return [];
     const revision = header?.revision ?? 0;
     return (id === -1 ? [...receivedCounts.keys()] : [id]).flatMap((watchId) => {
@@ -147,7 +148,8 @@ test('each watch receives exactly the changes that it asked for, however slowly 
       client.read();
       store.runUntilIdle();
     }
-    // All watches have caught up, so a request is answered with the newest revision, unless a watch starts in the future.
+    // All watches have caught up, so a request is answered with the newest revision, unless a watch starts in the
+    // future.
     const reportCount = listProgressReports(client).length;
     await requestProgress(client);
     const isAnyInFuture = createRequests.some(({ start_revision = 0 }) => start_revision > model.revision);
@@ -260,10 +262,11 @@ describe('a client that reads nothing', () => {
     }
     expect(fastClient.listEvents(0)).toHaveLength(50);
     expect(client.maxUnsentBytes).toBeLessThan(1.2 * MIB);
-    // The fast client accounts for 50 deliveries. The 20 watches of the slow client get fewer than 20 deliveries in total before
-    // its buffer is full. After that, each of them gets one more delivery, which it cannot send.
+    // The fast client accounts for 50 deliveries. The 20 watches of the slow client get fewer than 20 deliveries in
+    // total before its buffer is full. After that, each of them gets one more delivery, which it cannot send.
     expect(store.deliveryCount).toBeLessThan(50 + 20 + 20);
-    // After the client has read once, the server fetches only as many changes from the store as fit into the client's buffer.
+    // After the client has read once, the server fetches only as many changes from the store as fit into the client's
+    // buffer.
     const previousCount = store.deliveryCount;
     client.read();
     store.runUntilIdle();
@@ -276,8 +279,8 @@ describe('a client that reads nothing', () => {
 });
 
 /**
- * Deletes 20 values of 1 MiB in one revision, and then writes one more key. Returns the responses of a watch that asks for the
- * previous values, and the events of a second watch that does not.
+ * Deletes 20 values of 1 MiB in one revision, and then writes one more key. Returns the responses of a watch that asks
+ * for the previous values, and the events of a second watch that does not.
  */
 function deleteLargeValues(create: CreateOptions): {
   readonly responses: readonly Response[];

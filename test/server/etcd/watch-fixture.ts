@@ -83,7 +83,8 @@ export class FakeWatchService implements NodeService {
   /** Simulates one iteration of the node's event loop, in which the watches receive their pending changes. */
   runTurn(): void {
     this.#watches.advance(0);
-    // These tests run without an event loop, so they poll admission control by hand to make it measure the unsent bytes.
+    // These tests run without an event loop, so they poll admission control by hand to make it measure the unsent
+    // bytes.
     for (const budget of this.budgets) budget.check(0);
   }
 
@@ -118,8 +119,8 @@ export class Client implements Output<Response> {
   readonly responses: Response[] = [];
   readonly stream: WatchStream;
   /**
-   * Each sent byte counts as this many unsent bytes until the client reads it, so a large factor fills the buffer quickly. With
-   * 0, the client reads at once.
+   * Each sent byte counts as this many unsent bytes until the client reads it, so a large factor fills the buffer
+   * quickly. With 0, the client reads at once.
    */
   unsentBytesFactor = 0;
   unsentBytes = 0;

@@ -69,8 +69,8 @@ describe('a revision whose events exceed the size limit of a response', () => {
 });
 
 /**
- * Returns the events that etcd's Go client would deliver for each watch. While that client reassembles fragments, it drops the
- * responses of other watches. It also discards the fragments if a watch is created or canceled in between.
+ * Returns the events that etcd's Go client would deliver for each watch. While that client reassembles fragments, it
+ * drops the responses of other watches. It also discards the fragments if a watch is created or canceled in between.
  */
 function receiveLikeGoClient(responses: readonly Response[]): ReadonlyMap<number, readonly string[]> {
   const eventsByWatch = new Map<number, string[]>();

@@ -206,8 +206,8 @@ describe('parseJson()', () => {
       const ourResult = tryParse(() => parseJson(text));
       const builtInResult = tryParse(() => JSON.parse(text) as unknown);
       if (builtInResult === undefined) expect(ourResult, text).toBeUndefined();
-      // Our parser may reject valid JSON that has duplicate fields, lone surrogates, numbers out of range, or too many or too
-      // deeply nested values.
+      // Our parser may reject valid JSON that has duplicate fields, lone surrogates, numbers out of range, or too many
+      // or too deeply nested values.
       else if (ourResult !== undefined) expect(ourResult.value, text).toEqual(builtInResult.value);
       if (ourResult !== undefined) acceptedCount += 1;
     }
@@ -215,7 +215,8 @@ describe('parseJson()', () => {
   });
 
   test('takes linear time for backslashes and quotes', () => {
-    // A quadratic parser would take hundreds of billions of steps for each of these strings, and the test would not end.
+    // A quadratic parser would take hundreds of billions of steps for each of these strings, and the test would not
+    // end.
     expect(parseJson(`"${'\\\\'.repeat(700_000)}"`)).toHaveLength(700_000);
     expect(parseJson(`"${'\\"'.repeat(700_000)}"`)).toHaveLength(700_000);
     expect(tryParse(() => parseJson(`"${'\\'.repeat(1_400_001)}"`))).toBeUndefined();

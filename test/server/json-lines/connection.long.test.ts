@@ -327,7 +327,8 @@ test('json lines: the server yields to the event loop between the chunks of a lo
     await new Promise(setImmediate);
     counts.push(socket.chunkSizes.length);
   }
-  // The value has 1.4 MB in base64, which makes six chunks of at most 256 KiB. One chunk is written per turn of the event loop.
+  // The value has 1.4 MB in base64, which makes six chunks of at most 256 KiB. One chunk is written per turn of the
+  // event loop.
   expect(counts).toEqual([1, 2, 3, 4, 5, 6, 6, 6]);
   expect(Math.max(...socket.chunkSizes)).toBe(262_144);
   connection.destroy();

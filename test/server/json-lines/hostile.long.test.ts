@@ -1,6 +1,6 @@
 /**
- * Tests clients that are buggy, malicious or speak another protocol. After each test, the server must still respond to a
- * well-behaved client, must not have executed `SMUGGLED_SET`, and must not use much more memory than before.
+ * Tests clients that are buggy, malicious or speak another protocol. After each test, the server must still respond to
+ * a well-behaved client, must not have executed `SMUGGLED_SET`, and must not use much more memory than before.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
@@ -19,7 +19,9 @@ import type { RawConnection } from '../raw-connection.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 
 const MIB = 1_048_576;
-/** The allowed growth in memory. It covers both sides of the connection, because the clients run in this process too. */
+/**
+ * The allowed growth in memory. It covers both sides of the connection, because the clients run in this process too.
+ */
 const GROWTH_MIB_MAX = 32;
 
 setFlagsFromString('--expose-gc');
@@ -27,8 +29,8 @@ setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
 /**
- * Returns the memory in use, including garbage. It excludes the heap's unused capacity, which grows with every test file of this
- * worker.
+ * Returns the memory in use, including garbage. It excludes the heap's unused capacity, which grows with every test
+ * file of this worker.
  */
 const measureMemoryMib = (): number => {
   const { heapUsed, external } = process.memoryUsage();
@@ -46,8 +48,8 @@ const measureLiveMemoryMib = (): number => {
 let baselineMib = 0;
 
 /**
- * Returns how much the memory in use has grown since before the first test. It collects garbage only if the growth is large. All
- * test files of a worker share one heap, so a collection takes longer than most of these tests.
+ * Returns how much the memory in use has grown since before the first test. It collects garbage only if the growth is
+ * large. All test files of a worker share one heap, so a collection takes longer than most of these tests.
  */
 function measureGrowthMib(): number {
   const growthMib = measureMemoryMib() - baselineMib;
@@ -99,7 +101,9 @@ afterAll(() => {
 
 const yieldToEventLoop = (): Promise<void> => new Promise(setImmediate);
 
-/** Writes `chunk` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written. */
+/**
+ * Writes `chunk` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written.
+ */
 async function flood({ socket, closed }: RawConnection, chunk: Uint8Array, bytesMax: number): Promise<number> {
   let writtenBytes = 0;
   while (!socket.closed && socket.writable && writtenBytes < bytesMax) {
@@ -451,8 +455,8 @@ describe('hostile clients: pipelining', () => {
     while (service.requests.length === 0) await yieldToEventLoop();
     await waitForServerClock(50);
     const requestCount = service.requests.length;
-    // Each reply has 1 MiB, so the server reaches its limit on unsent bytes and stops reading long before 256 requests are in
-    // flight.
+    // Each reply has 1 MiB, so the server reaches its limit on unsent bytes and stops reading long before 256 requests
+    // are in flight.
     expect(requestCount).toBeLessThan(64);
     expect(measureLiveMemoryMib() - beforeMib).toBeLessThan(48);
     while (server.connectionCount > 0) await yieldToEventLoop();

@@ -1,4 +1,7 @@
-/** Tests the gRPC stream of the native protocol, which our own client uses, with clients that are buggy, slow or malicious. */
+/**
+ * Tests the gRPC stream of the native protocol, which our own client uses, with clients that are buggy, slow or
+ * malicious.
+ */
 import { type Socket, connect } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
@@ -223,8 +226,8 @@ describe('the server bounds the memory that it uses for a client', () => {
     const largePut = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
     for (let i = 0; i < 6; i++) call.sendRequest(largePut);
     await waitUntil(() => heldResponses.length === 1);
-    // The server stops reading for longer than the timeout for an incomplete message. That is not the client's fault, so the call
-    // must stay open.
+    // The server stops reading for longer than the timeout for an incomplete message. That is not the client's fault,
+    // so the call must stay open.
     await waitForServerClock(400);
     service.deliver = (send) => send();
     heldResponses[0]?.();

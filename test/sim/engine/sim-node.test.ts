@@ -241,7 +241,9 @@ const HELLO = {
   receiverMembershipIndex: 0,
 } as const;
 
-/** Creates the input for one turn of the node: a frame from n2 with `precedingEnvelopes`, followed by a vote request. */
+/**
+ * Creates the input for one turn of the node: a frame from n2 with `precedingEnvelopes`, followed by a vote request.
+ */
 function createVoteTurn(term: number, precedingEnvelopes: readonly Envelope[]): HostCall {
   const last = { index: 0, term: 0 };
   const vote: Envelope = { kind: 'raft', message: { kind: 'vote', isPreVote: false, from: 2, to: 1, term, last } };
@@ -268,8 +270,8 @@ function voteDuringPowerCut(mutantName: string | undefined): HostResult {
     nowMs: 0,
     clockRate: 1,
   });
-  // The node ignores Raft messages until the handshake is complete. To complete it, n2 must echo the id from the node's hello
-  // that identifies the node's current process.
+  // The node ignores Raft messages until the handshake is complete. To complete it, n2 must echo the id from the node's
+  // hello that identifies the node's current process.
   const handshakeResult = node.call(createVoteTurn(6, [HELLO]));
   const sentFrames = handshakeResult.kind === 'up' ? handshakeResult.sentFrames : [];
   const [firstEnvelope] = sentFrames.flatMap(({ bytes }) => ENVELOPES_CODEC.decode(bytes));

@@ -26,8 +26,8 @@ const OBSERVER: SchedulerObserver = {
 };
 
 /**
- * A fake host for two nodes. When node 1 gets a request, its disk blocks it for `syncMs`. It then replies, and sends a frame to
- * node 2.
+ * A fake host for two nodes. When node 1 gets a request, its disk blocks it for `syncMs`. It then replies, and sends a
+ * frame to node 2.
  */
 class SlowHost implements NodeHost {
   /** When frames arrived at node 2, on that node's clock. */

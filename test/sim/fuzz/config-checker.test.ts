@@ -1,4 +1,6 @@
-/** Tests that the checker accepts valid sequences of cluster configurations, and detects each kind of invalid sequence. */
+/**
+ * Tests that the checker accepts valid sequences of cluster configurations, and detects each kind of invalid sequence.
+ */
 import { describe, test } from 'vitest';
 import type { Config } from '../../../src/raft/membership.ts';
 import type { FakeNode } from '../engine/fake-node.ts';
@@ -85,8 +87,8 @@ describe('configuration safety', () => {
     leader.append(1, 'x');
     cluster.observe(1);
     replicateTo(cluster, 4);
-    // Between two observations, the leader commits the joint configuration, appends the final configuration, and steps down
-    // because its disk fails. The checker therefore never observes it as the leader of the final configuration.
+    // Between two observations, the leader commits the joint configuration, appends the final configuration, and steps
+    // down because its disk fails. The checker therefore never observes it as the leader of the final configuration.
     leader.commitUpTo(leader.entries.length);
     appendConfig(leader, createConfig([1, 4, 5]));
     leader.role = 'follower';

@@ -1,6 +1,6 @@
 /**
- * Replays all seeds of the fuzzer's regression corpus. The unmodified code must violate no invariant, and every mutant (a
- * deliberately injected bug) must still be caught.
+ * Replays all seeds of the fuzzer's regression corpus. The unmodified code must violate no invariant, and every mutant
+ * (a deliberately injected bug) must still be caught.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,8 +8,8 @@ import { expect, test } from 'vitest';
 import { type CorpusEntry, replayEntry, parseCorpus } from '../../support/corpus.ts';
 
 /**
- * When the code changes, a seed may produce a different run that no longer catches its mutant. The test then tries this many
- * consecutive seeds after it.
+ * When the code changes, a seed may produce a different run that no longer catches its mutant. The test then tries this
+ * many consecutive seeds after it.
  */
 const FOLLOWING_SEED_COUNT = 12;
 

@@ -1,4 +1,6 @@
-/** Tests that a timer that is pending when a clock changes its rate fires when that clock reaches the timer's deadline. */
+/**
+ * Tests that a timer that is pending when a clock changes its rate fires when that clock reaches the timer's deadline.
+ */
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import type { NodeHost } from '../../../src/sim/engine/host.ts';
@@ -18,7 +20,9 @@ const TIMER_MS = 1000;
 const SEEDS = [1, 2, 3, 4, 5, 6, 7, 8];
 const ignore = (): void => undefined;
 
-/** Starts a node that sets one timer. `firedAfterMs` gets the time of each turn since the start, on the node's clock. */
+/**
+ * Starts a node that sets one timer. `firedAfterMs` gets the time of each turn since the start, on the node's clock.
+ */
 function startNodeWithTimer(plan: RunPlan): { readonly scheduler: Scheduler; readonly firedAfterMs: number[] } {
   const firedAfterMs: number[] = [];
   let startMs = 0;

@@ -1,4 +1,7 @@
-/** Tests the checker that detects keys that expire before their TTL. It runs against a fake store that expires keys too early. */
+/**
+ * Tests the checker that detects keys that expire before their TTL. It runs against a fake store that expires keys too
+ * early.
+ */
 import { createGetReply, createPutReply } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';

@@ -45,8 +45,8 @@ export class FakeCluster {
   }
 
   /**
-   * Elects n1 in term 1 with the vote of n2, and also of n3 if there are more than three nodes. Every log then holds the leader's
-   * no-op, followed by one entry for each of the `letters`. Nothing is committed.
+   * Elects n1 in term 1 with the vote of n2, and also of n3 if there are more than three nodes. Every log then holds
+   * the leader's no-op, followed by one entry for each of the `letters`. Nothing is committed.
    */
   elect(letters: string): this {
     for (const id of this.nodes.length > 3 ? [2, 3] : [2]) this.node(id).voteFor(1, 1);

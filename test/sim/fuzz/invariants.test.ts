@@ -1,6 +1,6 @@
 /**
- * Violates each invariant by hand, and checks that the violation is reported under the right name. States that look odd but are
- * legal must pass.
+ * Violates each invariant by hand, and checks that the violation is reported under the right name. States that look odd
+ * but are legal must pass.
  */
 import { describe, expect, test } from 'vitest';
 import type { FakeNode } from '../engine/fake-node.ts';
@@ -404,8 +404,8 @@ describe('committed is immutable', () => {
 });
 
 /**
- * Observes n3 after it has committed two of its three entries and compacted them, with the given overrides. In the previous
- * observation, n3 had `durableIndex` entries on disk.
+ * Observes n3 after it has committed two of its three entries and compacted them, with the given overrides. In the
+ * previous observation, n3 had `durableIndex` entries on disk.
  */
 function observeCompacted(overrides: Partial<FakeNode>, durableIndex = 1): void {
   const cluster = new FakeCluster().elect('ab');

@@ -1,6 +1,6 @@
 /**
- * Tests the leader checker. It detects a leader lease that outlasts the next election, and a leader that does not step down
- * although its disk is too slow.
+ * Tests the leader checker. It detects a leader lease that outlasts the next election, and a leader that does not step
+ * down although its disk is too slow.
  */
 import { describe, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
@@ -71,13 +71,14 @@ describe('a leader lease of an earlier term', () => {
 describe('a disk that is too slow for a leader', () => {
   const slowTurn = { diskMs: 101, appendedCount: 1 };
 
-  // Lets the checker observe a leader's first turn. Returns a function that lets the checker observe `turn` as the second one.
+  // Lets the checker observe a leader's first turn. Returns a function that lets the checker observe `turn` as the
+  // second one.
   function prepareSecondTurn(syncMs: number, turn: typeof slowTurn, voters?: readonly number[]): () => void {
     const checker = new LeaderChecker({ storageStallMs: 100 });
     const node = createLeader(1, 3, 0, voters);
     node.syncMs = syncMs;
-    // A slow write is allowed in the turn in which the node wins the election, because the node cannot know before that write
-    // that its disk is slow.
+    // A slow write is allowed in the turn in which the node wins the election, because the node cannot know before that
+    // write that its disk is slow.
     checker.checkNode(node, slowTurn, [node], 0);
     return () => checker.checkNode(node, turn, [node], 10);
   }

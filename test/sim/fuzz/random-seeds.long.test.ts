@@ -1,4 +1,6 @@
-/** Runs the fuzzer with arbitrary seeds, which `npm run test:search` varies. Seeds that found bugs are in the corpus. */
+/**
+ * Runs the fuzzer with arbitrary seeds, which `npm run test:search` varies. Seeds that found bugs are in the corpus.
+ */
 import { expect, test } from 'vitest';
 import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { replayEntry } from '../../support/corpus.ts';

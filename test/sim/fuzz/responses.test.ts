@@ -1,6 +1,6 @@
 /**
- * Tests `ResponseChecker`. It requires that each request gets one response of the right kind, and that a retried command gets the
- * same response as the first attempt.
+ * Tests `ResponseChecker`. It requires that each request gets one response of the right kind, and that a retried
+ * command gets the same response as the first attempt.
  */
 import { createGetReply, createGetRequest, createCasMismatchReply, createPutReply } from '../../support/requests.ts';
 import { createCas, createPut } from '../../../src/kv/operation.ts';

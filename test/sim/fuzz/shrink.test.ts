@@ -6,8 +6,8 @@ import { shrink } from '../../../src/sim/fuzz/shrink.ts';
 const FAULT_COUNT = 40;
 
 /**
- * Creates a system that violates the invariant "target" when all of `neededFaults` are injected. Otherwise it violates another
- * invariant when all of `otherFaults` are injected.
+ * Creates a system that violates the invariant "target" when all of `neededFaults` are injected. Otherwise it violates
+ * another invariant when all of `otherFaults` are injected.
  */
 function createFailingSystem(
   neededFaults: readonly number[],

@@ -1,6 +1,6 @@
 /**
- * Tests the simulated clients against an in-memory store. Each test decides whether the store responds correctly, rejects
- * requests, loses data or returns wrong results.
+ * Tests the simulated clients against an in-memory store. Each test decides whether the store responds correctly,
+ * rejects requests, loses data or returns wrong results.
  */
 import { decodeCommand } from '../../../src/kv/command-codec.ts';
 import {
@@ -110,7 +110,9 @@ class Harness {
     this.workload.tick([1, 2, 3], canStartOperations);
   }
 
-  /** Advances the time, and passes every request to `respond`. If that returns undefined, the request gets no response. */
+  /**
+   * Advances the time, and passes every request to `respond`. If that returns undefined, the request gets no response.
+   */
   run(
     ms: number,
     respond: (pendingRequest: PendingRequest) => Reply | 'lost' | undefined,
@@ -151,8 +153,8 @@ function getKind(request: Request): string {
 }
 
 /**
- * Returns a handler that randomly answers a request, rejects it, reports it as lost or ignores it. A lost or ignored request may
- * still be executed.
+ * Returns a handler that randomly answers a request, rejects it, reports it as lost or ignores it. A lost or ignored
+ * request may still be executed.
  */
 function createUnreliableHandler(
   store: FakeStore,

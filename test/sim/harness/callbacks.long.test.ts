@@ -1,4 +1,7 @@
-/** Tests that a callback runs as the process that it belongs to, and that a pass says which processes the faults have missed. */
+/**
+ * Tests that a callback runs as the process that it belongs to, and that a pass says which processes the faults have
+ * missed.
+ */
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';

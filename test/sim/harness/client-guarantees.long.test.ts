@@ -6,14 +6,17 @@ import { type ProcessContext, type Simulation, simulate } from '../../../src/sim
 
 const POLL_MS = 100;
 
-/** Acquires the leader lock repeatedly. Throws if another process gets the lock before this process's abort signal has fired. */
+/**
+ * Acquires the leader lock repeatedly. Throws if another process gets the lock before this process's abort signal has
+ * fired.
+ */
 async function competeForLock({ client }: ProcessContext, shared: { latestToken: number }): Promise<never> {
   const work = async (signal: AbortSignal, token: number): Promise<void> => {
     shared.latestToken = token;
     for (let lastMs = performance.now(); !signal.aborted; lastMs = performance.now()) {
       await sleep(POLL_MS);
-      // A process that was frozen may have lost the lock before its signal could fire, so the check is skipped right after a
-      // freeze.
+      // A process that was frozen may have lost the lock before its signal could fire, so the check is skipped right
+      // after a freeze.
       const wasFrozen = performance.now() - lastMs > 2 * POLL_MS;
       if (!signal.aborted && shared.latestToken > token && !wasFrozen) {
         throw new Error(`The lock has token ${shared.latestToken}, but the signal of ${token} was not aborted`);
@@ -44,7 +47,8 @@ test('waiters that crash and pause never lead to two holders, or to a token that
   await simulate({ seeds: 3 }, async ({ spawn }) => {
     let previous: { readonly signal: AbortSignal; readonly token: number } | undefined;
     const work = async (signal: AbortSignal, token: number): Promise<void> => {
-      // The signal of a holder is aborted once its lock is released or may have expired, even if its process is stopped.
+      // The signal of a holder is aborted once its lock is released or may have expired, even if its process is
+      // stopped.
       if (previous?.signal.aborted === false) throw new Error(`${previous.token} and ${token} both hold the lock`);
       if (token <= (previous?.token ?? 0)) throw new Error(`The token ${token} came after ${previous?.token}`);
       previous = { signal, token };

@@ -1,5 +1,6 @@
 /**
- * Tests the virtual-time cluster. Unless a test calls `advance()`, its clock moves only while a request waits for its response.
+ * Tests the virtual-time cluster. Unless a test calls `advance()`, its clock moves only while a request waits for its
+ * response.
  */
 import { afterEach, expect, test } from 'vitest';
 import { SimulatedCluster } from '../../../src/simulate.ts';

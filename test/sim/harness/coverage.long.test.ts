@@ -6,8 +6,8 @@ import { type Simulation, type SimulationReport, simulate } from '../../../src/s
 import { captureError, captureFailure, simulateWithManualTimeout } from './failure.ts';
 
 /**
- * Creates a simulation in which two workers compete for a job by writing a claim that never expires. If the worker that claimed
- * the job is killed, the job is never done. With `shouldCheckJob`, an unfinished job fails the simulation.
+ * Creates a simulation in which two workers compete for a job by writing a claim that never expires. If the worker that
+ * claimed the job is killed, the job is never done. With `shouldCheckJob`, an unfinished job fails the simulation.
  */
 const createJobSimulation =
   (shouldCheckJob: boolean) =>

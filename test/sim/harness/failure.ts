@@ -21,7 +21,8 @@ export async function captureError(simulation: Promise<SimulationReport>): Promi
 }
 
 /**
- * Runs a search whose time is up only when the body calls `endTime()`. The search therefore gets equally far on every machine.
+ * Runs a search whose time is up only when the body calls `endTime()`. The search therefore gets equally far on every
+ * machine.
  */
 export async function simulateWithManualTimeout(
   options: SimulateOptions,

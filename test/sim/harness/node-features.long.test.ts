@@ -1,4 +1,6 @@
-/** Tests Node.js features that typical programs use besides the store. Each either works in a simulation or is reported. */
+/**
+ * Tests Node.js features that typical programs use besides the store. Each either works in a simulation or is reported.
+ */
 import { setInterval as ticks, setTimeout as sleep } from 'node:timers/promises';
 import { expect, test, vi } from 'vitest';
 import { simulate } from '../../../src/simulate.ts';

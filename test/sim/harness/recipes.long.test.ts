@@ -37,7 +37,8 @@ async function checkConfigRecipe({ spawn, client, settle }: Simulation): Promise
 
 async function checkCronRecipe({ spawn }: Simulation): Promise<void> {
   const executedSlots: number[] = [];
-  // As with node-cron, all servers call `shouldRun()` at the scheduled time, and a server runs the job if the result is true.
+  // As with node-cron, all servers call `shouldRun()` at the scheduled time, and a server runs the job if the result is
+  // true.
   const server = (): unknown => {
     let shouldRun: (key: string, ttlMs: number) => Promise<boolean>;
     const cron = {

@@ -1,6 +1,6 @@
 /**
- * The long version of service.test.ts. It checks that every race is found. It also runs the correct service with 30 seeds, and
- * with 5 seeds under CPU load. With `EVERYTHING=1` in the environment, both seed counts are 500.
+ * The long version of service.test.ts. It checks that every race is found. It also runs the correct service with 30
+ * seeds, and with 5 seeds under CPU load. With `EVERYTHING=1` in the environment, both seed counts are 500.
  */
 import { Worker } from 'node:worker_threads';
 import { expect, test } from 'vitest';

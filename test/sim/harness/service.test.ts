@@ -1,5 +1,6 @@
 /**
- * Tests that a race condition in a realistic service is found. service.long.test.ts covers all races, and the correct service.
+ * Tests that a race condition in a realistic service is found. service.long.test.ts covers all races, and the correct
+ * service.
  */
 import { test } from 'vitest';
 import { expectRaceFound } from './service.ts';

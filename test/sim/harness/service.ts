@@ -1,6 +1,6 @@
 /**
- * A realistic service on two servers: a rate limiter, idempotency keys, stock, an outbox, a job queue and a cron job. Each part
- * is either correct or has a race condition that is typical for it.
+ * A realistic service on two servers: a rate limiter, idempotency keys, stock, an outbox, a job queue and a cron job.
+ * Each part is either correct or has a race condition that is typical for it.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
@@ -18,7 +18,8 @@ interface Part {
 const MEAN_WORK_INTERVAL_MS = 1000;
 const FAULT_PHASE_MS = 12_000;
 /**
- * How long the service runs without faults before it is checked. This is longer than any lock lasts, so that all work gets done.
+ * How long the service runs without faults before it is checked. This is longer than any lock lasts, so that all work
+ * gets done.
  */
 const RECOVERY_MS = 15_000;
 
@@ -50,7 +51,10 @@ function createRateLimiter(isCorrect: boolean): Part {
   };
 }
 
-/** Each order must be charged only once, although customers who get no response send it again, perhaps to the other server. */
+/**
+ * Each order must be charged only once, although customers who get no response send it again, perhaps to the other
+ * server.
+ */
 function createIdempotentCharging(isCorrect: boolean): Part {
   const charge = async (client: Client, id: string): Promise<void> => {
     if (isCorrect) {
@@ -179,7 +183,8 @@ async function repeat(context: ProcessContext, { work }: Part): Promise<never> {
 }
 
 /**
- * Creates a test body that runs the service with the given parts. Those in `racyParts` use the version with the race condition.
+ * Creates a test body that runs the service with the given parts. Those in `racyParts` use the version with the race
+ * condition.
  */
 export function createServiceTest(names: readonly PartName[], racyParts: readonly PartName[] = []) {
   return async ({ spawn, client, settle }: Simulation): Promise<void> => {

@@ -1,4 +1,7 @@
-/** Tests that the planned single faults find a bug whatever the shape of the program is, and that the corrected program passes. */
+/**
+ * Tests that the planned single faults find a bug whatever the shape of the program is, and that the corrected program
+ * passes.
+ */
 import { EventEmitter } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';

@@ -174,8 +174,8 @@ test('a simulation stops when its `signal` option is aborted', async () => {
 });
 
 test('a global client and a lazily loaded module work in all processes of a program', async () => {
-  // This promise stands for a slow `import()`. As with an `import()` in a test runner, the simulation cannot detect that code is
-  // waiting for it.
+  // This promise stands for a slow `import()`. As with an `import()` in a test runner, the simulation cannot detect
+  // that code is waiting for it.
   const moduleLoad = new Promise((resolve) => setTimeout(resolve, 50));
   let globalClient: ReturnType<typeof connect> | undefined;
   let runs = 0;

@@ -17,8 +17,8 @@ import {
   parseHistoryScript,
 } from './history-script.ts';
 
-// In the titles, an "unknown" operation has an unknown outcome, and a "failed" operation certainly had no effect. A "mismatched"
-// cas completed, but did not find the expected value. `parseHistoryScript()` describes the notation.
+// In the titles, an "unknown" operation has an unknown outcome, and a "failed" operation certainly had no effect. A
+// "mismatched" cas completed, but did not find the expected value. `parseHistoryScript()` describes the notation.
 describe('checkHistory() accepts', () => {
   test.each([
     ['an empty history', ''],
@@ -164,7 +164,10 @@ describe('the explanation', () => {
   });
 });
 
-/** Checks linearizability by brute force. It tries every order of the operations. Those with unknown outcomes may be left out. */
+/**
+ * Checks linearizability by brute force. It tries every order of the operations. Those with unknown outcomes may be
+ * left out.
+ */
 function hasLinearization(remainingOperations: readonly Operation[], values: ReadonlyMap<string, string>): boolean {
   const okOperations = remainingOperations.filter(({ outcome }) => outcome === 'ok');
   if (okOperations.length === 0) return true;
@@ -202,8 +205,8 @@ function applyStep(step: Step, values: Map<string, string>, hasResponse: boolean
 }
 
 /**
- * Whether the operations that an explanation lists really are not linearizable. If the explanation claims that no initial value
- * makes them linearizable, that claim is checked too.
+ * Whether the operations that an explanation lists really are not linearizable. If the explanation claims that no
+ * initial value makes them linearizable, that claim is checked too.
  */
 function isValidExplanation({ lines, reason }: Explanation): boolean {
   const operations = lines.map(({ operation }) => operation);

@@ -13,6 +13,7 @@ import type { Action, Operation, Outcome, Step } from '../../../src/sim/lineariz
  * - A delete ends with `existed` or `absent`, depending on whether it found the key.
  *
  * Examples:
+ *
  * - `1 set k a 0-3`
  * - `2 get k - 1-2`
  * - `3 cas k a b swapped 4-6`
@@ -74,8 +75,8 @@ export interface HistoryParams {
   /** The number of values to choose from. With 0, every write has a unique value. */
   readonly valueCount: number;
   /**
-   * The fraction of the operations with each kind (`set` to `txn`) and each outcome (`unknown`, `fail`). The remaining operations
-   * are gets, and the remaining outcomes are `ok`.
+   * The fraction of the operations with each kind (`set` to `txn`) and each outcome (`unknown`, `fail`). The remaining
+   * operations are gets, and the remaining outcomes are `ok`.
    */
   readonly ratios: {
     readonly set: number;
@@ -106,8 +107,9 @@ export const REALISTIC_HISTORY_PARAMS: HistoryParams = {
 };
 
 /**
- * Generates a history of a correct store, in which every operation takes effect at a distinct moment between its start and its
- * end. An operation with an unknown outcome may take effect long after its client gave up, or not at all. All times are distinct.
+ * Generates a history of a correct store, in which every operation takes effect at a distinct moment between its start
+ * and its end. An operation with an unknown outcome may take effect long after its client gave up, or not at all. All
+ * times are distinct.
  */
 export function generateCorrectHistory(random: Random, params: HistoryParams): readonly Operation[] {
   const store = new Map<string, string>();

@@ -1,4 +1,7 @@
-/** Tests histories as JSON lines. A formatted history parses back unchanged, and invalid input throws only a HistoryError. */
+/**
+ * Tests histories as JSON lines. A formatted history parses back unchanged, and invalid input throws only a
+ * HistoryError.
+ */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';

@@ -1,6 +1,6 @@
 /**
- * Tests the search of the linearizability checker: its limits, its speed, its cache of failed search states, and the shrinking
- * of violations.
+ * Tests the search of the linearizability checker: its limits, its speed, its cache of failed search states, and the
+ * shrinking of violations.
  */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
@@ -138,8 +138,8 @@ test('FailedStateCache tells search states apart even if their hashes are equal'
   const values = Int32Array.of(1, 2);
   const cache = new FailedStateCache(values, 4);
   cache.setLinearized(3, true);
-  // The arguments are the position of the earliest end among the remaining operations, the pending operations, and the linearized
-  // operations with unknown outcomes.
+  // The arguments are the position of the earliest end among the remaining operations, the pending operations, and the
+  // linearized operations with unknown outcomes.
   cache.add(7, [0, 1], [3]);
   expect(cache.has(7, [0, 1])).toBe(true);
   expect(cache.has(7, [0])).toBe(false);

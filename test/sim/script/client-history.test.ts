@@ -98,7 +98,8 @@ describe('a long history', () => {
     // A key whose search exceeded the limit on steps would be listed as uncheckable.
     expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: [] });
 
-    // The input of the search is bounded too. Old writes have been dropped, so an unknown value no longer proves a violation.
+    // The input of the search is bounded too. Old writes have been dropped, so an unknown value no longer proves a
+    // violation.
     recordAll(history, parseHistoryScript('1 set k1 new 0-1 \n 1 get k1 other 2-3'));
     expect(history.status).toMatchObject({ violation: undefined, uncheckableKeys: ['k1'] });
   });

@@ -1,6 +1,6 @@
 /**
- * Runs real etcd clients against the built `oxide-etcd`: the etcdctl sessions of the guide, and the faulty and correct programs
- * in etcd-clients.go.
+ * Runs real etcd clients against the built `oxide-etcd`: the etcdctl sessions of the guide, and the faulty and correct
+ * programs in etcd-clients.go.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

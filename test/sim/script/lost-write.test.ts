@@ -1,4 +1,6 @@
-/** Tests that the check of the client history detects a write that was lost by a mutant (a node with a deliberate bug). */
+/**
+ * Tests that the check of the client history detects a write that was lost by a mutant (a node with a deliberate bug).
+ */
 import { afterEach, expect, test } from 'vitest';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';

@@ -6,8 +6,8 @@ import { useTestServer, expectResetUndoes, COMMON_FAULTS } from './faulty-server
 useTestServer();
 
 /**
- * Some example commands from the help need a certain state, or more nodes than this cluster has. This maps each of them to a
- * script that the test runs instead.
+ * Some example commands from the help need a certain state, or more nodes than this cluster has. This maps each of them
+ * to a script that the test runs instead.
  */
 const SCRIPT_BY_EXAMPLE: Readonly<Record<string, string>> = {
   'thaw n1': 'freeze n1\nthaw n1',

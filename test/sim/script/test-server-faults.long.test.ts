@@ -33,7 +33,9 @@ async function readVersion(key: string): Promise<number> {
   return Number(Object(at(responses, 0)).kvs?.[0].version ?? 0);
 }
 
-/** Sends text on a new connection. Returns a function that returns all the text that the connection has received so far. */
+/**
+ * Sends text on a new connection. Returns a function that returns all the text that the connection has received so far.
+ */
 function sendText(text: string): () => string {
   const socket = connect(port, '127.0.0.1').setEncoding('utf8');
   let received = '';

@@ -62,8 +62,8 @@ test('progress notifications follow the clock of the store', async () => {
   await until('the watch has three notifications', () => watch.responses.length === 4);
 });
 
-// The argument of `expire` is a key, or a lease id in decimal or hexadecimal. A 16-digit number may be either decimal or
-// hexadecimal.
+// The argument of `expire` is a key, or a lease id in decimal or hexadecimal. A 16-digit number may be either decimal
+// or hexadecimal.
 test.each([
   ['schlüssel 1', '77'],
   ['77', '77'],

@@ -1,4 +1,6 @@
-/** Tests that the test server is down while no node runs, and that it says `ok` only for commands that it has executed. */
+/**
+ * Tests that the test server is down while no node runs, and that it says `ok` only for commands that it has executed.
+ */
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { type Socket, connect as dial } from 'node:net';

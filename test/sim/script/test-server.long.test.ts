@@ -1,4 +1,7 @@
-/** Runs a test suite as a user would write it. The suite never sleeps, and uses the third-party etcd client `etcd3` from npm. */
+/**
+ * Runs a test suite as a user would write it. The suite never sleeps, and uses the third-party etcd client `etcd3` from
+ * npm.
+ */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';

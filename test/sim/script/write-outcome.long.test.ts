@@ -18,8 +18,8 @@ afterEach(async () => {
 });
 
 /**
- * Writes to an isolated leader, and then runs the commands, in which `LEADER` stands for that leader. Returns the state of the
- * write after each command. The state `logged` is followed by the nodes whose logs contain the write.
+ * Writes to an isolated leader, and then runs the commands, in which `LEADER` stands for that leader. Returns the state
+ * of the write after each command. The state `logged` is followed by the nodes whose logs contain the write.
  */
 async function trackWrite(request: ClientRequest, ...commands: readonly string[]): Promise<readonly string[]> {
   const cluster = await VirtualCluster.start({ nodes: 5, seed: 3 });

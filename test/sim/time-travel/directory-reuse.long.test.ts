@@ -1,5 +1,6 @@
 /**
- * Tests that the data directory of a simulated cluster can be read while it runs, and reused by later simulated or real clusters.
+ * Tests that the data directory of a simulated cluster can be read while it runs, and reused by later simulated or real
+ * clusters.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,6 @@
-/** Tests that the real directory that mirrors a simulated disk always holds exactly the durable content of that disk. */
+/**
+ * Tests that the real directory that mirrors a simulated disk always holds exactly the durable content of that disk.
+ */
 import {
   existsSync,
   mkdtempSync,

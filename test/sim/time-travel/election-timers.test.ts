@@ -1,6 +1,6 @@
 /**
- * Tests the command `timeout`, which fires a node's election timer. Most of these tests switch off extensions of basic Raft, such
- * as pre-vote.
+ * Tests the command `timeout`, which fires a node's election timer. Most of these tests switch off extensions of basic
+ * Raft, such as pre-vote.
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';

@@ -9,7 +9,8 @@ export const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
 /**
  * Checks that the script violates the property with the mutant, but not with correct nodes.
  *
- * @param causeMessageName the message whose arrival causes the violation, or undefined if a response to a client reveals it
+ * @param causeMessageName the message whose arrival causes the violation, or undefined if a response to a client
+ *   reveals it
  */
 export async function expectViolationInMutantOnly(
   mutantName: string,

@@ -43,8 +43,8 @@ export async function expectWriteAppliedOnce(fault: 'crash' | 'freeze' | 'isolat
   const { cluster } = store;
   const listVersions = watch();
   await put();
-  // Each round injects the fault `delayMs` after the request arrives. The links are slow so that the write takes several
-  // milliseconds, and the rounds hit different stages of it.
+  // Each round injects the fault `delayMs` after the request arrives. The links are slow so that the write takes
+  // several milliseconds, and the rounds hit different stages of it.
   for (const delayMs of countTo(12)) {
     for (const from of countTo(3)) for (const to of countTo(3)) if (from !== to) cluster.link(from, to, { delayMs: 4 });
     const leader = cluster.node(cluster.view().leader);

@@ -1,4 +1,6 @@
-/** Tests that a run encoded as text replays identically elsewhere, and that an invalid text is rejected with a reason. */
+/**
+ * Tests that a run encoded as text replays identically elsewhere, and that an invalid text is rejected with a reason.
+ */
 import { createCas } from '../../../src/kv/operation.ts';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

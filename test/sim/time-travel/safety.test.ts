@@ -1,4 +1,6 @@
-/** Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off. */
+/**
+ * Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off.
+ */
 import { describe, expect, test } from 'vitest';
 import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { findViolation } from './find-violation.ts';
@@ -6,9 +8,9 @@ import { ELECTION_SCRIPT, expectViolationInMutantOnly } from './mutant-scripts.t
 import { runCommands, withExecutor } from './traced-executor.ts';
 
 /**
- * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F follower, X
- * crashed), `1a` is an entry of term 1 with the command "a", `c1` is commitIndex, and `a1` is lastApplied. `s2` is a snapshot up
- * to index 2.
+ * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F
+ * follower, X crashed), `1a` is an entry of term 1 with the command "a", `c1` is commitIndex, and `a1` is lastApplied.
+ * `s2` is a snapshot up to index 2.
  */
 function parseFrame(text: string): Frame {
   const servers = text.split(' | ').map((server, i): ServerState => {

@@ -48,7 +48,8 @@ function write(run: VirtualRun, id: number): void {
 }
 
 /**
- * Performs writes, a crash and a partition at fixed virtual times. Timers send the writes. A replay repeats the recorded writes without these timers.
+ * Performs writes, a crash and a partition at fixed virtual times. Timers send the writes. A replay repeats the
+ * recorded writes without these timers.
  *
  * @param firstStep the step to begin with, which is not 0 if the run was replayed up to that step
  * @returns the position before each step, and the final position

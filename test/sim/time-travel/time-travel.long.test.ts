@@ -1,6 +1,6 @@
 /**
- * Tests undo, and actions that the user takes while viewing the past. In both cases, the cluster replays the run up to an earlier
- * moment and continues from there.
+ * Tests undo, and actions that the user takes while viewing the past. In both cases, the cluster replays the run up to
+ * an earlier moment and continues from there.
  */
 import { connect } from 'node:net';
 import { once } from 'node:events';

@@ -28,7 +28,9 @@ export class User {
     return user;
   }
 
-  /** Begins each command without waiting for its result. A command that needs virtual time completes during later steps. */
+  /**
+   * Begins each command without waiting for its result. A command that needs virtual time completes during later steps.
+   */
   async beginCommands(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
       const { result } = await this.#executor.begin(parseAction(command));

@@ -3,7 +3,9 @@ import { execFileSync } from 'node:child_process';
 import { describe, expect, test } from 'vitest';
 import { User, readColor } from './user.ts';
 
-/** Runs an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node. */
+/**
+ * Runs an election, a write, a crash of the leader, another write, the old leader's return, and the addition of a node.
+ */
 async function runFailoverScenario(user: User): Promise<void> {
   const { cluster } = user;
   await user.stepUntil(() => cluster.view().leader !== 0);

@@ -6,8 +6,8 @@ test('runFor() lets pending promises continue before any time passes', async () 
   onTestFinished(() => cluster.stop());
   const { time } = cluster;
   const startMs = time.nowMs();
-  // The commands of the demo start a few microtasks after they are called, and this promise chain imitates that. The virtual time
-  // at which a command starts must not depend on the speed of the machine.
+  // The commands of the demo start a few microtasks after they are called, and this promise chain imitates that. The
+  // virtual time at which a command starts must not depend on the speed of the machine.
   const commandStartMs = Promise.resolve()
     .then(() => Promise.resolve())
     .then(() => time.nowMs());

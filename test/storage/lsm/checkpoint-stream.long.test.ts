@@ -1,6 +1,6 @@
 /**
- * Tests sending checkpoints of the LSM tree from one disk to another. The sender reads its checkpoint as a stream of bytes
- * through the object that `openSource()` returns, the checkpoint source.
+ * Tests sending checkpoints of the LSM tree from one disk to another. The sender reads its checkpoint as a stream of
+ * bytes through the object that `openSource()` returns, the checkpoint source.
  */
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../../src/lib/errors.ts';
@@ -193,7 +193,8 @@ describe('sending and receiving', () => {
     const countTableFiles = (): number => fs.list(DIRECTORY).filter((name) => name.endsWith('.sst')).length;
     const receivedTableCount = countTableFiles();
     store = openStore(fs);
-    // The store flushes a table of its own in the meantime, which must not take a file number of the incoming checkpoint.
+    // The store flushes a table of its own in the meantime, which must not take a file number of the incoming
+    // checkpoint.
     writeRandomVersions(new VersionWriter([store.engine]), new Random('own'), { count: 50 });
     saveCheckpoint(store, { index: 1, term: 1 });
     expect(countTableFiles()).toBe(receivedTableCount + 1);

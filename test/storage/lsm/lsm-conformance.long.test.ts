@@ -1,5 +1,6 @@
 /**
- * Runs the engine conformance tests on the LSM tree. ../conformance.long.test.ts covers background compaction and checkpoints.
+ * Runs the engine conformance tests on the LSM tree. ../conformance.long.test.ts covers background compaction and
+ * checkpoints.
  */
 import { describeVersionEngine } from '../../conformance/version-engine.ts';
 import { scaleIterations } from '../../support/iterations.ts';

@@ -1,4 +1,7 @@
-/** Tests that the LSM tree recovers a valid state after a power cut, a disk error or a full disk at any file system call. */
+/**
+ * Tests that the LSM tree recovers a valid state after a power cut, a disk error or a full disk at any file system
+ * call.
+ */
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 
@@ -42,8 +45,8 @@ const OPTIONS: LsmOptions = {
 };
 const REVISIONS_PER_ROUND = 40;
 /**
- * The tests inject errors into only about one in this many file system calls, because errors at neighbouring calls have similar
- * effects.
+ * The tests inject errors into only about one in this many file system calls, because errors at neighbouring calls have
+ * similar effects.
  */
 const FAULT_STRIDE = 8;
 
@@ -53,8 +56,8 @@ function writeRound(engines: ConstructorParameters<typeof VersionWriter>[0], rou
 }
 
 /**
- * The files of a store whose newest checkpoint is at index 2. Some tables are compacted, and one more table in level 0 triggers
- * the next compaction.
+ * The files of a store whose newest checkpoint is at index 2. Some tables are compacted, and one more table in level 0
+ * triggers the next compaction.
  */
 const BASE_FILES: ReadonlyMap<string, string> = (() => {
   const fs = newDisk();
@@ -141,8 +144,8 @@ function recoverCached(fs: CrashFileSystem): StoreContents {
 }
 
 /**
- * Opens the store and returns its contents. Checks that no file is missing or left over, and that reopening the store changes
- * nothing.
+ * Opens the store and returns its contents. Checks that no file is missing or left over, and that reopening the store
+ * changes nothing.
  */
 function recover(fs: CrashFileSystem): StoreContents {
   const store = openStore(fs, OPTIONS);
@@ -231,7 +234,8 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
       }
       fs.intercept = undefined;
       if (store !== undefined) {
-        // Reads must show the old state, the state with the new puts, or the final state, however far the operation got.
+        // Reads must show the old state, the state with the new puts, or the final state, however far the operation
+        // got.
         const results = collectResults(store.engine).join();
         const isLegalState = [oldContents, unflushedContents, faultFreeRun.contents].some(
           (state) => state.readResults.join() === results,
@@ -255,8 +259,8 @@ describe.each(SCENARIOS)('$name', ({ run }) => {
 });
 
 /**
- * Runs random flushes, compactions, restarts, power cuts and checkpoint installations on an LSM tree, and compares it with a
- * model.
+ * Runs random flushes, compactions, restarts, power cuts and checkpoint installations on an LSM tree, and compares it
+ * with a model.
  */
 function runRandomOperations(seed: string): {
   readonly restarts: number;

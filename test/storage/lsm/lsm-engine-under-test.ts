@@ -5,8 +5,8 @@ import type { EngineUnderTest } from '../../support/version-model.ts';
 import { ManualCompactor, newDisk, openStore, randomOptions } from './lsm-support.ts';
 
 /**
- * Creates an LSM engine whose background work is random. It flushes and compacts, sometimes pauses either midway, and sometimes
- * aborts a flush.
+ * Creates an LSM engine whose background work is random. It flushes and compacts, sometimes pauses either midway, and
+ * sometimes aborts a flush.
  */
 export function createEngineUnderTest(random: Random, useBackgroundCompactor: boolean): EngineUnderTest {
   const fs = newDisk();

@@ -94,8 +94,8 @@ describe('LsmStore', () => {
     const path = `${DIRECTORY}/${formatManifestName(number)}`;
     const files = fs.list(DIRECTORY).filter((name) => /sst|state/.test(name));
     expect(files.length).toBeGreaterThan(3);
-    // Truncating the manifest to its first record leaves a valid manifest that describes an empty tree, so all files become
-    // orphans.
+    // Truncating the manifest to its first record leaves a valid manifest that describes an empty tree, so all files
+    // become orphans.
     fs.overwriteFile(path, fs.peekFile(path).slice(0, firstRecordBytes));
     openWithOrphans(fs).close();
     expect(fs.list(DIRECTORY)).toEqual(expect.arrayContaining(files));
@@ -129,8 +129,8 @@ describe('LsmStore', () => {
       'data/lsm/CURRENT',
       'data/lsm/MANIFEST-n',
       'data/lsm/MANIFEST-n',
-      // The manifest is opened a third time only to reserve a file descriptor, so that tables can still be read when descriptors
-      // run out.
+      // The manifest is opened a third time only to reserve a file descriptor, so that tables can still be read when
+      // descriptors run out.
       'data/lsm/MANIFEST-n',
       'data/lsm/n.state',
     ]);

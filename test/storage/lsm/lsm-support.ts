@@ -1,6 +1,6 @@
 /**
- * Helpers for the tests of the LSM tree. They create stores with very small or random size limits, and check which files a store
- * keeps.
+ * Helpers for the tests of the LSM tree. They create stores with very small or random size limits, and check which
+ * files a store keeps.
  */
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -74,8 +74,8 @@ export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY_OPTION
 }
 
 /**
- * Opens a store without removing orphans (files that the manifest does not name). A node keeps these files until it has checked
- * the store against the log.
+ * Opens a store without removing orphans (files that the manifest does not name). A node keeps these files until it has
+ * checked the store against the log.
  */
 export function openWithOrphans(
   fs: CrashFileSystem,

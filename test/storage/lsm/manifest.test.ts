@@ -184,8 +184,8 @@ describe('Manifest with damaged files', () => {
         }
       }
     }
-    // Each edit is followed by a sync mark, an empty record of 15 bytes that proves that the edit was durable. Only flips in the
-    // last sync mark are harmless. No record follows it, so recovery treats damage to it as a torn write.
+    // Each edit is followed by a sync mark, an empty record of 15 bytes that proves that the edit was durable. Only
+    // flips in the last sync mark are harmless. No record follows it, so recovery treats damage to it as a torn write.
     expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(13 * 8));
     expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });

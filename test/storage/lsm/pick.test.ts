@@ -1,4 +1,7 @@
-/** Tests the choice of compactions and the arrangement of levels. The levels and the expected choices are written as text. */
+/**
+ * Tests the choice of compactions and the arrangement of levels. The levels and the expected choices are written as
+ * text.
+ */
 import { describe, expect, test } from 'vitest';
 
 import { Random } from '../../../src/lib/random.ts';
@@ -29,8 +32,8 @@ const OPTIONS: LsmOptions = {
 const TABLE_BYTES = OPTIONS.tableBytesMax;
 
 /**
- * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 c3]". Each table is written as its file
- * number and its key range. These optional fields may follow:
+ * Parses levels that are written one per line, such as "L1: 4[a-f] 5[g-k 900 1..7 o5 c3]". Each table is written as its
+ * file number and its key range. These optional fields may follow:
  *
  * - `900`: the size in bytes (default 100).
  * - `1..7`: the range of revisions (default: only the revision that equals the file number).
@@ -77,8 +80,9 @@ interface Case {
   /** For each level, the last key that was compacted from it. */
   readonly cursors?: readonly (string | undefined)[];
   /**
-   * The plan as `formatPlan` writes it: the reason, the input tables, the target level, and two flags. "deepest" means that no
-   * deeper level has these keys, so tombstones may be dropped. "move" means that the table moves down without being rewritten.
+   * The plan as `formatPlan` writes it: the reason, the input tables, the target level, and two flags. "deepest" means
+   * that no deeper level has these keys, so tombstones may be dropped. "move" means that the table moves down without
+   * being rewritten.
    */
   readonly expected: string;
 }
@@ -278,8 +282,8 @@ describe('pickCompaction()', () => {
 });
 
 /**
- * Simulates the output of a compaction. The output never has more versions than the input. At the deepest level, it has no
- * obsolete versions if all revisions are at or below the compacted revision.
+ * Simulates the output of a compaction. The output never has more versions than the input. At the deepest level, it has
+ * no obsolete versions if all revisions are at or below the compacted revision.
  */
 function simulateCompaction(
   plan: CompactionPlan,

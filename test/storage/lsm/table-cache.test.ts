@@ -27,7 +27,8 @@ function createVersions(count: number, prefix = 'k'): readonly Version[] {
 }
 
 /**
- * Writes `count` tables to one directory. The keys of the first table begin with "0", those of the second with "1", and so on.
+ * Writes `count` tables to one directory. The keys of the first table begin with "0", those of the second with "1", and
+ * so on.
  */
 function writeTestTables(count: number): {
   readonly fs: CrashFileSystem;

@@ -1,6 +1,6 @@
 /**
- * Tests that the write-ahead log survives a power cut at every file system call of short scenarios, and at random calls of long
- * random scenarios.
+ * Tests that the write-ahead log survives a power cut at every file system call of short scenarios, and at random calls
+ * of long random scenarios.
  */
 import { describe, expect, test } from 'vitest';
 
@@ -14,8 +14,9 @@ import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase
 import { failNthCall } from '../../support/disk-faults.ts';
 
 /**
- * Runs `scenario` with a power cut at each file system call in turn, several times for each call. `check` receives the disk after
- * the power cut, and the last step that the scenario reported with `markStep`. Returns the number of calls that were tested.
+ * Runs `scenario` with a power cut at each file system call in turn, several times for each call. `check` receives the
+ * disk after the power cut, and the last step that the scenario reported with `markStep`. Returns the number of calls
+ * that were tested.
  */
 function cutPowerAtEveryCall(
   setUp: () => CrashFileSystem,

@@ -11,7 +11,10 @@ import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
 import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
 import { failNthCall } from '../../support/disk-faults.ts';
 
-/** Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each record. */
+/**
+ * Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each
+ * record.
+ */
 function createLogWithThreeSegments(): {
   readonly fs: CrashFileSystem;
   readonly offsets: ReadonlyMap<string, number>;
@@ -130,7 +133,8 @@ describe('findDamage()', () => {
         flipBit(fs, `wal/${name}`, offset);
         const damage = findDamage(fs, 'wal');
         if (damage === undefined) {
-          // Salvaging may fail only for a flip in a segment header, which can change the format, the segment number or a size.
+          // Salvaging may fail only for a flip in a segment header, which can change the format, the segment number or
+          // a size.
           expect(offset, `${name} at ${offset}`).toBeLessThan(SEGMENT_HEADER_BYTES);
           continue;
         }
@@ -165,7 +169,8 @@ describe('quarantineDamage()', () => {
   });
 
   test('can be completed by a second call after a power cut at any point', () => {
-    // Offset 39 is the end of the first record: a segment header of 24 bytes, a record header of 13, and the payload "a2".
+    // Offset 39 is the end of the first record: a segment header of 24 bytes, a record header of 13, and the payload
+    // "a2".
     const truncationPoint = { segment: 2, offset: 39 };
     for (const offset of [0, 39]) {
       for (let n = 1; ; n++) {

@@ -1,4 +1,6 @@
-/** Helpers for the WAL tests. They create simulated disks, and write and read records whose payloads are short strings. */
+/**
+ * Helpers for the WAL tests. They create simulated disks, and write and read records whose payloads are short strings.
+ */
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';

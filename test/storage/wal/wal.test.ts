@@ -217,7 +217,8 @@ describe('Wal.open() and torn tails', () => {
   });
 
   test('records inside a payload are not mistaken for log records, even when the outer record is torn', () => {
-    // The payload is a copy of another segment. Its records must not count as proof that the damaged outer record was durable.
+    // The payload is a copy of another segment. Its records must not count as proof that the damaged outer record was
+    // durable.
     const inner = buildSegment([['x'], ['y'], ['z']]);
     const fs = newDisk();
     const { wal } = openWal(fs);
@@ -487,8 +488,8 @@ describe('Wal and a failing disk', () => {
       fs.intercept = ({ kind }) =>
         kinds.some((failingKind) => failingKind === kind) ? { kind: 'error', errno: 'EMFILE' } : undefined;
       expect(() => wal.roll()).toThrow(expect.objectContaining({ isResourceExhausted: true }));
-      // roll() has removed the half-created next segment, but cannot make that removal durable. Until it can, nothing may be
-      // appended to the current segment.
+      // roll() has removed the half-created next segment, but cannot make that removal durable. Until it can, nothing
+      // may be appended to the current segment.
       expect(() => appendText(wal, 'too early')).toThrow(/EMFILE/);
       expect(wal.hasFailed).toBe(false);
       fs.intercept = undefined;

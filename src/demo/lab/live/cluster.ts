@@ -1,6 +1,6 @@
 /**
- * Runs five of the student's nodes in real time. Their threads belong to a child process, which runs supervisor.ts, because V8
- * ends the whole process when a thread runs out of memory in one large allocation.
+ * Runs five of the student's nodes in real time. Their threads belong to a child process, which runs supervisor.ts,
+ * because V8 ends the whole process when a thread runs out of memory in one large allocation.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdtempSync } from 'node:fs';
@@ -16,12 +16,12 @@ import { NODE_IDS } from './protocol.ts';
 
 /**
  * @example
- * import { LiveCluster } from './cluster.ts';
+ *   import { LiveCluster } from './cluster.ts';
  *
- * const cluster = new LiveCluster('raft.ts', (event) => console.log(event.text));
- * await cluster.started;
- * cluster.act('crash', 1);
- * await cluster.close();
+ *   const cluster = new LiveCluster('raft.ts', (event) => console.log(event.text));
+ *   await cluster.started;
+ *   cluster.act('crash', 1);
+ *   await cluster.close();
  */
 export class LiveCluster {
   /** The latest state, which is replaced ten times per second. It has no nodes before `started` has resolved. */
@@ -30,7 +30,10 @@ export class LiveCluster {
   readonly network: NetworkFaults;
   /** Resolves when all nodes have run their constructors, or when the cluster has ended. */
   readonly started: Promise<unknown>;
-  /** Resolves when the threads and their directories are gone: with the error that ended them, or with nothing after `close()`. */
+  /**
+   * Resolves when the threads and their directories are gone: with the error that ended them, or with nothing after
+   * `close()`.
+   */
   readonly ended: Promise<CodeError | undefined>;
   readonly #child: ChildProcess;
 
@@ -71,7 +74,10 @@ export class LiveCluster {
     this.#send({ kind: 'act', action, node });
   }
 
-  /** Hands a command such as `x=3` to a node. The command is lost unless the node is a leader that keeps up with its commands. */
+  /**
+   * Hands a command such as `x=3` to a node. The command is lost unless the node is a leader that keeps up with its
+   * commands.
+   */
   submit(command: string, node: number): void {
     this.#send({ kind: 'command', command, node });
   }

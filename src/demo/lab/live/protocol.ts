@@ -1,4 +1,7 @@
-/** The plain data that a live cluster and its supervisor exchange. Texts from the student's code are already safe for a terminal. */
+/**
+ * The plain data that a live cluster and its supervisor exchange. Texts from the student's code are already safe for a
+ * terminal.
+ */
 import type { LinkView } from '../../../cluster/view.ts';
 import type { EventLine } from '../../tui/dashboard-state.ts';
 import type { CodeError, NodeState } from '../protocol.ts';
@@ -17,7 +20,9 @@ export interface LiveNodeView extends Omit<NodeState, 'log' | 'matchIndex'> {
   readonly lastIndex: number;
   /** The first entry of each term in the log. */
   readonly terms: readonly { readonly index: number; readonly term: number }[];
-  /** The number of commands that the node has applied since it started, and their result. The command `x=3` sets x to 3. */
+  /**
+   * The number of commands that the node has applied since it started, and their result. The command `x=3` sets x to 3.
+   */
   readonly appliedCount: number;
   readonly values: ReadonlyMap<string, string>;
 }
@@ -29,7 +34,10 @@ export interface LiveView {
   /** The highest number of commands that any node has applied. */
   readonly committedCount: number;
   readonly stepCount: number;
-  /** The first violation. The nodes run on, but nothing more is checked, because later violations may only be its effects. */
+  /**
+   * The first violation. The nodes run on, but nothing more is checked, because later violations may only be its
+   * effects.
+   */
   readonly violation: { readonly property: Property; readonly text: string } | undefined;
 }
 

@@ -1,4 +1,7 @@
-/** The process of a live cluster. It starts and watches the threads, and checks the safety properties on the steps that they report. */
+/**
+ * The process of a live cluster. It starts and watches the threads, and checks the safety properties on the steps that
+ * they report.
+ */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
@@ -33,7 +36,9 @@ class LiveNode {
   state: NodeState = INITIAL_STATE;
   worker: Worker | undefined;
   cells: Int32Array = new Int32Array(CELL.queued);
-  /** The actions on a node run one after the other, because a restart has to wait for the end of the previous thread. */
+  /**
+   * The actions on a node run one after the other, because a restart has to wait for the end of the previous thread.
+   */
   lastAction: Promise<void> = Promise.resolve();
   /** The steps that are reported but not yet checked. */
   readonly backlog: StepReport[] = [];
@@ -175,8 +180,8 @@ export class Supervisor {
   }
 
   /**
-   * Reports of different threads arrive in any order. A step waits until the step that sent its message has been checked, so
-   * the checker sees a sequence that a simulation could have produced.
+   * Reports of different threads arrive in any order. A step waits until the step that sent its message has been
+   * checked, so the checker sees a sequence that a simulation could have produced.
    */
   #checkReadySteps(): void {
     const isReady = ({ backlog: [report] }: LiveNode): boolean =>
@@ -248,17 +253,24 @@ export class Supervisor {
     if (this.#events.length < EVENTS_PER_TICK_MAX / (tone === 'muted' ? 2 : 1)) this.#events.push({ node, text, tone });
   }
 
-  /** @param stuckNode a node whose step never ended. A loop in a step that did end may only have been slowed by a busy machine. */
+  /**
+   * @param stuckNode a node whose step never ended. A loop in a step that did end may only have been slowed by a busy
+   *   machine.
+   */
   #fail(stuckNode: LiveNode | undefined, error: CodeError): void {
     const location = error.kind === 'limit' ? stuckNode?.slowLoop : undefined;
     this.#failure ??= { ...(location && { location }), ...error };
     this.#publish();
   }
 
-  /** The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not count. */
+  /**
+   * The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not
+   * count.
+   */
   #tick(): void {
     if (!process.connected) {
-      // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that hangs.
+      // The parent was killed. A thread may still write a file, and `process.exit()` would wait for a thread that
+      // hangs.
       discardPath(this.#directory);
       process.kill(process.pid, 'SIGKILL');
     }

@@ -1,4 +1,7 @@
-/** Runs one of the student's nodes in a worker thread, with real timers, MessagePorts to its peers, and a file for `persist`. */
+/**
+ * Runs one of the student's nodes in a worker thread, with real timers, MessagePorts to its peers, and a file for
+ * `persist`.
+ */
 import { getHeapStatistics } from 'node:v8';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { decodeUtf8Lossy, encodeUtf8 } from '../../../lib/bytes.ts';
@@ -14,8 +17,9 @@ import type { SourceSnapshot } from '../sources.ts';
 import { NODE_IDS } from './protocol.ts';
 
 /**
- * The cells that a thread shares with the supervisor. `isBusy` is 1 while the student's code runs. `entryCount` bounds the length of a
- * correct log. Cell `queued + id` has the size of the messages that are on their way from node `id`, where 0 is the supervisor.
+ * The cells that a thread shares with the supervisor. `isBusy` is 1 while the student's code runs. `entryCount` bounds
+ * the length of a correct log. Cell `queued + id` has the size of the messages that are on their way from node `id`,
+ * where 0 is the supervisor.
  */
 export const CELL = { isFrozen: 0, isBusy: 1, checkedStep: 2, entryCount: 3, queued: 4 } as const;
 /** A link loses messages while this many KiB are on their way. Each message counts as at least 1 KiB. */
@@ -130,7 +134,10 @@ export class NodeThread {
     this.#supervisor.postMessage(output);
   }
 
-  /** While a follower catches up entry by entry, each heartbeat may start another series of requests, each with its own timer. */
+  /**
+   * While a follower catches up entry by entry, each heartbeat may start another series of requests, each with its own
+   * timer.
+   */
   #getBurstMax(): number {
     return SENDS_MAX.burst + Atomics.load(this.#cells, CELL.entryCount) ** 2;
   }
@@ -150,7 +157,10 @@ export class NodeThread {
     return result.kind === 'error' ? this.#fail(result.error) : result;
   }
 
-  /** Persists, then reports, then sends. Wherever a crash falls, no peer sees a step that the supervisor will not hear of. */
+  /**
+   * Persists, then reports, then sends. Wherever a crash falls, no peer sees a step that the supervisor will not hear
+   * of.
+   */
   #handle(event: NodeEvent, cause?: StepReport['cause']): void {
     Atomics.wait(this.#cells, CELL.isFrozen, 1);
     Atomics.wait(this.#cells, CELL.checkedStep, this.#step - UNCHECKED_STEPS_MAX);
@@ -159,7 +169,8 @@ export class NodeThread {
     const saved = effects.findLast((effect) => effect.kind === 'persist');
     if (saved !== undefined) {
       // If a crash falls before the report, the next start reveals this step, and so it must wait for the same cause.
-      // The end of a thread cannot split one system call. What a longer state has left after the second line is ignored.
+      // The end of a thread cannot split one system call. What a longer state has left after the second line is
+      // ignored.
       this.#stateFile.write(encodeUtf8(`${JSON.stringify({ cause })}\n${saved.json}\n`), 0);
     }
     for (const effect of effects) {
@@ -171,7 +182,8 @@ export class NodeThread {
       else this.#timers.set(name, setTimeout(fire, Math.min(effect.delayMs, TIMER_DELAY_MS_MAX)));
     }
     if (this.#timers.size > this.#getBurstMax()) this.#fail(TIMERS_ERROR);
-    // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see match-index.ts).
+    // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see
+    // match-index.ts).
     const { log, matchIndex: _, ...fields } = newState;
     const keptCount = countCommonEntries(this.#state?.log ?? [], log);
     const shownEffects = effects.filter((effect) => effect.kind === 'apply' || effect.kind === 'print');
@@ -194,7 +206,10 @@ export class NodeThread {
     setTimeout((frame) => channel.port.postMessage(frame), delayMs, { json, step: this.#step });
   }
 
-  /** Takes one input per turn of the event loop. A port delivers all its messages in one turn, which would delay heartbeats. */
+  /**
+   * Takes one input per turn of the event loop. A port delivers all its messages in one turn, which would delay
+   * heartbeats.
+   */
   #enqueue(from: number, sizeKib: number, take: () => void): void {
     const takeNext = (): void => {
       this.#inbox.shift()?.();

@@ -1,6 +1,7 @@
 /**
- * Levels on the extensions of Raft that the real store uses. The extensions improve availability, and safety does not depend on
- * them. The first level shows a problem, and the second has the extensions that solve it. See level.ts for the format.
+ * Levels on the extensions of Raft that the real store uses. The extensions improve availability, and safety does not
+ * depend on them. The first level shows a problem, and the second has the extensions that solve it. See level.ts for
+ * the format.
  */
 
 const N5_IS_ISOLATED = `run until leader n1

@@ -1,6 +1,8 @@
 /** Levels in which messages are duplicated or delayed, and Figure 8 of the paper. See level.ts for the format. */
 
-/** Returns the near miss of Figure 8 in which a follower knows that `x=7` is committed, and so refuses to overwrite it. */
+/**
+ * Returns the near miss of Figure 8 in which a follower knows that `x=7` is committed, and so refuses to overwrite it.
+ */
 function describeInformedFollower(name: string): string {
   return `# near-miss: follower ${name}; ${name} committed 2; ${name} has entry 2 of term 2; n5 has entry 2 of term 3; not two leaders => A follower has learned that \`x=7\` is committed. Unlike the servers of the paper, ours halt rather than overwrite such an entry. Go back, and crash the leader as soon as its own commitIndex is 2.`;
 }

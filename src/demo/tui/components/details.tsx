@@ -15,7 +15,10 @@ type Status = Required<NodeStatus>;
 /** A heading, or a name with its value. */
 type Row = string | readonly [name: string, value: string | number];
 
-/** Shows the details of a node. For a node that is not up, it shows only the persistent state that the node last reported. */
+/**
+ * Shows the details of a node. For a node that is not up, it shows only the persistent state that the node last
+ * reported.
+ */
 export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProps): ReactNode {
   if (inspectedNode === undefined) return undefined;
   const { id, state, reason, threadId, client, status } = inspectedNode;

@@ -5,7 +5,10 @@ import { alignLeft, alignRight, wrap } from '../text.ts';
 import { countEventsToBottom } from '../timeline.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
-/** The panel of events shows a routine event only while it is the newest event. The page shows all. A long event takes two lines. */
+/**
+ * The panel of events shows a routine event only while it is the newest event. The page shows all. A long event takes
+ * two lines.
+ */
 export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const rowCount = size.height - 2;
   const { events, uiState } = dashboard;

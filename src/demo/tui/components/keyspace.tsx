@@ -1,4 +1,7 @@
-/** The keys with their newest values. Each replica has a column: `=` if it agrees, `?` if that is unknown, otherwise its own value or `≠`. */
+/**
+ * The keys with their newest values. Each replica has a column: `=` if it agrees, `?` if that is unknown, otherwise its
+ * own value or `≠`.
+ */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';

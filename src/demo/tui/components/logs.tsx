@@ -1,4 +1,6 @@
-/** The cells of the logs. Each cell shows the term of an entry: filled if it is committed, and in parentheses if not. */
+/**
+ * The cells of the logs. Each cell shows the term of an entry: filled if it is committed, and in parentheses if not.
+ */
 import { Fragment, type ReactNode } from 'react';
 import { chooseColumns, type LogColumn } from '../log-window.ts';
 import { findTerm } from '../queries.ts';
@@ -29,8 +31,9 @@ export function formatIndexes({ columns, cellWidth, padding }: LogLayout): strin
 }
 
 /**
- * Draws the log of one node. Ink 6.8 caches every text that it has measured, and never evicts any. To keep that cache small, a
- * log row contains no constantly changing numbers such as indexes, so the same few texts are measured again and again.
+ * Draws the log of one node. Ink 6.8 caches every text that it has measured, and never evicts any. To keep that cache
+ * small, a log row contains no constantly changing numbers such as indexes, so the same few texts are measured again
+ * and again.
  */
 export function LogRow({ node, logs: logLayout }: { readonly node: NodeSummary; readonly logs: LogLayout }): ReactNode {
   const { columns, cellWidth, padding } = logLayout;

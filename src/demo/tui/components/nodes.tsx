@@ -60,7 +60,9 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
   );
 }
 
-/** Formats the time until a node starts an election. All bars have the same scale, so the shortest one runs out first. */
+/**
+ * Formats the time until a node starts an election. All bars have the same scale, so the shortest one runs out first.
+ */
 function formatTimer({ electionTimer }: NodeSummary, width: number): string {
   if (electionTimer === undefined) return ' '.repeat(width);
   const { remainingMs, longestMs } = electionTimer;

@@ -1,6 +1,6 @@
 /**
- * Colours, and the small components that all panels share. Every meaning is shown by a symbol or a word, and colour only repeats
- * it, so nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
+ * Colours, and the small components that all panels share. Every meaning is shown by a symbol or a word, and colour
+ * only repeats it, so nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
  */
 import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import { Children, type ReactNode } from 'react';
@@ -55,8 +55,8 @@ export function Muted({ children }: TextProps): ReactNode {
 }
 
 /**
- * Returns the style of a Raft term. The term's colour is the background colour if `isFilled` is true, and otherwise the text
- * colour.
+ * Returns the style of a Raft term. The term's colour is the background colour if `isFilled` is true, and otherwise the
+ * text colour.
  */
 export function getTermStyle(term: number, isFilled: boolean): TextProps {
   const color = `ansi256(${(isFilled ? TERM_BACKGROUND_COLORS : TERM_TEXT_COLORS).at((term - 1) % TERM_BACKGROUND_COLORS.length)})`;

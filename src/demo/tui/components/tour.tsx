@@ -8,9 +8,9 @@ import { type FixedSizeProps, Lines, Panel, type FixedWidthProps } from './theme
 const PAGE_CELLS_MAX = 375;
 
 /**
- * Returns the height of the panel with its border, or 0 while the panel is hidden. The panel reserves room for the longest page,
- * so that the other panels keep their size when a page is turned. It exceeds `spareRows` only if the current page does not fit
- * otherwise.
+ * Returns the height of the panel with its border, or 0 while the panel is hidden. The panel reserves room for the
+ * longest page, so that the other panels keep their size when a page is turned. It exceeds `spareRows` only if the
+ * current page does not fit otherwise.
  */
 export function countTourRows({ dashboard: { tour, uiState }, width }: FixedWidthProps, spareRows: number): number {
   if (tour === undefined || uiState.page !== undefined) return 0;
@@ -29,7 +29,8 @@ export function TourPanel({ dashboard: { tour }, ...size }: FixedSizeProps): Rea
 }
 
 /**
- * Wraps the text of a page to the width of the panel. If the page has a command, it first appends a hint on which keys to press.
+ * Wraps the text of a page to the width of the panel. If the page has a command, it first appends a hint on which keys
+ * to press.
  */
 export function wrapPage({ text, command, hotkeys }: TourPage, width: number): readonly string[] {
   const keyHint = command === undefined ? '' : ` Press ${hotkeys ?? `: and enter "${command}"`}.`;

@@ -7,7 +7,8 @@
  * PUT /class?token=TOKEN&view=URL&reveal=…    takes the lessons that the teacher reveals, returns a `ClassSummary`
  * ```
  *
- * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects those.
+ * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects
+ * those.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { createSocket } from 'node:dgram';
@@ -27,20 +28,25 @@ import { Classroom, findLargestGroup, isLoopbackUrl, parseReport } from '../../l
 
 /** If the default port is blocked, the server takes the next free one. In the end, the system chooses. */
 const DEFAULT_PORTS = [...Array.from({ length: 10 }, (_, i) => 9080 + i), 0];
-/** A connection is closed after `idleMs` without traffic, or if its request headers are not complete after `headersMs`. */
+/**
+ * A connection is closed after `idleMs` without traffic, or if its request headers are not complete after `headersMs`.
+ */
 const LIMITS: Readonly<Record<'connectionsMax' | 'idleMs' | 'headersMs', number>> = {
   connectionsMax: 1000,
   idleMs: 20_000,
   headersMs: 10_000,
 };
-/** Node.js queues only 511 new connections by default, and the kernel drops those of students while a flood fills the queue. */
+/**
+ * Node.js queues only 511 new connections by default, and the kernel drops those of students while a flood fills the
+ * queue.
+ */
 const BACKLOG = 4096;
 /** A QR code holds less than 3,000 bytes. */
 const JOIN_URL_BYTES_MAX = 1000;
 
 /**
- * These headers are sent with every response, so that no other site can read or embed the page. The page's own content security
- * policy forbids it to load anything.
+ * These headers are sent with every response, so that no other site can read or embed the page. The page's own content
+ * security policy forbids it to load anything.
  */
 const HEADERS: Readonly<Record<string, string>> = {
   'Cross-Origin-Resource-Policy': 'same-origin',
@@ -52,9 +58,14 @@ const HEADERS: Readonly<Record<string, string>> = {
 interface PageServerOptions {
   /** The host name or address to listen on. */
   readonly host: string;
-  /** With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089, or else any. */
+  /**
+   * With 0 the server takes any free port. With undefined it takes the first free port from 9080 to 9089, or else any.
+   */
   readonly port: number | undefined;
-  /** The host name or the whole URL at which students reach the server. The server accepts its host in the `Host` header. */
+  /**
+   * The host name or the whole URL at which students reach the server. The server accepts its host in the `Host`
+   * header.
+   */
   readonly name?: string | undefined;
   /** The URL fragment of the level that the page opens if its address has no fragment. */
   readonly fragment?: string | undefined;
@@ -81,8 +92,8 @@ export class PageServer {
     const machineName = hostname().toLowerCase();
     const publicName = new URL(this.studentUrl).hostname;
     this.#hostNames = new Set(['localhost', machineName, `${machineName}.local`, host.toLowerCase(), publicName]);
-    // The page sends progress reports only if it has this attribute. A copy that is opened from disk or from another web server
-    // therefore makes no requests.
+    // The page sends progress reports only if it has this attribute. A copy that is opened from disk or from another
+    // web server therefore makes no requests.
     const page = html.replace('<html', '<html data-classroom');
     this.#gzippedPage = gzipSync(page.replace('<div id="root"', `$& data-address="${fragment}"`));
     this.#server = server;
@@ -172,8 +183,8 @@ export class PageServer {
   }
 
   /**
-   * Prefers the address of the teacher's view, which includes the scheme, port and path of a proxy. The server's address is better
-   * if that view was opened on loopback, or at another host than that of `--name`.
+   * Prefers the address of the teacher's view, which includes the scheme, port and path of a proxy. The server's
+   * address is better if that view was opened on loopback, or at another host than that of `--name`.
    */
   #chooseJoinUrl(viewUrl: string): string {
     if (!URL.canParse(viewUrl) || Buffer.byteLength(viewUrl) > JOIN_URL_BYTES_MAX) return this.studentUrl;
@@ -183,8 +194,8 @@ export class PageServer {
 }
 
 /**
- * Makes room for each connection beyond the limit by closing an old one of the address that has the most. A limit per address
- * would not do, because a whole class may share its address with a hostile machine, behind a NAT or a proxy.
+ * Makes room for each connection beyond the limit by closing an old one of the address that has the most. A limit per
+ * address would not do, because a whole class may share its address with a hostile machine, behind a NAT or a proxy.
  */
 function limitConnections(server: Server, connectionsMax: number): void {
   const sockets = new Set<Socket>();
@@ -199,9 +210,9 @@ function limitConnections(server: Server, connectionsMax: number): void {
 }
 
 /**
- * Whether the `Host` header of a request names this server. This check prevents DNS rebinding attacks, in which the header
- * contains the attacker's domain. IP addresses and the machine's own `names` (in lower case) are safe, since no attacker controls
- * them.
+ * Whether the `Host` header of a request names this server. This check prevents DNS rebinding attacks, in which the
+ * header contains the attacker's domain. IP addresses and the machine's own `names` (in lower case) are safe, since no
+ * attacker controls them.
  */
 function isOwnHost(host: string | undefined, names: ReadonlySet<string>): boolean {
   const url = `http://${host ?? ''}`;
@@ -219,7 +230,10 @@ function reject(response: ServerResponse, status: number, reason: string): void 
   response.writeHead(status, { ...HEADERS, ...extraHeaders }).end(`${reason}\n`);
 }
 
-/** Returns the URL that `--name` stands for. A server on loopback is reached through a proxy, which has a port of its own. */
+/**
+ * Returns the URL that `--name` stands for. A server on loopback is reached through a proxy, which has a port of its
+ * own.
+ */
 function resolveName(name: string, ownUrl: string): string {
   if (name.includes('://')) return new URL(name).href;
   const url = new URL(`http://${name.includes(':') ? `[${name}]` : name}/`);
@@ -234,7 +248,10 @@ function listUrls(server: Server, hosts: readonly string[]): readonly [string, .
   return [toUrl(hosts[0] ?? '127.0.0.1'), ...hosts.slice(1).map(toUrl)];
 }
 
-/** Lists the addresses of a server that listens on `host`. That of the default route is first, since another may be a VPN's. */
+/**
+ * Lists the addresses of a server that listens on `host`. That of the default route is first, since another may be a
+ * VPN's.
+ */
 async function listHosts(host: string): Promise<readonly string[]> {
   if (host !== '0.0.0.0' && host !== '::') return [host];
   // Connecting a UDP socket selects a route, and sends nothing. The address is reserved for documentation.

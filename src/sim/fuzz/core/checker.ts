@@ -1,8 +1,8 @@
 /**
- * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the Raft paper, and the invariants that
- * those properties depend on. The checker observes all messages, writes and turns, across crashes. (In a turn, a core handles a
- * batch of inputs and produces one output.) The checker shares no code with the Raft implementation. To stay fast, it examines
- * only what has changed.
+ * Checks the invariants of Raft cores after each event: the properties in Figure 3 of the Raft paper, and the
+ * invariants that those properties depend on. The checker observes all messages, writes and turns, across crashes. (In
+ * a turn, a core handles a batch of inputs and produces one output.) The checker shares no code with the Raft
+ * implementation. To stay fast, it examines only what has changed.
  */
 import { at, defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
@@ -19,7 +19,8 @@ import { fail } from '../violation.ts';
 const INDEX_LIMIT = 16_384;
 
 /**
- * Identifies the entries of a log up to `index` by their hash. `term` is the node's current term at the time of the observation.
+ * Identifies the entries of a log up to `index` by their hash. `term` is the node's current term at the time of the
+ * observation.
  */
 interface LogPrefix {
   readonly term: Term;
@@ -37,7 +38,8 @@ interface ObservedNode {
   readonly matchIndexes: Map<NodeId, { readonly match: LogIndex; readonly addedAtIndex: LogIndex }>;
   durableTerm: Term;
   /**
-   * The log prefix that the node last acknowledged. The node's disk must keep that prefix while the node follows the same leader.
+   * The log prefix that the node last acknowledged. The node's disk must keep that prefix while the node follows the
+   * same leader.
    */
   ackedLog: LogPrefix | undefined;
 }
@@ -56,11 +58,16 @@ export class CoreChecker {
   readonly #nodes: readonly Replica[];
   readonly #observedNodes: readonly ObservedNode[];
   readonly #elections: ElectionChecker = new ElectionChecker();
-  /** Maps each log position (index and term) that has occurred in any log to the hash of the log up to that position. */
+  /**
+   * Maps each log position (index and term) that has occurred in any log to the hash of the log up to that position.
+   */
   readonly #hashes: Map<number, number> = new Map();
   /** The committed log, by index. */
   readonly #committedEntries: CommittedEntry[] = [{ hash: 0, term: 0, proposalId: 0, commitTerm: 0 }];
-  /** The configuration of the leader that most recently committed entries. A majority of its voters has all committed entries. */
+  /**
+   * The configuration of the leader that most recently committed entries. A majority of its voters has all committed
+   * entries.
+   */
   #config: Config;
 
   constructor(nodes: readonly Replica[]) {
@@ -86,15 +93,16 @@ export class CoreChecker {
   }
 
   /**
-   * Records that a node has a new disk. The checker forgets the term and the acknowledgements that the old disk had to preserve.
+   * Records that a node has a new disk. The checker forgets the term and the acknowledgements that the old disk had to
+   * preserve.
    */
   recordWipe(node: Replica): void {
     Object.assign(this.#getObserved(node), { durableTerm: 0, ackedLog: undefined });
   }
 
   /**
-   * Returns the id of the proposal that is committed at `index`. Returns 0 if that entry is not a proposal, and undefined if
-   * `index` is not committed.
+   * Returns the id of the proposal that is committed at `index`. Returns 0 if that entry is not a proposal, and
+   * undefined if `index` is not committed.
    */
   getProposalId(index: LogIndex): number | undefined {
     return this.#committedEntries[index]?.proposalId;
@@ -111,8 +119,8 @@ export class CoreChecker {
   }
 
   /**
-   * Checks a message that a node has sent. The state on which the message depends must be durable, and a node may vote only once
-   * per term.
+   * Checks a message that a node has sent. The state on which the message depends must be durable, and a node may vote
+   * only once per term.
    */
   checkMessage(node: Replica, message: Message): void {
     if (message.kind === 'appendReply') {
@@ -125,9 +133,9 @@ export class CoreChecker {
   }
 
   /**
-   * Checks a node that has won an election. No other node may lead the term (Election Safety), and the winner's log must have all
-   * entries committed in earlier terms (Leader Completeness). Entries committed in later terms are not required, because delayed
-   * votes can elect a node after later terms have begun.
+   * Checks a node that has won an election. No other node may lead the term (Election Safety), and the winner's log
+   * must have all entries committed in earlier terms (Leader Completeness). Entries committed in later terms are not
+   * required, because delayed votes can elect a node after later terms have begun.
    */
   checkWinner(node: Replica, term: Term): void {
     const { hardState } = node.disk;
@@ -145,7 +153,10 @@ export class CoreChecker {
     }
   }
 
-  /** Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log Matching). */
+  /**
+   * Checks a write that a core has output. Logs with the same term at an index must be equal up to that index (Log
+   * Matching).
+   */
   checkWrite(node: Replica, write: Write): void {
     for (const { index, term, kind } of write.append?.entries ?? []) {
       const hash = defined(node.memoryLog.hashAt(index), 'hash of a new entry');
@@ -172,8 +183,8 @@ export class CoreChecker {
   }
 
   /**
-   * Checks a leader that has committed its log up to `index`. Newly committed entries must be on a majority of disks, and no node
-   * that lacks them may be able to win an election. Entries that were committed before must be unchanged.
+   * Checks a leader that has committed its log up to `index`. Newly committed entries must be on a majority of disks,
+   * and no node that lacks them may be able to win an election. Entries that were committed before must be unchanged.
    *
    * @param onNewProposal called for each newly committed proposal
    */
@@ -200,8 +211,8 @@ export class CoreChecker {
   }
 
   /**
-   * Applies an entry to a node's state machine. Checks that the entry is the next in order, and the same as on all other nodes
-   * (State Machine Safety).
+   * Applies an entry to a node's state machine. Checks that the entry is the next in order, and the same as on all
+   * other nodes (State Machine Safety).
    */
   applyEntry(node: Replica, entry: Entry): void {
     if (entry.index !== node.appliedIndex + 1) {
@@ -288,8 +299,8 @@ export class CoreChecker {
   }
 
   /**
-   * Checks a leader that changes the membership. Both the previous change and an entry of the leader's own term must already be
-   * committed (§6; Ongaro, raft-dev, July 2015).
+   * Checks a leader that changes the membership. Both the previous change and an entry of the leader's own term must
+   * already be committed (§6; Ongaro, raft-dev, July 2015).
    */
   #checkConfigChange(node: Replica, index: LogIndex): void {
     const { memoryLog, term } = node;
@@ -372,8 +383,8 @@ export class CoreChecker {
       const previousMatch =
         lastObserved === undefined || lastObserved.addedAtIndex !== addedAtIndex ? 0 : lastObserved.match;
       const { disk } = at(this.#nodes, id - 1);
-      // The match index may decrease if the follower's disk is damaged, because the follower then reports that it has lost
-      // entries.
+      // The match index may decrease if the follower's disk is damaged, because the follower then reports that it has
+      // lost entries.
       if (match < previousMatch && !disk.isDamaged) {
         fail('monotonic state', `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`);
       }
@@ -416,8 +427,8 @@ export class CoreChecker {
   }
 
   /**
-   * Checks that no node that lacks the last committed entry could win an election, given the logs that are now on the disks
-   * (§5.4.1, §5.4.2).
+   * Checks that no node that lacks the last committed entry could win an election, given the logs that are now on the
+   * disks (§5.4.1, §5.4.2).
    */
   #checkNoStaleNodeCanWin(): void {
     const { index, hash } = this.lastCommitted;

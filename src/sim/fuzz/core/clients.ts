@@ -1,6 +1,6 @@
 /**
- * The clients of a simulated run. They send requests at random intervals, without waiting for responses. Most requests go to the
- * leader, and some go to a deposed leader.
+ * The clients of a simulated run. They send requests at random intervals, without waiting for responses. Most requests
+ * go to the leader, and some go to a deposed leader.
  */
 import { Random } from '../../../lib/random.ts';
 import type { Event } from '../../../raft/messages.ts';
@@ -32,7 +32,8 @@ export class Clients implements OutputObserver {
   }
 
   /**
-   * Sometimes sends a request to a new leader right after its election. Always returns false, because true would crash the node.
+   * Sometimes sends a request to a new leader right after its election. Always returns false, because true would crash
+   * the node.
    */
   onEvent(node: Replica, event: Event): boolean {
     if (event.kind !== 'role' || event.to !== 'leader') return false;

@@ -1,7 +1,7 @@
 /**
- * A simulated cluster of Raft cores, with models of disks, links and time. A core is the Raft state machine of a node, without
- * any I/O. The cluster passes each input to its core, executes the core's output, and reports everything to the checker. The
- * clients, the faults and the recovery check in healing.ts control the cluster through its methods.
+ * A simulated cluster of Raft cores, with models of disks, links and time. A core is the Raft state machine of a node,
+ * without any I/O. The cluster passes each input to its core, executes the core's output, and reports everything to the
+ * checker. The clients, the faults and the recovery check in healing.ts control the cluster through its methods.
  */
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -50,7 +50,8 @@ export class CoreCluster {
   readonly #random: Random;
 
   /**
-   * @param implementation the safety rules of Raft and of the storage layer. In a mutation test, one of them is disabled.
+   * @param implementation the safety rules of Raft and of the storage layer. In a mutation test, one of them is
+   *   disabled.
    * @param hooks set if a script controls the run, in which case the script delivers all messages
    */
   constructor(
@@ -150,8 +151,8 @@ export class CoreCluster {
     node.stateHash = hash;
     node.appliedConfig = config;
     this.#stability.recordStart(node, nowMs);
-    // A mutant (a deliberately buggy core) may start with an applied index beyond its snapshot. The state machine must then apply
-    // the entries up to that index.
+    // A mutant (a deliberately buggy core) may start with an applied index beyond its snapshot. The state machine must
+    // then apply the entries up to that index.
     const { applied } = node.raft.status;
     const replayedEntries = disk.log.entries.filter((entry) => entry.index <= applied);
     for (const entry of replayedEntries) this.checker.applyEntry(node, entry);
@@ -181,8 +182,8 @@ export class CoreCluster {
   }
 
   /**
-   * Replaces the disk of a node with an empty one, and restarts the node, which then waits to be added to the cluster. If the
-   * node's removal is not yet committed, this method does nothing and returns false.
+   * Replaces the disk of a node with an empty one, and restarts the node, which then waits to be added to the cluster.
+   * If the node's removal is not yet committed, this method does nothing and returns false.
    */
   wipe(node: Replica): boolean {
     const { leader, checker } = this;
@@ -196,9 +197,9 @@ export class CoreCluster {
     node.disk.realLog = this.#createLog(node);
     checker.recordWipe(node);
     this.network.clearRecent();
-    // Drop the queued messages that the node sent before it was wiped, so that they are not attributed to the new member with the
-    // same id. A real node is safe from this confusion for two reasons. It handles queued messages before the request that adds
-    // the member, and it accepts no message from the new member before their handshake.
+    // Drop the queued messages that the node sent before it was wiped, so that they are not attributed to the new
+    // member with the same id. A real node is safe from this confusion for two reasons. It handles queued messages
+    // before the request that adds the member, and it accepts no message from the new member before their handshake.
     for (const other of this.nodes) {
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
     }
@@ -212,8 +213,8 @@ export class CoreCluster {
   }
 
   /**
-   * Ends a pause. With `runsTimersFirst`, the node handles its expired timer before its queued inputs, as a naive event loop
-   * would.
+   * Ends a pause. With `runsTimersFirst`, the node handles its expired timer before its queued inputs, as a naive event
+   * loop would.
    */
   resume(node: Replica, runsTimersFirst: boolean): void {
     if (node.raft === undefined || !node.isPaused) return;
@@ -257,8 +258,8 @@ export class CoreCluster {
   }
 
   /**
-   * Takes a snapshot of the applied state and compacts the log. The last `trailingEntries` entries that the snapshot covers stay
-   * in the log.
+   * Takes a snapshot of the applied state and compacts the log. The last `trailingEntries` entries that the snapshot
+   * covers stay in the log.
    */
   compact(node: Replica, trailingEntries: number): void {
     if (!node.isPaused) this.compactAt(node, node.appliedIndex, trailingEntries);
@@ -287,7 +288,9 @@ export class CoreCluster {
     this.#finishTurn(node, false);
   }
 
-  /** Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later. */
+  /**
+   * Changes the rate of a node's clock. A pending timer keeps its deadline on that clock, so it fires earlier or later.
+   */
   setClockRate(node: Replica, rate: number): void {
     node.clock.setRate(rate, this.time.nowMs);
     if (node.raft !== undefined) this.#scheduleTimer(node);

@@ -1,6 +1,6 @@
 /**
- * The model of a replica's disk: its durable state and its pending writes. A random prefix of the pending writes survives a power
- * cut. A power cut never tears a write or loses durable data.
+ * The model of a replica's disk: its durable state and its pending writes. A random prefix of the pending writes
+ * survives a power cut. A power cut never tears a write or loses durable data.
  */
 import { assert, defined } from '../../../lib/assert.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
@@ -22,32 +22,33 @@ export class ModelDisk {
   snapshot: ModelSnapshot;
   log: ModelLog;
   /**
-   * The production log store on a simulated file system, in runs that use it. If it is set, it decides what survives a power cut.
+   * The production log store on a simulated file system, in runs that use it. If it is set, it decides what survives a
+   * power cut.
    */
   realLog: RealLog | undefined;
   /** The sequence number of the newest write. */
   submittedSeq = 0;
   /**
-   * The entries that the disk has lost, as reported to the core at its next start. It stays undefined if the node does not notice
-   * the loss.
+   * The entries that the disk has lost, as reported to the core at its next start. It stays undefined if the node does
+   * not notice the loss.
    */
   lostLog: LostLog | undefined;
   /**
-   * The entries that the disk has actually lost, whether or not the node detects the loss. `last` and `hash` are the last index
-   * and the hash of the log before the loss.
+   * The entries that the disk has actually lost, whether or not the node detects the loss. `last` and `hash` are the
+   * last index and the hash of the log before the loss.
    */
   actualLoss: (LostLog & { readonly last: LogIndex; readonly hash: number }) | undefined;
   #pendingWrites: PendingWrite[] = [];
   /**
-   * The first index that was uncommitted when this disk replaced a wiped one, or 0 for the node's first disk. A configuration
-   * entry before this index that adds the node refers to the node with its previous disk.
+   * The first index that was uncommitted when this disk replaced a wiped one, or 0 for the node's first disk. A
+   * configuration entry before this index that adds the node refers to the node with its previous disk.
    */
   readonly createdAtIndex: LogIndex;
 
   /**
    * @param config the initial configuration of the cluster
-   * @param lastCommitted the index and hash of the last committed entry, if this disk replaces a lost one. The node lacks the
-   * committed entries until it rejoins the cluster.
+   * @param lastCommitted the index and hash of the last committed entry, if this disk replaces a lost one. The node
+   *   lacks the committed entries until it rejoins the cluster.
    */
   constructor(config: Config, lastCommitted?: { readonly index: LogIndex; readonly hash: number }) {
     this.snapshot = { position: { index: 0, term: 0 }, hash: 0, config };

@@ -25,7 +25,10 @@ export class FaultContext {
     return this.cluster.plan.raft.electionMs;
   }
 
-  /** Returns a random duration in milliseconds of up to `timeoutsMax` election timeouts. Short durations are more likely. */
+  /**
+   * Returns a random duration in milliseconds of up to `timeoutsMax` election timeouts. Short durations are more
+   * likely.
+   */
   pickDurationMs(timeoutsMax: number): number {
     const r = this.random.fraction();
     return this.electionMs * timeoutsMax * r * r;
@@ -60,7 +63,9 @@ export class FaultContext {
     return Math.round(durationMs);
   }
 
-  /** Picks one of these sets at random: all links, the links of one node (incoming, outgoing or both), or a single link. */
+  /**
+   * Picks one of these sets at random: all links, the links of one node (incoming, outgoing or both), or a single link.
+   */
   pickLinks(): { readonly links: readonly CoreLink[]; readonly linksText: string } {
     const allLinks = this.cluster.network.links;
     const { id } = this.pickVictim();

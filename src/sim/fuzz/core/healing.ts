@@ -1,6 +1,7 @@
 /**
- * The second phase of a run, in which all faults end. At first a minority may stay down, and later all nodes run. Within a time
- * limit, the cluster must elect a leader, serve some requests, and converge on one log, with no request left pending.
+ * The second phase of a run, in which all faults end. At first a minority may stay down, and later all nodes run.
+ * Within a time limit, the cluster must elect a leader, serve some requests, and converge on one log, with no request
+ * left pending.
  */
 import { Random } from '../../../lib/random.ts';
 import { listMembers } from '../../../raft/membership.ts';
@@ -16,7 +17,10 @@ const REQUEST_COUNT = 20;
 const LINK_LATENCY_MS_MIN = 0.2;
 const LINK_JITTER_MS = 1;
 const HEALTHY_SYNC_SPEED = { latencyMsMin: 0.2, jitterMs: 0.8 };
-/** The time limit for replicating one entry without batching. It covers the append message, the disk sync and the response. */
+/**
+ * The time limit for replicating one entry without batching. It covers the append message, the disk sync and the
+ * response.
+ */
 const REPLICATION_MS_PER_ENTRY = 5;
 
 /**
@@ -57,7 +61,8 @@ function endFaults(cluster: CoreCluster, random: Random): void {
 function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
   const configs = nodes.flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config]);
-  // A learner that is down may still be promoted to voter, because of an acknowledgement that it sent just before it crashed.
+  // A learner that is down may still be promoted to voter, because of an acknowledgement that it sent just before it
+  // crashed.
   const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(({ voters }) => voters.length > 0);
   const downNodes = new Set<Replica>();
   for (let tries = nodes.length; tries > 0; tries--) {
@@ -72,8 +77,8 @@ function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] 
 }
 
 /**
- * Returns the time limit for an election. It includes extra time, because a node with a slow disk or a `timeoutOffset` delays its
- * campaign to let other nodes campaign first.
+ * Returns the time limit for an election. It includes extra time, because a node with a slow disk or a `timeoutOffset`
+ * delays its campaign to let other nodes campaign first.
  */
 function computeElectionLimitMs({ plan }: CoreCluster): number {
   const { raft, timeoutOffsets } = plan;

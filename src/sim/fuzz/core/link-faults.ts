@@ -1,4 +1,6 @@
-/** Network faults: links that are cut or that lose, duplicate, delay or hold back messages, and replays of old messages. */
+/**
+ * Network faults: links that are cut or that lose, duplicate, delay or hold back messages, and replays of old messages.
+ */
 import type { Role } from '../../../raft/messages.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import { type InjectFault, type FaultContext } from './fault-context.ts';
@@ -140,7 +142,10 @@ export const LINK_FAULTS: Readonly<Record<TransientFault | LastingFault, InjectF
   },
 };
 
-/** Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported, too. */
+/**
+ * Keeps telling some nodes that those that are down refuse connections. With `falseChance`, a running node is reported,
+ * too.
+ */
 function reportRefusals(fault: FaultContext, falseChance: number): string {
   const { cluster, random } = fault;
   for (const { id: peer } of cluster.nodes.filter(({ raft }) => raft === undefined || random.chance(falseChance))) {

@@ -1,6 +1,6 @@
 /**
- * The network between replicas. Each link has its own faults, which are reference-counted so that they can overlap. The most
- * recent messages of each kind are kept, so that faults can replay them.
+ * The network between replicas. Each link has its own faults, which are reference-counted so that they can overlap. The
+ * most recent messages of each kind are kept, so that faults can replay them.
  */
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -18,7 +18,8 @@ const MESSAGE_GAP_MS = 0.001;
 export type MessageKind = Message['kind'];
 
 /**
- * One directed link. A fault adds an amount to one of the link's fields when it begins, and subtracts that amount when it ends.
+ * One directed link. A fault adds an amount to one of the link's fields when it begins, and subtracts that amount when
+ * it ends.
  */
 export class CoreLink {
   readonly from: NodeId;
@@ -52,7 +53,9 @@ export class CoreLink {
     return this.latencyMsMin + this.jitterMs * r * r * r;
   }
 
-  /** Cuts the link if `delta` is 1, and undoes one cut if it is -1. `hold` and `dropKind` use `delta` in the same way. */
+  /**
+   * Cuts the link if `delta` is 1, and undoes one cut if it is -1. `hold` and `dropKind` use `delta` in the same way.
+   */
   cut(delta: 1 | -1): void {
     this.cutCount += delta;
   }
@@ -94,8 +97,8 @@ export class CoreNetwork {
   /** The links, indexed by sender and receiver. */
   readonly #linkMatrix: readonly CoreLink[];
   /**
-   * The probability that the conflict hint of an append rejection is lowered. The hint is the position from which the leader
-   * retries, so a lower hint is safe but makes the leader resend more entries.
+   * The probability that the conflict hint of an append rejection is lowered. The hint is the position from which the
+   * leader retries, so a lower hint is safe but makes the leader resend more entries.
    */
   lowerHintChance = 0;
   readonly #nodes: readonly Replica[];
@@ -131,8 +134,8 @@ export class CoreNetwork {
   }
 
   /**
-   * Delivers a message after a delay, even if the receiver has restarted. The message is dropped if the sender or the receiver
-   * has been replaced by a node with a new disk.
+   * Delivers a message after a delay, even if the receiver has restarted. The message is dropped if the sender or the
+   * receiver has been replaced by a node with a new disk.
    *
    * @param connectionId the connection on which the message was sent
    */
@@ -186,8 +189,8 @@ export class CoreNetwork {
   }
 
   /**
-   * Sometimes lowers the conflict hint of an append rejection. If the follower has lost entries, its hint tells the leader how
-   * much of its log is left, so that hint must stay exact.
+   * Sometimes lowers the conflict hint of an append rejection. If the follower has lost entries, its hint tells the
+   * leader how much of its log is left, so that hint must stay exact.
    */
   #withLowerHint(message: Message, { random }: CoreLink): Message {
     if (message.kind !== 'appendReject' || message.hasLostEntries === true) return message;

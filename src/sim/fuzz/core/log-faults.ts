@@ -1,6 +1,6 @@
 /**
- * Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn (event loop iteration) as
- * a snapshot.
+ * Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn (event loop
+ * iteration) as a snapshot.
  */
 import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
@@ -23,8 +23,8 @@ export const LOG_FAULTS: Readonly<Record<'full disk' | 'early snapshot', InjectF
     return `fill the disks of ${formatNodes(nodes)} for ${Math.round(durationMs)} ms`;
   },
   /**
-   * In one turn, a node receives new entries that overwrite entries on its disk, and a snapshot that ends at one of the new
-   * entries. This happens if a leader commits and compacts the new entries just after sending them.
+   * In one turn, a node receives new entries that overwrite entries on its disk, and a snapshot that ends at one of the
+   * new entries. This happens if a leader commits and compacts the new entries just after sending them.
    */
   'early snapshot': (fault) => {
     const { cluster } = fault;
@@ -55,9 +55,10 @@ function isReplacingEntries({ entries }: Append, { disk }: Replica): boolean {
 }
 
 /**
- * Returns two inputs for the receiver of `message`, an append and a snapshot. The append is `message`, extended to include all
- * committed entries. Its commit index is lowered so that the receiver does not commit them. The snapshot ends at one of the
- * appended entries other than the last. Returns an empty list if too few entries are committed for such a snapshot.
+ * Returns two inputs for the receiver of `message`, an append and a snapshot. The append is `message`, extended to
+ * include all committed entries. Its commit index is lowered so that the receiver does not commit them. The snapshot
+ * ends at one of the appended entries other than the last. Returns an empty list if too few entries are committed for
+ * such a snapshot.
  */
 function buildAppendAndSnapshot({ random, cluster }: FaultContext, leader: Replica, message: Append): readonly Input[] {
   const { prev, from, term } = message;

@@ -1,6 +1,6 @@
 /**
- * A log with a rolling hash at each index, so that two logs can be compared in constant time. It is used by the disk models, and
- * for the checker's copies of the cores' logs. The base of a log is its last compacted index.
+ * A log with a rolling hash at each index, so that two logs can be compared in constant time. It is used by the disk
+ * models, and for the checker's copies of the cores' logs. The base of a log is its last compacted index.
  */
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { crc32 } from '../../../lib/crc32.ts';
@@ -9,7 +9,10 @@ import { LogHashes, extendHash } from '../log-hashes.ts';
 import { type Config, decodeConfig } from '../../../raft/membership.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 
-/** A model of a snapshot. Instead of the state of a state machine, it holds the hash of the log up to the snapshot's position. */
+/**
+ * A model of a snapshot. Instead of the state of a state machine, it holds the hash of the log up to the snapshot's
+ * position.
+ */
 export interface ModelSnapshot {
   readonly position: LogPosition;
   readonly hash: number;

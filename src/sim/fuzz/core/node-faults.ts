@@ -174,7 +174,10 @@ export const NODE_FAULTS: Readonly<
   },
 };
 
-/** Crashes a node and restarts it later. A random number of its pending writes survive. Returns the downtime in milliseconds. */
+/**
+ * Crashes a node and restarts it later. A random number of its pending writes survive. Returns the downtime in
+ * milliseconds.
+ */
 function crash(fault: FaultContext, node: Replica): number {
   const { random, cluster } = fault;
   cluster.crash(node, random.chance(0.6) ? 0 : random.int(0, node.disk.pendingCount));
@@ -192,8 +195,8 @@ function restartLater(fault: FaultContext, node: Replica): number {
 }
 
 /**
- * Crashes a node right after it outputs a randomly chosen kind of message or event, while its writes are still pending. The fault
- * may trigger several times.
+ * Crashes a node right after it outputs a randomly chosen kind of message or event, while its writes are still pending.
+ * The fault may trigger several times.
  */
 function crashOnTrigger(fault: FaultContext): string {
   const { random, cluster } = fault;
@@ -216,7 +219,8 @@ function crashOnTrigger(fault: FaultContext): string {
 }
 
 /**
- * Changes the membership while writes and leadership transfers are pending. Removed nodes may be added again with an empty disk.
+ * Changes the membership while writes and leadership transfers are pending. Removed nodes may be added again with an
+ * empty disk.
  */
 function churnMembers(fault: FaultContext): string | undefined {
   const { cluster, random } = fault;
@@ -240,8 +244,8 @@ function churnMembers(fault: FaultContext): string | undefined {
 }
 
 /**
- * Isolates a node that is catching up, as soon as it reaches its first, second or third configuration entry. This leaves the node
- * with an outdated configuration.
+ * Isolates a node that is catching up, as soon as it reaches its first, second or third configuration entry. This
+ * leaves the node with an outdated configuration.
  */
 function isolateAtOldConfig(fault: FaultContext, node: Replica): void {
   const { network, watchers } = fault.cluster;

@@ -1,4 +1,6 @@
-/** Interfaces for observers of a simulated cluster of Raft cores. A core is the `Raft` state machine, without any I/O. */
+/**
+ * Interfaces for observers of a simulated cluster of Raft cores. A core is the `Raft` state machine, without any I/O.
+ */
 import type { Entry, NodeId } from '../../../raft/entry.ts';
 import type { Event, Message, RequestOutcome, Write } from '../../../raft/messages.ts';
 import type { Replica } from './replica.ts';
@@ -12,8 +14,8 @@ export interface OutputObserver {
 }
 
 /**
- * The hooks by which a test script (see test/raft/scripts) observes and controls the cluster. The script delivers all messages,
- * in place of the simulated network.
+ * The hooks by which a test script (see test/raft/scripts) observes and controls the cluster. The script delivers all
+ * messages, in place of the simulated network.
  */
 export interface ScriptHooks {
   /** Called before the first start of a node, to prepare its disk and clock. */

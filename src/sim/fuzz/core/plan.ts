@@ -1,6 +1,7 @@
 /**
- * Generates the plan of a run from its seed: the cluster size, all settings, the kinds of faults (swarm testing, Groce et al.,
- * 2012) and the times of the faults. Only the details of each fault are generated later, from a separate random stream per fault.
+ * Generates the plan of a run from its seed: the cluster size, all settings, the kinds of faults (swarm testing, Groce
+ * et al., 2012) and the times of the faults. Only the details of each fault are generated later, from a separate random
+ * stream per fault.
  */
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
@@ -51,7 +52,8 @@ const TRANSIENT_FAULTS = [
 ] as const;
 
 /**
- * In some runs, the membership changes all the time (the `member churn` fault). Such runs also have a few faults from this list.
+ * In some runs, the membership changes all the time (the `member churn` fault). Such runs also have a few faults from
+ * this list.
  */
 const CHURN_FAULTS = [
   'crash',
@@ -65,12 +67,15 @@ const CHURN_FAULTS = [
   'pause',
 ] as const;
 /**
- * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few long
- * ones.
+ * The length of a run with constant membership changes, in election timeouts. Many short runs find more bugs than a few
+ * long ones.
  */
 const CHURN_RUN_ELECTION_TIMEOUTS = 40;
 
-/** The additional faults of runs that use the production log store (see `RealLog`). Repeated entries are picked more often. */
+/**
+ * The additional faults of runs that use the production log store (see `RealLog`). Repeated entries are picked more
+ * often.
+ */
 const REAL_LOG_FAULTS = ['crash', 'crash', 'crash all', 'full disk', 'full disk', 'early snapshot', 'compact'] as const;
 
 export type CoreFaultKind =
@@ -105,8 +110,8 @@ export interface CorePlan {
   /** The number of entries before a snapshot's position that stay in the log. */
   readonly trailingEntries: number;
   /**
-   * The longest time for which a node collects inputs before it handles them as one batch. If it is 0, each input is handled on
-   * its own.
+   * The longest time for which a node collects inputs before it handles them as one batch. If it is 0, each input is
+   * handled on its own.
    */
   readonly inputBatchDelayMsMax: number;
   /** Whether links preserve the order of messages. */
@@ -131,15 +136,18 @@ export interface CorePlan {
   readonly payloadBytesMax: number;
   /** The probability that a new leader receives a request right after its election. */
   readonly newLeaderRequestChance: number;
-  /** The probability that a request goes to any node that acts as leader, even a deposed one, instead of the newest leader. */
+  /**
+   * The probability that a request goes to any node that acts as leader, even a deposed one, instead of the newest
+   * leader.
+   */
   readonly staleLeaderChance: number;
   readonly faultPhaseMs: number;
   readonly faults: readonly PlannedFault<CoreFaultKind>[];
 }
 
 /**
- * The duration of the first phase of a run, in which faults are injected. In the second phase, all faults end and the cluster
- * must recover.
+ * The duration of the first phase of a run, in which faults are injected. In the second phase, all faults end and the
+ * cluster must recover.
  */
 const FAULT_PHASE_MS = 28_000;
 const FAULTS_MAX = 200;
@@ -168,18 +176,20 @@ export function generateLogPlan(seed: number): CorePlan {
 /** Generates the plan of a run. The seeds of all of its random streams begin with `seedPrefix`. */
 export function generateCorePlan(seed: number, seedPrefix = `core/${seed}`): CorePlan {
   const random = new Random(seedPrefix);
-  // The words "turnover" and "disturbances" below are part of seeds. Changing them would change the run of every known seed.
+  // The words "turnover" and "disturbances" below are part of seeds. Changing them would change the run of every known
+  // seed.
   const churnRandom = new Random(`${seedPrefix}/turnover`);
   const hasChurn = churnRandom.chance(0.15);
   const defaultVoterCount = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
-  // Runs with churn often start with a single member. In the initial configuration, that node is a majority by itself, which
-  // exposes bugs in nodes that act on an outdated configuration.
+  // Runs with churn often start with a single member. In the initial configuration, that node is a majority by itself,
+  // which exposes bugs in nodes that act on an outdated configuration.
   const voterCount = hasChurn && churnRandom.chance(0.6) ? 1 : defaultVoterCount;
   const defaultNodeCount = random.chance(0.6) ? voterCount : Math.min(8, voterCount + random.int(1, 3));
   const nodeCount = hasChurn ? Math.min(8, voterCount + 3) : defaultNodeCount;
   const hasOrderedLinks = random.chance(0.5);
   const settings = generateCoreSettings(random, nodeCount, hasOrderedLinks);
-  // With membership churn, each append carries one entry, so that a partition can stop a new member's catch-up at any entry.
+  // With membership churn, each append carries one entry, so that a partition can stop a new member's catch-up at any
+  // entry.
   const raft = hasChurn
     ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
@@ -230,8 +240,8 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
     electionMs,
     heartbeatMs: Math.min(electionMs / 2, Math.max(electionMsMin / 2, electionMs / heartbeatsPerTimeout)),
     appendBytesMax,
-    // If links reorder messages, a large in-flight window of small appends would be resent again and again, so the window stays
-    // small.
+    // If links reorder messages, a large in-flight window of small appends would be resent again and again, so the
+    // window stays small.
     inflightMessagesMax: hasSmallInflightWindow ? random.pick(isOrdered ? [1, 2, 4, 256] : [1, 2, 4, 8]) : 256,
     inflightBytesMax: hasSmallInflightWindow ? random.pick([1, 100, 1000, 8_388_608]) : 8_388_608,
     uncommittedBytesMax: random.chance(0.2) ? random.pick([1, 100, 500]) : 67_108_864,
@@ -248,7 +258,8 @@ function generateSyncSpeed(random: Random, electionMs: number): SyncSpeed {
 }
 
 /**
- * Chooses a random subset of the fault kinds, gives each kind a random weight, and then plans the kind and time of each fault.
+ * Chooses a random subset of the fault kinds, gives each kind a random weight, and then plans the kind and time of each
+ * fault.
  */
 function generateFaults(
   random: Random,

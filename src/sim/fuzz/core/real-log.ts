@@ -1,7 +1,7 @@
 /**
- * Runs the production log store (node/log-store.ts) of a replica on a simulated disk. The disk may be full, and its power may be
- * cut during any file system call. Checkpoints are simplified: a checkpoint is only a log position, and becomes durable
- * immediately.
+ * Runs the production log store (node/log-store.ts) of a replica on a simulated disk. The disk may be full, and its
+ * power may be cut during any file system call. Checkpoints are simplified: a checkpoint is only a log position, and
+ * becomes durable immediately.
  */
 import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
@@ -58,7 +58,9 @@ export class RealLog {
     this.#fs.capacityBytes = this.#fs.usedBytes + bytes;
   }
 
-  /** Makes the writes durable. Returns false if the disk is full, in which case the caller must retry all of the writes. */
+  /**
+   * Makes the writes durable. Returns false if the disk is full, in which case the caller must retry all of the writes.
+   */
   write(writes: readonly Write[]): boolean {
     try {
       this.#writeAndSync(writes);
@@ -69,7 +71,10 @@ export class RealLog {
     }
   }
 
-  /** Performs the writes, and makes their sync fail with an I/O error. The log must not be used again before the next restart. */
+  /**
+   * Performs the writes, and makes their sync fail with an I/O error. The log must not be used again before the next
+   * restart.
+   */
   failSync(writes: readonly Write[]): void {
     const kind = this.#options.random.pick(['error', 'dropPages'] as const);
     this.#fs.intercept = (call) => (call.kind === 'sync' ? { kind, errno: 'EIO' } : undefined);
@@ -106,7 +111,10 @@ export class RealLog {
     }
   }
 
-  /** Opens the log on a copy of the disk, and returns the state that a restart would recover. The running log is not affected. */
+  /**
+   * Opens the log on a copy of the disk, and returns the state that a restart would recover. The running log is not
+   * affected.
+   */
   recoverFromDiskCopy(): RecoveredLog {
     const { store, recovered } = this.#open(this.#fs.copy());
     store.close();
@@ -133,7 +141,10 @@ export class RealLog {
     return error instanceof StorageError && error.isResourceExhausted && !this.#store.hasFailed;
   }
 
-  /** Runs a function, and cuts the power in one of the next `callsMax` file system calls, if the function makes that many. */
+  /**
+   * Runs a function, and cuts the power in one of the next `callsMax` file system calls, if the function makes that
+   * many.
+   */
   #runUntilPowerCut(callsMax: number, run: () => void): void {
     const powerCutCall = this.#fs.callCount + this.#options.random.int(1, callsMax);
     this.#fs.intercept = ({ number }) => (number === powerCutCall ? { kind: 'powerCut' } : undefined);

@@ -1,7 +1,7 @@
 /**
- * Compares the production log store of a replica (`RealLog`) with the in-memory model of the replica's disk (`ModelDisk`). While
- * no write is in progress, the two must be equal. A power cut may preserve any part of the pending writes, so afterwards the
- * model is overwritten with the recovered log.
+ * Compares the production log store of a replica (`RealLog`) with the in-memory model of the replica's disk
+ * (`ModelDisk`). While no write is in progress, the two must be equal. A power cut may preserve any part of the pending
+ * writes, so afterwards the model is overwritten with the recovered log.
  */
 import { equalBytes } from '../../../lib/bytes.ts';
 import type { RecoveredLog } from '../../../node/log-store.ts';
@@ -44,8 +44,8 @@ export function compareLogs({ id, disk }: Replica, recovered: RecoveredState): v
  * Checks the log that was recovered after a power cut, and copies it into the model of the disk.
  *
  * @returns the last index up to which the log is unchanged
- * @throws InvariantViolation if durable data was lost although no pending write replaced it, or if the recovered entries match no
- * log that ever existed
+ * @throws InvariantViolation if durable data was lost although no pending write replaced it, or if the recovered
+ *   entries match no log that ever existed
  */
 export function syncModelAfterPowerCut({ id, disk }: Replica, realLog: RealLog, checker: CoreChecker): LogIndex {
   const { hardState, entries, lostLog } = realLog.recoveredState;

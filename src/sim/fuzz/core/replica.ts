@@ -1,6 +1,6 @@
 /**
- * A replica in a simulated run. It consists of a real Raft core (while the replica is up), a disk, a clock, and the state that
- * the simulation has derived from the core's output.
+ * A replica in a simulated run. It consists of a real Raft core (while the replica is up), a disk, a clock, and the
+ * state that the simulation has derived from the core's output.
  */
 import { defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
@@ -48,14 +48,18 @@ export class Replica {
   /** The configuration in effect at `appliedIndex`. */
   appliedConfig: Config;
   /**
-   * Snapshots and entries that are waiting to be applied. Each item waits until the disk write with the item's `seq` is durable.
+   * Snapshots and entries that are waiting to be applied. Each item waits until the disk write with the item's `seq` is
+   * durable.
    */
   pendingApplies: PendingApply[] = [];
   /** The sequence number of the last write that was reported to the core as durable. */
   persistedSeq = 0;
   readonly pendingRequestIds: Set<number> = new Set();
 
-  /** Whether the core's state may have changed although the core produced no output, as when a leader updates a match index. */
+  /**
+   * Whether the core's state may have changed although the core produced no output, as when a leader updates a match
+   * index.
+   */
   mayHaveChangedSilently = false;
   /** The inputs for the next turn. In a turn, the core handles a batch of inputs and produces its output. */
   inbox: Input[] = [];
@@ -88,8 +92,8 @@ export class Replica {
   /**
    * Updates `effectiveConfig` from a `config` event of the core.
    *
-   * @param snapshotIndex the last index of a snapshot that the same output installs. Configurations up to that index are
-   * obsolete.
+   * @param snapshotIndex the last index of a snapshot that the same output installs. Configurations up to that index
+   *   are obsolete.
    */
   handleConfigEvent({ phase, index, config }: ConfigEvent, snapshotIndex: LogIndex | undefined): void {
     if (phase !== 'committed' && (snapshotIndex === undefined || index > snapshotIndex)) this.effectiveConfig = config;
@@ -118,8 +122,8 @@ export class Replica {
 }
 
 /**
- * Returns whether `receiver` rejects the handshake of `peer`. It rejects a peer that was removed and re-added with an empty disk,
- * until one of the two has the log entry that re-adds the peer.
+ * Returns whether `receiver` rejects the handshake of `peer`. It rejects a peer that was removed and re-added with an
+ * empty disk, until one of the two has the log entry that re-adds the peer.
  */
 export function rejectsHandshake(receiver: Replica, peer: Replica): boolean {
   // `config.addedAtIndex` maps each member to the index of the log entry that added it.

@@ -102,7 +102,8 @@ export class RequestTracker {
   }
 
   /**
-   * Records that a proposal was committed. The leader that committed the proposal may differ from the leader that received it.
+   * Records that a proposal was committed. The leader that committed the proposal may differ from the leader that
+   * received it.
    */
   recordCommit(id: number, index: LogIndex): void {
     assert(id >= 1 && id <= this.#requests.length, 'An unknown proposal is committed');

@@ -1,6 +1,6 @@
 /**
- * Scenarios are sequences of events that are known to break incorrect implementations. A scenario is a list of steps, separated
- * by commas or line breaks:
+ * Scenarios are sequences of events that are known to break incorrect implementations. A scenario is a list of steps,
+ * separated by commas or line breaks:
  *
  * - `elect a`: node a campaigns until it wins.
  * - `wait 0.4`: about 0.4 election timeouts pass.
@@ -9,14 +9,15 @@
  * - `isolate a` cuts all links of a, and `only a b c` cuts all except those to b and c. `join a` restores them.
  * - `hold a`: messages to a are held back until `release a`.
  * - `dropTo a vote`, `dropFrom a vote`: messages of this kind to a, or from a, are lost until `stopDropping a`.
- * - `crash a`, `start a`, `pause a`, `resume a`, `compact a`: node a crashes, starts, pauses, resumes or compacts its log.
+ * - `crash a`, `start a`, `pause a`, `resume a`, `compact a`: node a crashes, starts, pauses, resumes or compacts its
+ *   log.
  * - `stallDisk a`: the syncs of a hang until `resumeDisk a`.
  * - `slowClock a`, `fastClock a`: the clock of a runs as slowly, or as fast, as the drift limit allows.
  * - `replay vote`: some old messages of this kind are delivered again.
  * - `heal`: undoes all link faults, pauses and disk stalls of this scenario.
  *
- * The voters, in a random order, are called a, b, c and so on, and z is the last one. `c+` repeats the step for c and for every
- * later voter. `leader` is the current leader.
+ * The voters, in a random order, are called a, b, c and so on, and z is the last one. `c+` repeats the step for c and
+ * for every later voter. `leader` is the current leader.
  */
 import { assert } from '../../../lib/assert.ts';
 import type { MessageKind } from './links.ts';
@@ -40,7 +41,9 @@ export interface ScenarioStep {
 
 interface Scenario {
   readonly name: string;
-  /** Whether the scenario tests lease reads. Such scenarios are played only in runs in which lease reads are enabled. */
+  /**
+   * Whether the scenario tests lease reads. Such scenarios are played only in runs in which lease reads are enabled.
+   */
   readonly requiresLeaseReads?: true;
   /** The steps as text, or a function that builds the text for a given number of voters. */
   readonly steps: string | ((voterCount: number) => string);
@@ -87,8 +90,8 @@ function parseNodes(token: string, voterCount: number): readonly NodeRef[] | und
 /** All scenarios. Times are in election timeouts. */
 export const SCENARIOS: readonly Scenario[] = [
   {
-    // Figure 8 of the paper: an entry from an earlier term reaches a majority, while another node has a conflicting entry from a
-    // later term.
+    // Figure 8 of the paper: an entry from an earlier term reaches a majority, while another node has a conflicting
+    // entry from a later term.
     name: 'figure 8',
     steps: `elect a, wait 0.4, isolate a, propose a 2, dropFrom z append, elect z, wait 1.7, propose z, wait 0.2, crash z
       join a, elect a, wait 1.7, crash a, start z, heal, elect z, wait 0.6, start a`,
@@ -105,8 +108,8 @@ export const SCENARIOS: readonly Scenario[] = [
     steps: `dropTo a heartbeat append, wait 3, propose leader, wait 1, heal, wait 0.3, elect a, wait 1`,
   },
   {
-    // The ABA problem: the same node is leader twice, with another leader in between, and messages from its first term arrive
-    // during its second.
+    // The ABA problem: the same node is leader twice, with another leader in between, and messages from its first term
+    // arrive during its second.
     name: 'aba append',
     steps: `elect a, wait 0.4, hold b, propose a 3, wait 0.2, isolate a, elect z, wait 0.8
       propose leader 2, wait 0.3, join a, wait 0.3, elect a, release b, wait 0.4
@@ -124,15 +127,15 @@ export const SCENARIOS: readonly Scenario[] = [
     steps: `propose leader, pause leader, wait 2.2, propose leader 2, wait 0.3, read a, read b, read c, heal, wait 0.3`,
   },
   {
-    // A leader is paused with responses in flight. It receives a read when it resumes, and handles the old responses before newer
-    // messages.
+    // A leader is paused with responses in flight. It receives a read when it resumes, and handles the old responses
+    // before newer messages.
     name: 'late responses',
     steps: `elect a, wait 0.4, hold a, wait 0.3, pause a, wait 1.6, elect z, wait 0.8, propose leader 2, wait 0.4
       read a, release a, wait 0.2, resume a, wait 0.2, heal`,
   },
   {
-    // The `timeoutNow` message of a leadership transfer is dropped, and is replayed long after the leader has aborted the
-    // transfer.
+    // The `timeoutNow` message of a leadership transfer is dropped, and is replayed long after the leader has aborted
+    // the transfer.
     name: 'late transfer',
     requiresLeaseReads: true,
     steps: `elect a, wait 0.5, dropTo z timeoutNow, transfer a z, wait 2.2, dropTo a vote, replay timeoutNow, wait 0.15
@@ -164,15 +167,16 @@ export const SCENARIOS: readonly Scenario[] = [
       propose leader, wait 0.3, pause leader, join a, wait 1, elect a, wait 0.6, heal`,
   },
   {
-    // The heartbeat responses that extend the leader's lease arrive late, and no newer ones follow. Then the leader is paused.
+    // The heartbeat responses that extend the leader's lease arrive late, and no newer ones follow. Then the leader is
+    // paused.
     name: 'late lease',
     requiresLeaseReads: true,
     steps: `elect a, wait 0.4, hold a, wait 0.1, dropFrom a heartbeat append, wait 0.5, release a, wait 0.1, pause a, wait 0.3
       elect b, elect c, wait 0.8, propose leader, wait 0.2, heal`,
   },
   {
-    // The leader has the slowest allowed clock, and the others have the fastest. The lease must still end before the followers
-    // may vote again.
+    // The leader has the slowest allowed clock, and the others have the fastest. The lease must still end before the
+    // followers may vote again.
     name: 'slow clock',
     requiresLeaseReads: true,
     steps: `elect a, slowClock a, fastClock b+, wait 0.6, isolate a, wait 0.3, elect b, elect c, wait 1.2
@@ -186,9 +190,9 @@ export const SCENARIOS: readonly Scenario[] = [
       propose leader, read a, wait 0.3, heal`,
   },
   {
-    // A candidate's vote requests are lost. Another voter, which must still withhold its vote because of the leader's lease,
-    // learns the candidate's term from a different message and then campaigns. The short waits add up to enough time for that
-    // voter to request votes, but not enough for the leader to step down.
+    // A candidate's vote requests are lost. Another voter, which must still withhold its vote because of the leader's
+    // lease, learns the candidate's term from a different message and then campaigns. The short waits add up to enough
+    // time for that voter to request votes, but not enough for the leader to step down.
     name: 'term without a vote',
     requiresLeaseReads: true,
     steps: `elect a, wait 0.5, dropFrom b vote voteReply, dropTo a vote, transfer a b, wait 0.05
@@ -196,7 +200,8 @@ export const SCENARIOS: readonly Scenario[] = [
       hold a, replay voteReply, replay voteReply, stopDropping b, wait 0.1, elect c, wait 0.5, heal`,
   },
   {
-    // During a leadership transfer the old leader and one follower are connected only to each other, and the follower gets a read.
+    // During a leadership transfer the old leader and one follower are connected only to each other, and the follower
+    // gets a read.
     name: 'read at a follower of the old leader',
     steps: `elect a, wait 0.5, only b a, transfer a z, only a b, wait 0.5, propose z, wait 0.2, read b, wait 0.8, heal`,
   },
@@ -209,8 +214,8 @@ export const SCENARIOS: readonly Scenario[] = [
       read a 2, wait 0.5, heal, read a`,
   },
   {
-    // One node has many entries that no other node has. The new leader compacts its log, so it must send a snapshot to replace
-    // those entries.
+    // One node has many entries that no other node has. The new leader compacts its log, so it must send a snapshot to
+    // replace those entries.
     name: 'snapshot replaces conflicting entries',
     steps: `elect a, wait 0.4, isolate a, propose a 6, elect b, wait 1.3, elect b, wait 0.4
       propose leader 8, wait 0.6, compact a+, heal, wait 0.8`,

@@ -1,6 +1,6 @@
 /**
- * Plays the scenarios of scenario-list.ts with random mutations. Purely random faults would take a long time to produce these
- * sequences of events.
+ * Plays the scenarios of scenario-list.ts with random mutations. Purely random faults would take a long time to produce
+ * these sequences of events.
  */
 import { at, defined } from '../../../lib/assert.ts';
 import type { Random } from '../../../lib/random.ts';
@@ -10,8 +10,8 @@ import { type ScenarioStep, SCENARIOS, type NodeRef, getSteps } from './scenario
 import type { FaultContext } from './fault-context.ts';
 
 /**
- * The number of attempts to make a node win an election, and their interval in election timeouts. The interval is short, so that
- * no other node campaigns first.
+ * The number of attempts to make a node win an election, and their interval in election timeouts. The interval is
+ * short, so that no other node campaigns first.
  */
 const ELECTION_ATTEMPTS = 12;
 const ELECTION_RETRY_INTERVAL = 0.13;
@@ -28,8 +28,8 @@ export function playScenario(context: FaultContext): string {
   const { config } = (cluster.leader ?? random.pick(cluster.nodes)).memoryLog;
   const shuffledNodes = random.toShuffled(cluster.nodes);
   const voters = shuffledNodes.filter(({ id }) => config.voters.includes(id));
-  // Most scenarios begin by electing the first node. The current leader is usually put first, because no other node could win an
-  // election while that leader is alive.
+  // Most scenarios begin by electing the first node. The current leader is usually put first, because no other node
+  // could win an election while that leader is alive.
   if (random.chance(0.8)) voters.sort((a, b) => Number(b === cluster.leader) - Number(a === cluster.leader));
   const nonVoters = shuffledNodes.filter(({ id }) => !config.voters.includes(id));
   const voterCount = Math.max(1, voters.length);
@@ -93,7 +93,10 @@ class ScenarioPlayer {
     this.#nodes = nodes;
   }
 
-  /** Plays the steps from `startIndex` up to the next `wait`, and schedules the remaining steps to be played after the wait. */
+  /**
+   * Plays the steps from `startIndex` up to the next `wait`, and schedules the remaining steps to be played after the
+   * wait.
+   */
   play(steps: readonly ScenarioStep[], startIndex: number): void {
     for (let i = startIndex; i < steps.length; i++) {
       const step = at(steps, i);
@@ -143,8 +146,8 @@ class ScenarioPlayer {
   }
 
   /**
-   * Changes the selected links until `#heal` undoes the change for this node. `change` is called with 1 to apply the change, and
-   * with -1 to undo it.
+   * Changes the selected links until `#heal` undoes the change for this node. `change` is called with 1 to apply the
+   * change, and with -1 to undo it.
    */
   #changeLinks(
     node: Replica,

@@ -1,7 +1,7 @@
 /**
- * Checks availability. A leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) must step down in
- * time. A follower that has recently heard from its leader must not grant a pre-vote (thesis §4.2.3, §9.6). The checks skip cases
- * in which the timing or the order of events is uncertain.
+ * Checks availability. A leader without a majority (thesis §6.2) or with a stalled disk (hashicorp/raft #503) must step
+ * down in time. A follower that has recently heard from its leader must not grant a pre-vote (thesis §4.2.3, §9.6). The
+ * checks skip cases in which the timing or the order of events is uncertain.
  */
 import { at } from '../../../lib/assert.ts';
 import type { NodeId, Term } from '../../../raft/entry.ts';
@@ -16,20 +16,24 @@ import { fail } from '../violation.ts';
 const SLACK_HEARTBEATS = 4;
 
 /**
- * Records when a node last had contact with its peers, and which of its writes are pending. Times are on the node's own clock.
+ * Records when a node last had contact with its peers, and which of its writes are pending. Times are on the node's own
+ * clock.
  */
 interface ContactRecord {
   /** The time of each peer's last response in the leader's term, indexed by id - 1. */
   readonly lastResponseMs: number[];
   /**
-   * The time at which the node's deadlines were last reset, for example because it was elected or resumed from a pause. Time that
-   * passed before then does not count toward a deadline.
+   * The time at which the node's deadlines were last reset, for example because it was elected or resumed from a pause.
+   * Time that passed before then does not count toward a deadline.
    */
   lastResetMs: number;
   /** The time of the last message from the leader of `leaderContactTerm`, or -Infinity if there was none. */
   leaderContactMs: number;
   leaderContactTerm: Term;
-  /** Whether the message that has just arrived is a pre-vote request that the node must reject, because its leader is alive. */
+  /**
+   * Whether the message that has just arrived is a pre-vote request that the node must reject, because its leader is
+   * alive.
+   */
   mustRejectPreVote: boolean;
   /** Writes that were not reported to the core as durable, oldest first. */
   pendingWrites: { readonly seq: number; readonly issuedMs: number }[];
@@ -72,8 +76,8 @@ export class StabilityChecker {
   }
 
   /**
-   * Records a message that a node receives. `isOnlyInput` is true if the message is the only input of its batch. Only then is the
-   * node's role known to be current, because an earlier input of the batch could have changed the role.
+   * Records a message that a node receives. `isOnlyInput` is true if the message is the only input of its batch. Only
+   * then is the node's role known to be current, because an earlier input of the batch could have changed the role.
    */
   recordMessage(node: Replica, message: Message, nowMs: number, isOnlyInput: boolean, electionMs: number): void {
     const contact = this.#getContact(node.id);
@@ -92,7 +96,9 @@ export class StabilityChecker {
     }
   }
 
-  /** Records that a node's leader has refused a connection. Whether the node may now vote is a matter of safety alone. */
+  /**
+   * Records that a node's leader has refused a connection. Whether the node may now vote is a matter of safety alone.
+   */
   recordRefusal(node: Replica): void {
     this.#getContact(node.id).leaderContactMs = -Infinity;
   }
@@ -106,7 +112,8 @@ export class StabilityChecker {
         contact.lastResetMs = nowMs;
       }
     }
-    // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a while.
+    // After a membership change, a leadership transfer or quiescence, the leader may have sent no heartbeats for a
+    // while.
     if (event.kind === 'config' || event.kind === 'transfer' || event.kind === 'quiesce') contact.lastResetMs = nowMs;
     if (event.kind === 'vote' && event.isPreVote && event.granted && contact.mustRejectPreVote) {
       fail(
@@ -117,13 +124,13 @@ export class StabilityChecker {
   }
 
   /**
-   * Checks a leader whose timer has fired. A majority must have responded recently, and the leader's disk must have finished its
-   * writes.
+   * Checks a leader whose timer has fired. A majority must have responded recently, and the leader's disk must have
+   * finished its writes.
    */
   checkTick(node: Replica, nowMs: number, settings: CoreSettings, timerLateMs: number): void {
     if (node.role !== 'leader' || node.isPaused) return;
-    // A leader with a full disk is exempt, because it need not step down if the other nodes cannot form a majority with free disk
-    // space.
+    // A leader with a full disk is exempt, because it need not step down if the other nodes cannot form a majority with
+    // free disk space.
     if (!node.isDiskFull) this.#checkDisk(node, nowMs, settings, timerLateMs);
     if (settings.checkQuorum === false) return;
     const { lastResponseMs, lastResetMs } = this.#getContact(node.id);
@@ -137,7 +144,10 @@ export class StabilityChecker {
     );
   }
 
-  /** Checks that a leader with a stalled disk has stepped down. The check is skipped if no other node could become leader. */
+  /**
+   * Checks that a leader with a stalled disk has stepped down. The check is skipped if no other node could become
+   * leader.
+   */
   #checkDisk(node: Replica, nowMs: number, settings: CoreSettings, timerLateMs: number): void {
     const { pendingWrites, lastResetMs } = this.#getContact(node.id);
     const [oldestWrite] = pendingWrites;

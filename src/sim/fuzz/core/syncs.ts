@@ -1,4 +1,7 @@
-/** Makes the writes of simulated cores durable, and reports that to the cores. A sync may be slow, hang, fail or find the disk full. */
+/**
+ * Makes the writes of simulated cores durable, and reports that to the cores. A sync may be slow, hang, fail or find
+ * the disk full.
+ */
 import type { Random } from '../../../lib/random.ts';
 import type { Input } from '../../../raft/messages.ts';
 import type { CoreChecker } from './checker.ts';
@@ -48,7 +51,9 @@ export class DiskSyncs {
     this.startSync(node);
   }
 
-  /** Starts a sync. If the disk has no latency, the sync completes at once, and the inputs that report it are returned. */
+  /**
+   * Starts a sync. If the disk has no latency, the sync completes at once, and the inputs that report it are returned.
+   */
   persistPending(node: Replica): readonly Input[] {
     const isInstant = node.syncSpeed.latencyMsMin + node.syncSpeed.jitterMs === 0;
     if (isInstant && !node.isSyncing && !node.isDiskStalled && !node.shouldFailNextSync && !node.isPaused) {
@@ -71,8 +76,8 @@ export class DiskSyncs {
     }
     const reports = this.#flush(node, seq);
     this.startSync(node);
-    // Sometimes the core is not told immediately that this sync has completed. If another sync is running, the `persisted` input
-    // of that sync covers this one as well. Otherwise, the input is delivered after a delay.
+    // Sometimes the core is not told immediately that this sync has completed. If another sync is running, the
+    // `persisted` input of that sync covers this one as well. Otherwise, the input is delivered after a delay.
     const isLate = this.delayedSyncReportChance > 0 && this.#random.chance(this.delayedSyncReportChance);
     for (const report of reports) {
       if (report.kind !== 'persisted' || !isLate) {
@@ -84,8 +89,8 @@ export class DiskSyncs {
   }
 
   /**
-   * Makes all writes up to `seq` durable, or schedules a retry if the disk is full. Returns the inputs that report the result to
-   * the core.
+   * Makes all writes up to `seq` durable, or schedules a retry if the disk is full. Returns the inputs that report the
+   * result to the core.
    */
   #flush(node: Replica, seq: number): readonly Input[] {
     const { disk } = node;

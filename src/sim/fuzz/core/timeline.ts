@@ -4,7 +4,10 @@ import { EventQueue } from '../../engine/event-queue.ts';
 import { RunHash } from '../../engine/run-hash.ts';
 import { fail } from '../violation.ts';
 
-/** A run with more events than this is assumed to be stuck in an endless loop, and fails the `bounded traffic` invariant. */
+/**
+ * A run with more events than this is assumed to be stuck in an endless loop, and fails the `bounded traffic`
+ * invariant.
+ */
 const EVENTS_MAX = 600_000;
 
 export class Timeline {
@@ -26,7 +29,8 @@ export class Timeline {
   }
 
   /**
-   * Runs the next event if it is due by `untilMs`, and otherwise advances the time to `untilMs`. Returns whether an event ran.
+   * Runs the next event if it is due by `untilMs`, and otherwise advances the time to `untilMs`. Returns whether an
+   * event ran.
    */
   runNext(untilMs: number): boolean {
     const atMs = this.#queue.nextMs;

@@ -82,8 +82,8 @@ function formatMessage(message: Message): string {
 }
 
 /**
- * Converts the id of a follower's read request to a small sequence number. Each time a follower starts, its ids begin at a random
- * multiple of 2^20.
+ * Converts the id of a follower's read request to a small sequence number. Each time a follower starts, its ids begin
+ * at a random multiple of 2^20.
  */
 function getRequestNumber(id: number): number {
   return id % 2 ** 20;

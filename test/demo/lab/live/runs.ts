@@ -6,7 +6,10 @@ import { at } from '../../../../src/lib/assert.ts';
 import { Random } from '../../../../src/lib/random.ts';
 import { type Fixture, withFixture } from '../fixtures.ts';
 
-/** A cluster that keeps its events. Waiting throws once the cluster has ended, or has seen a violation that is not waited for. */
+/**
+ * A cluster that keeps its events. Waiting throws once the cluster has ended, or has seen a violation that is not
+ * waited for.
+ */
 export class WatchedCluster extends LiveCluster {
   readonly events: readonly LiveEvent[];
   #endText: string | undefined;

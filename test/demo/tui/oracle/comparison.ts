@@ -5,7 +5,9 @@ import type { KeyRow, KeyspaceView } from '../../../../src/demo/tui/keyspace.ts'
 import type { Frame } from './frame-rules.ts';
 import type { NodeObservation, Observation, PortStatus } from './sources.ts';
 
-/** What a comparison is about. The test counts the comparisons of each subject, to show that it has really made them. */
+/**
+ * What a comparison is about. The test counts the comparisons of each subject, to show that it has really made them.
+ */
 export type Subject =
   | 'header'
   | 'header without a leader'
@@ -104,7 +106,8 @@ function* compareHeader(
       !nodes.some(({ status }) => status?.problems.some((text) => text.startsWith(`It refuses n${id}:`))),
   );
   yield compare('members', 'the number of voters', header.memberCount, committed.voters.length);
-  // The ports do not tell which links are cut, or that a disk is full before it is written. Such faults can only lower the count.
+  // The ports do not tell which links are cut, or that a disk is full before it is written. Such faults can only lower
+  // the count.
   if (shownNodes.some(({ faults }) => /isolated|minority|link|disk full/.test(faults.join()))) {
     yield check(
       'members',
@@ -179,8 +182,8 @@ function* compareRespondingNode(
 }
 
 /**
- * A node may have gone on after its last report, and its last report may include what it has not written yet. What the screen
- * shows must therefore lie between the last status that was confirmed and the data directory.
+ * A node may have gone on after its last report, and its last report may include what it has not written yet. What the
+ * screen shows must therefore lie between the last status that was confirmed and the data directory.
  */
 function* compareSilentNode(
   shown: NodeSummary,
@@ -248,7 +251,9 @@ function* compareValues(
   }
 }
 
-/** The panel must count all keys of the responding replicas, fill its rows with them, and show the newest value of each. */
+/**
+ * The panel must count all keys of the responding replicas, fill its rows with them, and show the newest value of each.
+ */
 function* compareKeyList(
   { keyspace, uiState }: Frame,
   { nodes }: Observation,

@@ -19,7 +19,10 @@ const CALM_MS = 2 * TIMING.electionMs;
 const UNSETTLED_MS_MAX = 1200;
 /** The screen lags behind the nodes. It counts as false if it contradicts them in the same way for this long. */
 const FALSE_SCREEN_MS = 20_000;
-/** On an overloaded machine, elections may follow each other faster than frames. The comparison is then given up after this time. */
+/**
+ * On an overloaded machine, elections may follow each other faster than frames. The comparison is then given up after
+ * this time.
+ */
 const RESTLESS_MS_MAX = 2 * FALSE_SCREEN_MS;
 const SITUATION_TIMEOUT_MS = 120_000;
 const POLL_INTERVAL_MS = 50;
@@ -127,7 +130,8 @@ export class Episode implements Past {
     return this.#observations.some(({ nodes }) => {
       const { keyValues, status } = nodes.find((node) => node.id === id) ?? {};
       if (keyValues !== undefined) return keyValues.get(key)?.value === value;
-      // A node that restarts without a leader serves no scan, and may lack the keys of entries that it has not applied again.
+      // A node that restarts without a leader serves no scan, and may lack the keys of entries that it has not applied
+      // again.
       return value === undefined && status !== undefined && status.raft.applied < status.raft.last.index;
     });
   }

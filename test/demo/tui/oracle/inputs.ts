@@ -1,4 +1,7 @@
-/** Everything that a user can type. It is derived from the product's own tables, so that new keys and commands are included. */
+/**
+ * Everything that a user can type. It is derived from the product's own tables, so that new keys and commands are
+ * included.
+ */
 import { HOTKEYS, MENU } from '../../../../src/demo/tui/actions.ts';
 import type { DashboardState } from '../../../../src/demo/tui/dashboard-state.ts';
 import { handleKey } from '../../../../src/demo/tui/keys.ts';

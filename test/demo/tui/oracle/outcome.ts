@@ -26,7 +26,9 @@ export class OutcomeCheck {
   readonly #writes: Write[] = [];
   /** The number of writes at the latest frame that was not waiting for an outcome. */
   #countAtRest = 0;
-  /** The number of writes that were acknowledged before the change whose outcome is shown. The outcome must cover them. */
+  /**
+   * The number of writes that were acknowledged before the change whose outcome is shown. The outcome must cover them.
+   */
   #countMin = 0;
   #auditedText = '';
 

@@ -1,7 +1,7 @@
 /**
- * Finds out the state of a real cluster without the dashboard and without the cluster's view. It asks each node over its client
- * port, as `nc` would, and reads the data directory of each node that does not respond. The supervisor provides only the ids
- * and addresses of the nodes.
+ * Finds out the state of a real cluster without the dashboard and without the cluster's view. It asks each node over
+ * its client port, as `nc` would, and reads the data directory of each node that does not respond. The supervisor
+ * provides only the ids and addresses of the nodes.
  */
 import { existsSync } from 'node:fs';
 import { createConnection, type Socket } from 'node:net';
@@ -48,7 +48,10 @@ export interface StoredState {
 
 export interface NodeObservation {
   readonly id: number;
-  /** A `closed` port refuses connections. A `silent` port accepts a request and does not respond, as that of a frozen node does. */
+  /**
+   * A `closed` port refuses connections. A `silent` port accepts a request and does not respond, as that of a frozen
+   * node does.
+   */
   readonly port: 'responding' | 'silent' | 'closed';
   readonly status: PortStatus | undefined;
   /** The result of a serializable scan, or undefined if the node does not serve one. */
@@ -85,8 +88,8 @@ class Probe {
   #resolve: (line: string) => void = () => undefined;
 
   /**
-   * Resolves with the line of the reply, or with `closed` or `silent`. If the previous request is still in flight, this waits for
-   * its reply instead of sending another.
+   * Resolves with the line of the reply, or with `closed` or `silent`. If the previous request is still in flight, this
+   * waits for its reply instead of sending another.
    */
   async send(address: string, request: unknown, timeoutMs: number): Promise<string> {
     if (address === '') return 'closed';
@@ -96,7 +99,8 @@ class Probe {
       this.#socket ??= this.#connect(address);
       this.#socket.write(`${JSON.stringify(request)}\n`);
     }).finally(() => (this.#pendingReply = undefined));
-    // The timeout runs from the moment of sending. Otherwise a frozen node would delay, and so outdate, every observation.
+    // The timeout runs from the moment of sending. Otherwise a frozen node would delay, and so outdate, every
+    // observation.
     const remainingMs = Math.max(0, this.#sentAtMs + timeoutMs - performance.now());
     return await Promise.race([this.#pendingReply, sleep(remainingMs, 'silent', { ref: false })]);
   }
@@ -181,7 +185,10 @@ export class Sources {
   }
 }
 
-/** A status lists the members of the newest configuration. If that is not committed, the committed one is looked up in the log. */
+/**
+ * A status lists the members of the newest configuration. If that is not committed, the committed one is looked up in
+ * the log.
+ */
 function findCommittedConfiguration({ raft, members }: PortStatus, directory: string): Configuration | undefined {
   if (members.length === 0) return undefined;
   if (raft.config_index <= raft.commit) {
@@ -209,7 +216,9 @@ function readLog(directory: string) {
   }
 }
 
-/** Returns undefined if the directory cannot be read, which happens while a node that is starting replaces its files. */
+/**
+ * Returns undefined if the directory cannot be read, which happens while a node that is starting replaces its files.
+ */
 function readStoredState(directory: string, engine: EngineKind): StoredState | undefined {
   if (!existsSync(`${directory}/node.json`)) return { term: 0, lastIndex: 0, revision: 0, keyValues: new Map() };
   try {

@@ -1,6 +1,6 @@
 /**
- * Tests that the production log store, running on a simulated disk, has the same state as the fuzzer's in-memory model of it
- * after the same writes and restarts.
+ * Tests that the production log store, running on a simulated disk, has the same state as the fuzzer's in-memory model
+ * of it after the same writes and restarts.
  */
 import { describe, expect, it } from 'vitest';
 import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
@@ -22,8 +22,8 @@ const initialConfig = bootstrapConfig([1]);
 const WRITE_COUNT = 60;
 
 /**
- * A follower that receives random entries from a series of imaginary leaders. It writes them both to the model and to the real
- * log.
+ * A follower that receives random entries from a series of imaginary leaders. It writes them both to the model and to
+ * the real log.
  */
 class Follower {
   readonly node: Replica = new Replica(1, initialConfig);

@@ -1,6 +1,6 @@
 /**
- * Tests that the simulator of the Raft core is deterministic, raises no false alarms, reaches rare code paths, and finds injected
- * bugs.
+ * Tests that the simulator of the Raft core is deterministic, raises no false alarms, reaches rare code paths, and
+ * finds injected bugs.
  */
 import { describe, expect, it } from 'vitest';
 import { type CorePlan, generateCorePlan } from '../../../../src/sim/fuzz/core/plan.ts';
@@ -11,7 +11,10 @@ import type { RunResult } from '../../../../src/sim/fuzz/report.ts';
 const SEED_COUNT = 5;
 /** One in this many seeds is run a second time, to check that the result is the same. */
 const RERUN_INTERVAL = 5;
-/** The runs must cover this many distinct code paths, because a simulator that never reaches the rare ones proves nothing. */
+/**
+ * The runs must cover this many distinct code paths, because a simulator that never reaches the rare ones proves
+ * nothing.
+ */
 const PATHS_MIN = 100;
 /** A test takes a few seconds on one core, but longer on a busy machine. */
 const TIMEOUT_MS = 180_000;
@@ -54,8 +57,8 @@ describe('the profile core', () => {
     expect(numbers).toEqual(faults.map((_, i) => i + 1));
     const injectedNumbers = listInjectedFaults(1, []);
     expect(injectedNumbers.length).toBeGreaterThan(2);
-    // Omitting a fault can change which later faults can be injected. Only omitting the last fault has an exactly predictable
-    // result.
+    // Omitting a fault can change which later faults can be injected. Only omitting the last fault has an exactly
+    // predictable result.
     expect(listInjectedFaults(1, injectedNumbers.slice(-1))).toEqual(injectedNumbers.slice(0, -1));
     const numbersWithoutFirst = listInjectedFaults(1, injectedNumbers.slice(0, 1));
     expect(numbersWithoutFirst).not.toContain(injectedNumbers[0]);
