@@ -26,7 +26,7 @@ const GLOBALS = `
  */
 function buildModule(path: string, name: string, declaration: string, code: string): string {
   const [, parameterList] = /^export (?:async )?function \w+[^(]*\((.*?)\): /s.exec(declaration) ?? [];
-  if (parameterList === undefined || /^import /m.test(code)) return `${code}\nexport {};`;
+  if (parameterList === undefined || /^ *import /m.test(code)) return `${code}\nexport {};`;
   const parameters = parameterList.match(/(?:\w+|\{[^}]*\})(?=\??: )/g) ?? [];
   return `import { ${name} } from './${posix.basename(path)}';
     async function example(...[${parameters.join()}]: Parameters<typeof ${name}>) {\n${code}\n}`;
