@@ -85,6 +85,7 @@ export class Candidate implements RoleState {
       return `${count} ${count === 1 ? 'vote' : 'votes'}, ${majority(voters.length)} needed`;
     });
     const majorities = quorums.map((voters) => majority(voters.length));
+
     this.#core.emitEvent({
       kind: 'noQuorum',
       voters: grantingVoters,
@@ -100,6 +101,8 @@ export class Candidate implements RoleState {
     if (message.granted && !core.rules.isCurrentReply(message.term, this.#term)) {
       return core.drop(message, `vote for term ${message.term}, but it is now a candidate for term ${this.#term}`);
     }
+
+    // A candidate wins with the votes of a majority for the same term (§5.2).
     this.#votes.push({ from: message.from, granted: message.granted });
     const result = core.rules.electionResult(core.quorums, this.#votes);
     const term = this.#term;
@@ -108,10 +111,13 @@ export class Candidate implements RoleState {
       votes: this.grantingVoters,
       voterCounts: core.quorums.map((voters) => voters.length),
     };
+
+    // A won pre-vote only permits the real election (thesis §9.6).
     if (result === 'won' && isPreVote) {
       return this.#transitions.becomeCandidate(false, { kind: 'preVoteWon', ...election });
     }
     if (result === 'won') return this.#transitions.becomeLeader({ kind: 'electionWon', ...election });
+
     // In the paper, a rejected candidate stays a candidate until it hears from a leader or times out (§5.2).
     if (result === 'lost' && core.config.preVote) {
       this.#transitions.becomeFollower(core.term, 0, { kind: 'electionLost', term });

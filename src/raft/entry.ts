@@ -86,6 +86,7 @@ export function makeCommands(term: Term, firstIndex: LogIndex, payloads: readonl
   for (const payload of payloads) totalBytes += ENTRY_HEADER_BYTES + payload.length;
   const bytes = new Uint8Array(totalBytes);
   const view = new DataView(bytes.buffer);
+
   const entries: Entry[] = [];
   let offset = 0;
   for (const payload of payloads) {
@@ -149,9 +150,12 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
     const term = readUint64(view, offset + 5);
     const index = readUint64(view, offset + 13);
     const kind = KINDS[kindCode];
+
     if (end > bytes.length || kind === undefined || (length > 0 && kind === 'noop')) return undefined;
     if (!Number.isSafeInteger(term) || !Number.isSafeInteger(index) || term < 1 || index < 1) return undefined;
-    if (previous !== undefined && (index !== previous.index + 1 || term < previous.term)) return undefined;
+    const continuesLog = previous === undefined || (index === previous.index + 1 && term >= previous.term);
+    if (!continuesLog) return undefined;
+
     previous = new Entry(term, index, kind, bytes, offset, end);
     entries.push(previous);
     offset = end;
@@ -166,6 +170,8 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   const [first] = entries;
   if (first === undefined) return new Uint8Array(0);
+
+  // Entries that arrived or were proposed together still lie side by side in one chunk, and need no copy.
   const { chunk, start } = first;
   let nextOffset = start;
   let isContiguous = true;
@@ -173,6 +179,7 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
     isContiguous &&= entry.chunk === chunk && entry.start === nextOffset;
     nextOffset = entry.end;
   }
+
   if (isContiguous) return chunk.subarray(start, nextOffset);
   return concatBytes(entries.map((entry) => entry.encoded));
 }

@@ -86,6 +86,8 @@ export class Follower implements RoleState {
     const core = this.#core;
     const { position } = snapshot;
     core.recordJoinPosition(position);
+
+    // The entries after the snapshot stay if the log has the snapshot's last entry (Figure 13, steps 6 and 7).
     if (core.rules.shouldInstallSnapshot(position.index, core.log.commit)) {
       const keepLog = core.rules.shouldKeepLogAfterSnapshot(core.log.term(position.index), position.term);
       core.installSnapshot(position, snapshot.config, keepLog);
@@ -99,6 +101,7 @@ export class Follower implements RoleState {
           : 'the log was too far behind and is discarded',
       });
     }
+
     this.#acknowledge(snapshot.from, core.log.commit, 0);
   }
 
@@ -125,8 +128,12 @@ export class Follower implements RoleState {
     const { config, leader, nowMs, deadlineMs } = core;
     // Without pre-vote, a single false report would depose the leader.
     if (!config.preVote || !core.rules.canForgetLeader(config)) return;
+
+    // All followers learn of the crash at the same moment. They campaign in the order of their ids, to avoid a split
+    // vote.
     const rank = core.log.config.voters.filter((id) => id < core.id && id !== leader).length;
     core.earlyElection = { leader, delayMs: (rank + 1) * config.heartbeatMs, untilMs: nowMs + config.electionMs };
+
     core.leader = 0;
     this.#leaderContactMs = -Infinity;
     core.stickiness.forgetLeader();
@@ -161,18 +168,23 @@ export class Follower implements RoleState {
   #handleHeartbeat(message: MessageOf<'heartbeat'>): void {
     const core = this.#core;
     const { from, round, commit } = message;
+
     // Only the leader of the current term sends heartbeats. While it is alive, there is no reason to start an election
     // (§5.2).
     this.recordLeaderContact(from, round);
+
     // Commit only entries that an append from this leader has verified, because later entries may be from an old
     // leader.
     this.#commitTo(core.rules.heartbeatCommit(commit, core.log.verifiedMark, core.term));
     if (round === 0) return;
+
     // A reply would wake the leader, so it is sent only if this follower cannot quiesce.
     if (message.quiesce === true && this.#canQuiesce(commit)) return this.#quiesce(round);
+
     // Replies from a majority prove that no other leader had been elected when this round began. Reads rely on that
     // (thesis §6.4).
     core.replyToLeader(from, this.#createHeartbeatReply(round));
+
     // The leader is alive, so this is a good time to resend read requests that may have been lost.
     this.#reads.resendRequests();
   }
@@ -210,15 +222,18 @@ export class Follower implements RoleState {
   #handleAppend(message: MessageOf<'append'>): void {
     const { log, rules } = this.#core;
     const { prev, entries, from, round } = message;
+
     // A leader's log has no gaps, and its terms never decrease. An append that violates this comes from a bug in the
     // sender, and must not reach the disk.
     const problem = this.#validateAppend(message);
     if (problem !== undefined) return this.#core.drop(message, problem);
+
     // Committed entries never change (§5.4.3). If the leader has different entries, some node has lost data, so this
     // node stops and leaves its own log untouched.
     const conflictingEntry = this.#findCommittedConflict(entries);
     if (conflictingEntry !== undefined) return this.#stopOnConflict(from, conflictingEntry);
     this.#core.recordJoinPosition(prev);
+
     // Step 2. If both logs have the same entry before the new ones, they are equal up to there (Log Matching, §5.3).
     // Entries before the base of the log (its last compacted entry) are committed, so the leader has the same ones
     // (Leader Completeness, §5.4.3).
@@ -231,12 +246,14 @@ export class Follower implements RoleState {
           ? `entry ${prev.index} is missing, the log ends at ${log.last.index}`
           : `entry ${prev.index} has term ${ownTerm}, the leader's has ${prev.term}`;
       this.#core.emitEvent({ kind: 'reject', peer: from, reason });
+
       const rejection = { kind: 'appendReject', rejectedIndex: prev.index, hint, round } as const;
       // If this node has lost entries, the rejection makes the leader lower its match index. So the record of the loss
       // must be durable before the rejection is sent.
       if (this.#core.abstainReason === undefined) return this.#core.replyToLeader(from, rejection);
       return this.#core.sendWhenDurable(from, { ...rejection, hasLostEntries: true });
     }
+
     // Steps 3 and 4. Matching entries are kept, because a delayed append must not truncate entries that later appends
     // have added.
     const ownLastIndex = log.last.index;
@@ -244,6 +261,7 @@ export class Follower implements RoleState {
     log.markVerified(message.term, Math.max(prev.index, log.base.index));
     this.#mergeEntries(isPrevCompacted ? entries.filter((entry) => entry.index > log.base.index) : entries);
     if (log.configIndex !== configIndex) this.#reportConfigChange(from, configIndex);
+
     // Step 5. The logs are known to match only up to the last entry of this message. Later entries may be from an old
     // leader.
     const verifiedIndex = rules.verifiedIndex({
@@ -252,6 +270,7 @@ export class Follower implements RoleState {
       ownLastIndex,
     });
     this.#commitTo(rules.followerCommit(message.commit, verifiedIndex, log.last.index));
+
     // The leader counts this acknowledgement towards a majority, so the reply waits until the entries are durable.
     this.#acknowledge(from, Math.max(verifiedIndex, log.base.index), round);
   }
@@ -270,11 +289,14 @@ export class Follower implements RoleState {
     const core = this.#core;
     const { from, index, round, term } = message;
     this.recordLeaderContact(from, round);
+
     const { acceptedTerm, index: verifiedIndex } = core.log.verifiedMark;
     if (acceptedTerm === term && verifiedIndex >= index) {
       return core.drop(message, 'the lost entries are already restored');
     }
-    if (core.recordLoss({ index, term })) {
+
+    const isNewLoss = core.recordLoss({ index, term });
+    if (isNewLoss) {
       core.emitEvent({
         kind: 'logLoss',
         node: core.id,
@@ -338,6 +360,7 @@ export class Follower implements RoleState {
     for (const [i, entry] of entries.entries()) {
       const ownTerm = log.term(entry.index);
       if (ownTerm !== undefined && rules.mustTruncate({ term: ownTerm, index: entry.index }, entry.term)) {
+        // A conflicting entry is deleted with all that follow it (Figure 2, AppendEntries, step 3).
         const after = entry.index - 1;
         const reason = `entry ${entry.index} has term ${ownTerm}, the leader's has ${entry.term}`;
         this.#core.emitEvent({ kind: 'truncate', after, reason });
@@ -346,6 +369,8 @@ export class Follower implements RoleState {
         log.markVerified(term, entry.index);
         continue;
       }
+
+      // From here on, no entry is in the log (step 4).
       return log.append(entries.slice(i), term);
     }
   }

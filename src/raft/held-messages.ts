@@ -26,16 +26,15 @@ export class HeldMessages {
   hold(message: Message): void {
     const last = this.#queue.at(-1);
     // If several acknowledgements are produced before the next drain, the leader needs only the newest.
-    if (
+    const supersedesLast =
       message.kind === 'appendReply' &&
       last?.seq === undefined &&
       last?.message.kind === 'appendReply' &&
       last.message.to === message.to &&
       last.message.term === message.term &&
-      last.message.match <= message.match
-    ) {
-      this.#queue.pop();
-    }
+      last.message.match <= message.match;
+    if (supersedesLast) this.#queue.pop();
+
     this.#queue.push({ message, seq: undefined });
   }
 
@@ -46,6 +45,7 @@ export class HeldMessages {
   assignWrite(seq: number, isDurable: boolean): void {
     const first = this.#queue.findIndex((held) => held.seq === undefined);
     if (first === -1) return;
+
     for (const { message } of this.#queue.splice(first)) {
       const replacedIndex = isDurable ? -1 : this.#findReplacedIndex(message, seq);
       const [earlier] = replacedIndex === -1 ? [] : this.#queue.splice(replacedIndex, 1);
@@ -65,10 +65,13 @@ export class HeldMessages {
     const releasedMessages: Message[] = [];
     for (const held of this.#queue) {
       const { message, seq } = held;
-      if (message.term < term && !(message.kind === 'voteReply' && message.isPreVote)) continue;
+      const isPreVoteReply = message.kind === 'voteReply' && message.isPreVote;
+      if (message.term < term && !isPreVoteReply) continue;
+
       if (seq === undefined || !canSend(seq)) stillHeld.push(held);
       else releasedMessages.push(message);
     }
+
     this.#queue = stillHeld;
     return releasedMessages;
   }

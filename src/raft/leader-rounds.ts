@@ -102,12 +102,14 @@ export class LeaderRounds {
     const { stickiness, term, nowMs, config } = this.#core;
     this.newestRound += 1;
     stickiness.recordRound(term, this.newestRound);
+
     // Without check-quorum, an isolated leader begins rounds forever, so the oldest round is dropped. That is safe:
     // reads do not need old rounds, and leases are disabled without check-quorum.
     if (!config.checkQuorum && this.#unconfirmedRounds.length >= UNCONFIRMED_ROUNDS_MAX) {
       this.#unconfirmedRounds.shift();
     }
     this.#unconfirmedRounds.push({ round: this.newestRound, sentMs: nowMs });
+
     for (const progress of this.#progress.values()) this.sendHeartbeat(progress, quiesce);
     // A leader may be a majority by itself.
     this.confirmRounds();
@@ -216,9 +218,13 @@ export class LeaderRounds {
   confirmRounds(): void {
     const { rules, quorums, id, nowMs, config } = this.#core;
     if (this.#unconfirmedRounds.length === 0 && this.#reads.length === 0) return;
+
     const confirmedRound = rules.confirmedRound(quorums, (voter) =>
       voter === id ? this.newestRound : getProgress(this.#progress, voter).ackedRound,
     );
+
+    // A lease counts from when its round was sent, because no follower can have heard the round earlier (thesis
+    // §6.4.1).
     let completedCount = 0;
     for (const { round, sentMs } of this.#unconfirmedRounds) {
       if (round > confirmedRound) break;
@@ -230,6 +236,7 @@ export class LeaderRounds {
       completedCount += 1;
     }
     if (completedCount > 0) this.#unconfirmedRounds.splice(0, completedCount);
+
     this.#completeReads(confirmedRound);
   }
 
@@ -238,7 +245,8 @@ export class LeaderRounds {
     for (const { from, id, index, round } of this.#reads) {
       if (round > confirmedRound) break;
       completedCount += 1;
-      if (from === 0) {
+      const isOwnRead = from === 0;
+      if (isOwnRead) {
         this.#core.reportOutcome({ id, ok: true, kind: 'readable', index });
       } else {
         this.#requestKeys.delete(`${from}/${id}`);

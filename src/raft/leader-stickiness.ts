@@ -93,8 +93,11 @@ export class LeaderStickiness {
     if (nowMs < this.#noVoteUntilMs) {
       return `restarted ${Math.round(nowMs - this.#startedMs)} ms ago and may have promised not to vote before the restart`;
     }
+
+    // The target of a transfer campaigns with the leader's permission (thesis §4.2.3).
     const lastHeardRound = { term: this.#term, round: this.#round };
     if (transfer !== undefined && rules.canBypassLease({ term, transfer, lastHeardRound })) return undefined;
+
     const leaderContactMs = leaseReads
       ? rules.lastLeaderContactMs({ contactInCurrentRoleMs, contactInAnyRoleMs: this.#lastContactMs })
       : contactInCurrentRoleMs;

@@ -50,6 +50,7 @@ export class LeaderTransfer {
     const { nowMs, config, log } = this.#core;
     const reject = (rejection: Rejection): void => this.#core.reject([id], rejection);
     if (this.target !== 0) return reject({ kind: 'transferring', to: this.target });
+
     const target = to === 0 ? this.#chooseSuccessor() : to;
     const problem = this.#validateTarget(target);
     if (problem !== undefined) return reject({ kind: 'invalidTarget', problem, node: target });
@@ -57,10 +58,13 @@ export class LeaderTransfer {
     if (this.#exhaustion.lacksWriteQuorum || this.#progress.get(target)?.isOutOfResources === true) {
       return reject({ kind: 'exhaustion', mayCommit: false });
     }
+
+    // The leader takes no proposals during a transfer, so it gives up after one election timeout (thesis §3.10).
     this.target = target;
     this.deadlineMs = nowMs + config.electionMs;
     assert(this.#core.pendingTransfer === undefined, 'Another transfer is pending');
     this.#core.pendingTransfer = { id, to: target, steppedDownMs: undefined };
+
     const match = this.#progress.get(target)?.match ?? 0;
     const reason = `transfer requested; the target has ${match} of ${log.last.index} entries`;
     this.#core.emitEvent({ kind: 'transfer', to: target, phase: 'started', reason });
@@ -106,6 +110,7 @@ export class LeaderTransfer {
       phase: 'aborted',
       reason: `given up because ${reason}`,
     });
+
     this.target = 0;
     this.deadlineMs = Infinity;
     if (this.#rounds.isSuspended) this.#rounds.resume();
@@ -129,6 +134,8 @@ export class LeaderTransfer {
     const windowMs = Math.min(config.electionMs, MISSED_HEARTBEATS_MAX * config.heartbeatMs);
     const isHealthy = (candidate: Progress): boolean =>
       !candidate.isOutOfResources && candidate.isRecentlyActive(nowMs, windowMs);
+
+    // A healthy voter beats an unhealthy one. Among equals, the one with the fewest missing entries wins.
     let best: Progress | undefined;
     for (const voter of listPossibleSuccessors(log.config, id)) {
       const progress = getProgress(this.#progress, voter);
@@ -148,6 +155,7 @@ export function reportTransferOutcome(
   role: Role,
 ): void {
   if (role === 'leader' && pendingTransfer.steppedDownMs === undefined) return;
+
   const { id, to } = pendingTransfer;
   pendingTransfer.steppedDownMs ??= core.nowMs;
   const hasTimedOut = core.nowMs - pendingTransfer.steppedDownMs >= WAIT_ELECTION_TIMEOUTS * core.config.electionMs;
@@ -155,6 +163,7 @@ export function reportTransferOutcome(
     core.pendingTransfer = undefined;
     return core.reportOutcome({ id, ok: true, kind: 'transferred', leader: to });
   }
+
   // The transfer has failed if another node leads, if this node campaigns or has failed, or if no leader appears in
   // time.
   if (core.leader !== 0 || role !== 'follower' || core.hasFailed || hasTimedOut) failTransferRequest(core);

@@ -132,6 +132,7 @@ export function applyMemberChanges(
   const addedAtIndex = new Map(config.addedAtIndex);
   const changedNodes = new Set<NodeId>();
   if (changes.length === 0) return { ok: false, problem: 'empty_change', node: 0 };
+
   for (const change of changes) {
     const { node } = change;
     const isMember = voters.has(node) || learners.has(node);
@@ -142,7 +143,9 @@ export function applyMemberChanges(
     const isNew = isAddition(change);
     if (isNew && isMember) return { ok: false, problem: 'already_member', node };
     if (!isNew && !isMember) return { ok: false, problem: 'not_member', node };
+
     if (isNew) {
+      // A new node begins without a vote, so that it delays no commit while it catches up (§6).
       learners.add(node);
       if (change.kind !== 'addLearner') promoting.add(node);
       addresses.set(node, change.address);
@@ -157,9 +160,12 @@ export function applyMemberChanges(
       learners.delete(node);
       promoting.delete(node);
     }
+
     if (voters.size === 0) return { ok: false, problem: 'cannot_remove_last_server', node };
     if (voters.size + learners.size > MEMBERS_MAX) return { ok: false, problem: 'too_many_members', node };
   }
+
+  // Only a change of the voters needs a joint configuration (§6).
   const hasSameVoters = voters.size === config.voters.length && config.voters.every((id) => voters.has(id));
   const next: Config = {
     voters: sortIds(voters),

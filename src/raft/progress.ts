@@ -112,6 +112,7 @@ export class Progress {
     if (hasAdvanced) this.matchRound = leader.round;
     this.match = match;
     this.next = Math.max(this.next, match + 1);
+
     let ackedCount = 0;
     for (const { lastIndex, bytes } of this.#inflight) {
       if (lastIndex > match) break;
@@ -120,6 +121,7 @@ export class Progress {
     }
     if (ackedCount > 0) this.#inflight.splice(0, ackedCount);
     if (hasAdvanced) this.lastProgressMs = nowMs;
+
     // Leave snapshot mode once `match` reaches the leader's last compacted index, whichever snapshot the follower
     // installed (etcd-io/raft #84, #110).
     if (this.mode === 'probe' || (this.mode === 'snapshot' && match >= leader.compactedIndex)) {

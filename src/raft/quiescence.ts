@@ -36,6 +36,7 @@ export class Quiescence {
   canQuiesce(nextRound: Round): boolean {
     const { config, log, nowMs } = this.#core;
     if (config.quiesceAfterMs === 0 || config.leaseReads) return false;
+
     const { last } = log;
     if (!this.#isCaughtUp(last.index)) {
       this.#idlePeriod = undefined;
@@ -44,6 +45,7 @@ export class Quiescence {
     }
     const idlePeriod = this.#idlePeriod;
     if (idlePeriod === undefined || nowMs - idlePeriod.sinceMs < config.quiesceAfterMs) return false;
+
     // Heartbeats carry the commit index, so a follower that has replied to a heartbeat of the idle period knows that
     // the whole log is committed.
     for (const progress of this.#progress.values()) if (progress.ackedRound < idlePeriod.round) return false;
@@ -52,9 +54,10 @@ export class Quiescence {
 
   #isCaughtUp(lastIndex: LogIndex): boolean {
     const { log } = this.#core;
-    if (log.commit < lastIndex || log.durable < lastIndex || isJoint(log.config) || log.config.promoting.length > 0) {
-      return false;
-    }
+    if (log.commit < lastIndex || log.durable < lastIndex) return false;
+    const isChangingMembers = isJoint(log.config) || log.config.promoting.length > 0;
+    if (isChangingMembers) return false;
+
     // A node that has run out of a resource reports its recovery only in replies to heartbeats, so heartbeats must
     // continue while any node cannot write.
     if (this.#core.isOutOfResources) return false;

@@ -41,6 +41,8 @@ export function computeVoteResult(
 ): 'won' | 'lost' | 'pending' {
   const hasRepliedWith = (granted: boolean) => (id: NodeId) =>
     votes.some((vote) => vote.from === id && vote.granted === granted);
+
+  // In a joint configuration, a candidate needs a majority of each group (§6), so losing one is losing the election.
   const isLost = quorums.some(
     (voters) => voters.filter(hasRepliedWith(false)).length > voters.length - majority(voters.length),
   );

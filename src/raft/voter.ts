@@ -13,6 +13,9 @@ import type { VoteRejection } from './messages.ts';
 export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leaderContactMs: number): boolean {
   const rejection = findRejection(core, message, leaderContactMs);
   const granted = rejection === undefined;
+  const grantReason = message.isPreVote
+    ? 'no leader heard, and its log is up-to-date'
+    : `first to ask in term ${message.term}`;
   core.emitEvent({
     kind: 'vote',
     candidate: message.from,
@@ -20,16 +23,18 @@ export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leader
     granted,
     rejection: rejection?.kind,
     term: message.term,
-    reason:
-      rejection?.reason ??
-      (message.isPreVote ? 'no leader heard, and its log is up-to-date' : `first to ask in term ${message.term}`),
+    reason: rejection?.reason ?? grantReason,
   });
+
   if (message.isPreVote) {
     // A granted pre-vote carries the requested term. A rejection carries the current term, which the candidate may not
     // know.
     core.send(message.from, { kind: 'voteReply', isPreVote: true, granted }, granted ? message.term : core.term);
     return granted;
   }
+
+  // Only a granted vote postpones this node's own election. The vote must be on disk before the candidate can count it,
+  // or a restart could lead to a second vote in this term (Figure 2).
   if (granted) {
     core.setTerm(core.term, message.from);
     core.resetElectionTimer();
@@ -50,6 +55,7 @@ function findRejection(
   if (message.isPreVote && message.term <= core.term) {
     return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
   }
+
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that
   // check already ran when this node adopted the request's term. With lease reads the check runs again: this node may
   // have adopted the term from another message, while the old leader's lease is still valid.
@@ -57,11 +63,15 @@ function findRejection(
     const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
     if (reason !== undefined) return { kind: 'leaderAlive', reason };
   }
+
+  // These are the paper's two conditions: one vote per term (§5.2), and the election restriction (§5.4.1).
   if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from)) {
     return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };
   }
   if (!rules.isUpToDate(message.last, log.last)) {
-    const reason = `the candidate's log is older (${message.last.index}@${message.last.term} < ${log.last.index}@${log.last.term})`;
+    const candidateLast = `${message.last.index}@${message.last.term}`;
+    const ownLast = `${log.last.index}@${log.last.term}`;
+    const reason = `the candidate's log is older (${candidateLast} < ${ownLast})`;
     return { kind: 'logBehind', reason };
   }
   return undefined;
