@@ -53,11 +53,13 @@ export class BackPressure {
   update(nowMs: number, pressurePercent: number): void {
     const elapsedMs = Math.max(0, nowMs - this.#lastUpdateMs);
     this.#lastUpdateMs = nowMs;
+
     if (elapsedMs > 0) {
       const weight = this.#pressurePercent > 0 ? 0 : elapsedMs / (elapsedMs + AVERAGING_PERIOD_MS);
       this.#bytesPerMs += weight * (this.#appliedBytes / elapsedMs - this.#bytesPerMs);
       this.#appliedBytes = 0;
     }
+
     this.#pressurePercent = pressurePercent;
     const rate = this.#throttledBytesPerMs;
     this.#budgetBytes = Math.min(this.#budgetBytes + rate * elapsedMs, rate * BURST_MS);

@@ -143,6 +143,7 @@ export class Handshakes {
     this.#config = config;
     this.#configIndex = index;
     this.#isConfigCommitted = isCommitted;
+
     const members = listMembers(config).filter((id) => id !== this.#options.id);
     for (const id of members) {
       const addedAtIndex = config.addedAtIndex.get(id) ?? 0;
@@ -150,6 +151,8 @@ export class Handshakes {
       // (see commit cecb5de8 of openraft).
       if (this.#peers.get(id)?.addedAtIndex !== addedAtIndex) this.#resetPeer(id, addedAtIndex);
     }
+
+    // An uncommitted removal may still be undone, so a peer is forgotten only after the commit.
     if (!isCommitted) return;
     this.#peerStore.keepOnly(members);
     for (const [id, peer] of this.#peers) {
@@ -319,6 +322,7 @@ export class Handshakes {
     if (peer.isAccepted && this.#isOutdated(from, peer, hello)) {
       return { rejection: undefined, isAccepted: false, isNew: false };
     }
+
     const rejectionReason = this.#checkHello(from, peer, hello);
     const isAccepted = rejectionReason === undefined;
     peer.isAccepted = isAccepted;
@@ -328,6 +332,7 @@ export class Handshakes {
       if (peer.hasAcceptedOurHello && peer.receivedRejection === undefined) peer.loggedReceivedRejectionReason = '';
       peer.hello = hello;
     }
+
     const reason = rejectionReason ?? this.#describeRemoval(from, peer, hello);
     const isNew = reason !== undefined && reason !== peer.loggedSentRejectionReason;
     peer.sentRejectionReason = reason ?? '';
@@ -397,24 +402,31 @@ export class Handshakes {
   #checkHello(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
+
     const { initialMembers } = this;
     if (hello.cluster !== cluster) {
       const isEitherJoining = [hello, { initialMembers, addedAtIndex: this.#ownAddedAtIndex }].some(isWaitingToJoin);
       const remedy = isEitherJoining ? `; ${JOIN_REMEDY}` : '';
       return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
     }
+
     const hasOtherInitialMembers =
       initialMembers.length > 0 &&
       hello.initialMembers.length > 0 &&
       !areIdsEqual(initialMembers, hello.initialMembers);
     if (hasOtherInitialMembers) {
-      return `n${from} was started with the initial members ${formatNodeNames(hello.initialMembers)}, but this cluster began with ${formatNodeNames(initialMembers)}`;
+      const peerMembers = formatNodeNames(hello.initialMembers);
+      const ownMembers = formatNodeNames(initialMembers);
+      return `n${from} was started with the initial members ${peerMembers}, but this cluster began with ${ownMembers}`;
     }
+
     // Sooner or later, one of the two nodes would need a snapshot from the other, and could not read it.
     if (hello.engine !== this.#options.getEngineKind()) return this.#describeWrongEngine(from, hello);
+
     // Either the peer is a non-member, or it was added again and this node does not know that yet. In both cases the
     // peer's directory is recorded later.
     if (peer.addedAtIndex === undefined || hello.addedAtIndex > peer.addedAtIndex) return undefined;
+
     const { dataDirectoryId } = hello;
     const bootId = getCurrentBootId(hello);
     const recordedDirectory = this.#peerStore.getDirectory(from, peer.addedAtIndex);
@@ -425,11 +437,13 @@ export class Handshakes {
       recordedDirectory?.runId !== bootId.runId ||
       recordedDirectory.progressCounter !== bootId.progressCounter ||
       recordedDirectory.clientAddress !== clientAddress;
+
     // Every voter has recorded on its own disk that it is an initial member, or at which index it was added. A wiped
     // voter lacks that record, so it is recognized even on its first connection.
     const isWiped =
       peer.addedAtIndex === 0 ? !hello.initialMembers.includes(from) : hello.addedAtIndex < peer.addedAtIndex;
     if (recordedDirectory === undefined && isWiped && isVoter(this.#config, from)) return this.#describeWiped(from);
+
     // The member was removed and added again, and this hello describes its former directory. Either the hello was
     // delayed, or the old node has come back with all its data. The hello is accepted, but the directory is not
     // recorded, because the member may still connect with its new directory. A new directory is recognized by its
@@ -437,6 +451,7 @@ export class Handshakes {
     const isFormerDirectory =
       hello.addedAtIndex < peer.addedAtIndex && (hello.addedAtIndex > 0 || hello.initialMembers.length > 0);
     if (recordedDirectory === undefined && isFormerDirectory) return undefined;
+
     if (recordedDirectory === undefined) {
       this.#peerStore.record(from, presentedDirectory);
     } else if (!this.#safetyHooks.isSameDirectory(recordedDirectory.dataDirectoryId, dataDirectoryId)) {
@@ -525,9 +540,11 @@ export class Handshakes {
       failureReason: previousPeer?.failureReason ?? '',
       lastDuplicateMs: previousPeer?.lastDuplicateMs ?? -Infinity,
     };
+    // The deletion moves the peer to the end of the map, which keeps the oldest non-member first.
     this.#peers.delete(id);
     this.#peers.set(id, peer);
     if (addedAtIndex !== undefined) return peer;
+
     const nonMembers = [...this.#peers].filter(([, each]) => each.addedAtIndex === undefined);
     const [oldestNonMember] = nonMembers;
     if (nonMembers.length > NON_MEMBERS_MAX && oldestNonMember !== undefined) this.#peers.delete(oldestNonMember[0]);

@@ -83,10 +83,12 @@ export interface LogOptions {
 export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, canRestoreFromPeers, segmentBytesMax } = options;
   const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax };
+
   let lossRecord = readLossFile(fs, directory);
   if (lossRecord?.truncationPoint !== undefined) {
     lossRecord = truncateLog(fs, directory, lossRecord, lossRecord.truncationPoint);
   }
+
   try {
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: undefined };
   } catch (error) {
@@ -96,6 +98,8 @@ export function openLog(options: LogOptions): OpenedLog {
     if (walDamage === undefined || loss === undefined || !canRestoreFromPeers(findConfigBeforeDamage(walDamage))) {
       throw error;
     }
+
+    // The loss is recorded first. Otherwise a crash could leave a shorter log that looks complete.
     writeLossFile(fs, directory, { ...loss, truncationPoint: walDamage.truncationPoint });
     lossRecord = truncateLog(fs, directory, loss, walDamage.truncationPoint);
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: getErrorMessage(error) };
@@ -116,10 +120,12 @@ export function quarantineLog(options: LogOptions, onBegin: () => void): boolean
   wal.close();
   const { replay } = replayAll(records, directory);
   if (!canRestoreFromPeers(findNewestConfig(replay))) return false;
+
   onBegin();
   // The log was already quarantined before a crash. The empty log that was created afterwards must not replace the
   // quarantined files.
   if (loss !== undefined && getLastIndex(replay) === 0) return true;
+
   const truncationPoint = { segment: listSegmentNumbers(fs, `${directory}/wal`)[0] ?? 0, offset: 0 };
   const lossRecord = createLossRecord(replay.entries.at(-1) ?? replay.base, replay.hardState, loss);
   writeLossFile(fs, directory, { ...lossRecord, truncationPoint });

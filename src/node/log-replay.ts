@@ -82,11 +82,13 @@ export function decodeLogRecord(type: number, payload: Uint8Array): LogRecord | 
     const baseRecord = BASE_CODEC.decodeIfValid(payload);
     if (baseRecord !== undefined) return { kind: 'base', ...baseRecord };
   }
+
   const header =
     type === WRITE_RECORD ? WRITE_HEADER_CODEC.decodeIfValid(payload.subarray(0, WRITE_HEADER_BYTES)) : undefined;
   if (header === undefined) return `record of type ${type} with ${payload.length} bytes is unknown`;
   const { after, hasAppend } = header;
   if (!hasAppend) return { kind: 'write', hardState: header.hardState, after, entries: undefined };
+
   const entries = decodeEntries(payload.subarray(WRITE_HEADER_BYTES));
   if (entries === undefined || (entries[0]?.index ?? after + 1) !== after + 1) {
     return `a record has no valid entries after ${after}`;
@@ -110,9 +112,11 @@ export function replayRecord(
     replayBaseRecord(replay, record.base, record.keepLog);
     return undefined;
   }
+
   replay.hardState = record.hardState;
   const { after, entries } = record;
   if (entries === undefined) return undefined;
+
   // If older segments were removed, the remaining log begins at this record. A later record can move the beginning
   // further back, if it replaces entries that were in the removed segments. In both cases the term of the new base is
   // unknown, and the newest snapshot must cover everything up to the base.
@@ -121,12 +125,14 @@ export function replayRecord(
     replay.base = { index: after, term: 0 };
     replay.entries = [];
   }
+
   if (after > getLastIndex(replay)) return `entries are missing before ${after + 1}`;
   if (after < replay.base.index) {
     // This write had to wait for disk space, and meanwhile a checkpoint covered its first entries.
     replay.entries = entries.filter(({ index }) => index > replay.base.index);
     return undefined;
   }
+
   const lastIndex = computeLogEnd(after + entries.length, getLastIndex(replay));
   let offset = after - replay.base.index;
   for (const entry of entries) replay.entries[offset++] = entry;

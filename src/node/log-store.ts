@@ -106,6 +106,7 @@ export class LogStore {
     const { replay, lastIndexBySegment } = replayAll(records, directory, safetyHooks.getLastIndexAfterReplay);
     const isIncomplete = loss !== undefined && RULES.mustAbstain(loss.lostLog, replay.entries.at(-1) ?? replay.base);
     const continuesCheckpoint = trimToCheckpoint(replay, checkpoints.position, { ...options, isIncomplete });
+
     const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
     const hasNewHardState = hardState !== replay.hardState;
     replay.hardState = hardState;
@@ -114,9 +115,11 @@ export class LogStore {
     // The record also persists a hard state that was taken from the loss record.
     if (!continuesCheckpoint || hasNewHardState) store.#appendBaseRecord(checkpoints.position, continuesCheckpoint);
     wal.sync();
+
     const lastPosition = replay.entries.at(-1) ?? replay.base;
     const lostLog = loss !== undefined && RULES.mustAbstain(loss.lostLog, lastPosition) ? loss.lostLog : undefined;
     if (loss !== undefined && lostLog === undefined) removeLossRecord(fs, directory);
+
     return {
       store,
       recovered: {
@@ -158,6 +161,7 @@ export class LogStore {
     if (write.lostLog !== undefined) {
       recordLoss(this.#fs, this.#directory, { lostLog: write.lostLog, vote: this.#hardState.vote });
     }
+
     if (this.#wal.shouldRoll(segmentBytesMax)) this.#wal.roll();
     // Every segment but the first must begin with a base record. The current segment may have no record yet, because it
     // is new, or because a write failed or the node crashed right after the segment's header was written.
@@ -165,6 +169,7 @@ export class LogStore {
     if (currentSegment > firstSegment && !this.#lastIndexBySegment.has(currentSegment)) {
       this.#appendBaseRecord(write.snapshot?.position ?? this.#checkpoints.position, true);
     }
+
     if (write.snapshot !== undefined) this.#appendBaseRecord(write.snapshot.position, write.snapshot.keepLog);
     this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
   }
@@ -186,6 +191,7 @@ export class LogStore {
     for (const [segment, lastIndex] of this.#lastIndexBySegment) {
       if (lastIndex > index) this.#firstKeptSegment = Math.min(this.#firstKeptSegment, segment);
     }
+
     for (const segment of this.#lastIndexBySegment.keys()) {
       if (segment < this.#firstKeptSegment) this.#lastIndexBySegment.delete(segment);
     }
@@ -227,6 +233,7 @@ export function describeRecovery(recovered: RecoveredLog, base: LogPosition): st
   const lastIndex = entries.at(-1)?.index ?? base.index;
   const logRange = lastIndex === base.index ? 'empty' : `${base.index + 1}–${lastIndex}`;
   const notes = [`starts with term ${hardState.term}, log ${logRange}, commit ${hardState.commit}`];
+
   if (tornWrite !== undefined) notes.push(`an unfinished write of ${tornWrite.bytes} bytes was cut`);
   if (damageReason !== undefined) {
     notes.push(`the log was cut before damage and the rest moved to "damaged": ${damageReason}`);
@@ -254,10 +261,12 @@ function trimToCheckpoint(
 ): boolean {
   const { directory, isIncomplete, mayHaveLostCheckpoint = false } = options;
   if (replay.base.index > snapshot.index && replay.hardState.term > 0) {
-    throw new (mayHaveLostCheckpoint ? DiskDamageError : CorruptionError)(
+    const ErrorClass = mayHaveLostCheckpoint ? DiskDamageError : CorruptionError;
+    throw new ErrorClass(
       `Cannot open "${directory}": the log begins after ${replay.base.index}, but the newest snapshot ends at ${snapshot.index}`,
     );
   }
+
   const entryAtSnapshot = replay.entries[snapshot.index - replay.base.index - 1];
   // The term of the base is unknown if the base's segment was deleted. If records were lost too, the base may be an
   // overwritten entry. It is then trusted only if it was committed, because there is only one committed entry at each
@@ -266,6 +275,7 @@ function trimToCheckpoint(
     !isIncomplete || replay.base.term === snapshot.term || replay.hardState.commit >= snapshot.index;
   const continuesSnapshot =
     snapshot.index === replay.base.index ? isBaseTrusted : entryAtSnapshot?.term === snapshot.term;
+
   // After a crash between installing a peer's snapshot and writing the log, the log does not reach the snapshot.
   replay.entries = continuesSnapshot ? replay.entries.slice(snapshot.index - replay.base.index) : [];
   replay.base = snapshot;

@@ -58,20 +58,26 @@ function findAdditionConflict(
   if (members.includes(node)) return undefined;
   const rejection = handshakes.getRejectReason(node);
   if (rejection !== undefined) return rejection;
+
   const hello = handshakes.isAccepted(node) ? handshakes.getHello(node) : undefined;
   const { usedBytes } = memoryQuota.usage;
   if (hello?.memoryBytesMax !== undefined && hello.memoryBytesMax < usedBytes) {
-    return `its memory quota is ${formatMebibytes(hello.memoryBytesMax)}, but the data take ${formatMebibytes(usedBytes)}; restart it with a higher --max-old-space-size in NODE_OPTIONS`;
+    const quota = formatMebibytes(hello.memoryBytesMax);
+    const problem = `its memory quota is ${quota}, but the data take ${formatMebibytes(usedBytes)}`;
+    return `${problem}; restart it with a higher --max-old-space-size in NODE_OPTIONS`;
   }
+
   const formatCommand = (peerAddress: string): string => `run "oxide-kv member add ${node} ${peerAddress}"`;
   const announcedAddress = hello?.peerAddress ?? '';
   const remedy =
     announcedAddress === '' ? `${formatCommand('ADDR')} with the --addr of that node` : formatCommand(announcedAddress);
+
   const { addresses } = raft.log.config;
   const owner =
     members.find((id) => isSameAddress(addresses.get(id), address)) ??
     additions.find((other) => other.node !== node && isSameAddress(other.address, address))?.node;
   if (owner !== undefined) return `${address} is the address of n${owner}; ${remedy}`;
+
   const clientPortOwner = [node, options.id, ...members].find((id) =>
     isSameAddress(peers.getClientAddress(id), address),
   );

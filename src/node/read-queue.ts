@@ -88,6 +88,7 @@ export class ReadQueue<T extends { readonly kind: string }> {
   endTurn(nowMs: number): void {
     if (nowMs >= this.#retryAtMs) this.#retryAtMs = -Infinity;
     this.#work = Math.min(this.#work, this.#workPerTurn / 2);
+
     while (this.needsAnotherTurn && !this.isTurnUsedUp && !this.#isResourceExhausted) {
       const hasRoom = this.#pausedTasks.length < PAUSED_READS_MAX;
       const task = (hasRoom ? this.#waitingTasks.shift() : undefined) ?? this.#pausedTasks.shift();
@@ -95,14 +96,21 @@ export class ReadQueue<T extends { readonly kind: string }> {
         closeSteps(task?.steps);
         continue;
       }
+
       if (!task.hasFailed) task.read.onProgress?.(nowMs);
       const isLong = task.steps !== undefined;
       const isLarge = isLong && task.heldBytes > this.#getMeter().heldBytesMax * LARGE_READ_RATIO;
       task.mayGrow = isLarge && !this.#pausedTasks.some(({ mayGrow }) => mayGrow === true);
-      if (isLarge && !task.mayGrow) this.#pausedTasks.push(task);
+      if (isLarge && !task.mayGrow) {
+        this.#pausedTasks.push(task);
+        continue;
+      }
+
+      const outcome = this.#runSlice(task, true);
       // Long reads that take turns tend to finish together, and their results may all be large.
-      else if (this.#runSlice(task, true) === 'done' && isLong) break;
+      if (outcome === 'done' && isLong) break;
     }
+
     if (this.#isResourceExhausted && this.#retryAtMs === -Infinity) this.#retryAtMs = nowMs + RETRY_MS;
     this.#isResourceExhausted = false;
     this.#work = 0;
@@ -124,11 +132,16 @@ export class ReadQueue<T extends { readonly kind: string }> {
     task.putWork = meter.putWork;
     meter.pauseAtWork = startWork + this.#workPerTurn / SLICES_PER_TURN + catchUpWork;
     meter.heldBytes = task.steps === undefined ? 0 : task.heldBytes;
+
     let result: T | undefined;
     try {
       const started = task.steps ?? task.read.start();
-      if ('kind' in started) result = started;
-      else result = (task.steps = started).next().value;
+      if ('kind' in started) {
+        result = started;
+      } else {
+        task.steps = started;
+        result = started.next().value;
+      }
     } catch (error) {
       if (error instanceof StorageError && error.isResourceExhausted) this.#isResourceExhausted = true;
       else if (!(error instanceof StaleReadError)) throw error;
@@ -139,6 +152,7 @@ export class ReadQueue<T extends { readonly kind: string }> {
       task.heldBytes = meter.heldBytes;
       this.#work += SLICE_OVERHEAD_WORK + meter.work - startWork;
     }
+
     if (result !== undefined) {
       task.read.onResult(result);
     } else if (isNextInLine && this.#pausedTasks.length < PAUSED_READS_MAX) {

@@ -37,6 +37,7 @@ interface OpenedDirectory {
  */
 export function openDirectory(options: RecoveryOptions): OpenedDirectory {
   checkCorruptionAlarm(options.fs, options.directory);
+
   let damage = readRecordedDamage(options.fs, options.directory);
   if (damage === undefined) {
     try {
@@ -44,11 +45,13 @@ export function openDirectory(options: RecoveryOptions): OpenedDirectory {
     } catch (error) {
       if (!(error instanceof DiskDamageError)) throw error;
       damage = getErrorMessage(error);
-      if (!quarantineData(options, damage)) throw error;
+      const isQuarantined = quarantineData(options, damage);
+      if (!isQuarantined) throw error;
     }
   } else {
     quarantineData(options, damage);
   }
+
   const opened = recover(options);
   const summary = `${opened.summary}; its data were damaged and are set aside in "damaged-data": ${damage}`;
   return { ...opened, summary, hasLostData: true };
@@ -63,6 +66,7 @@ function recover(options: RecoveryOptions): OpenedDirectory {
     const machine = new StateMachine(checkpoints.engine);
     const base = checkpoints.position;
     if (checkpoints.stateLines !== undefined) machine.restore(base.index, checkpoints.stateLines);
+
     const log = LogStore.open({
       ...options,
       checkpoints,
@@ -72,6 +76,7 @@ function recover(options: RecoveryOptions): OpenedDirectory {
     logStore = log.store;
     const { recovered } = log;
     checkpointStore.removeOrphans();
+
     const hasLostData = recovered.damageReason !== undefined || recovered.lostLog !== undefined;
     return {
       checkpoints,

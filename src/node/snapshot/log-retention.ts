@@ -63,11 +63,13 @@ export class LogRetention {
   computeCompactionIndex(inputs: RetentionInputs): LogIndex {
     const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = inputs;
     const defaultIndex = Math.max(0, snapshotIndex - trailingEntries);
+
     this.#updateCatchingUp(inputs);
     const neededIndexes = [
       ...indexesBeingSent.values(),
       ...[...this.#catchingUpPeers.values()].map(({ match }) => match),
     ];
+
     const earliestIndex = Math.min(
       this.#recordSnapshot(snapshotIndex),
       snapshotIndex - SNAPSHOTS_MAX * Math.max(trailingEntries, snapshotEntries),

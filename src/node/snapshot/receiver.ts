@@ -75,10 +75,12 @@ export class SnapshotReceiver {
     const { term, transferId, offset, bytes } = part;
     // A part from a deposed leader is ignored. The Raft core tells that leader the new term.
     if (term < Math.max(view.term, this.incoming?.term ?? 0)) return undefined;
+
     const outcome = findEarlyOutcome(part, view);
     // The core has accepted the snapshot, but the snapshot is not durable yet, so `installed` must not be reported yet.
     if (outcome === 'installed' && this.verified !== undefined) return undefined;
     if (outcome !== undefined) return { kind: 'snapshotEnd', term, transferId, outcome };
+
     const checkpoint = this.#selectCheckpoint(from, part);
     if (checkpoint === undefined) return undefined;
     if (bytes.length > 0) {
@@ -153,12 +155,10 @@ export class SnapshotReceiver {
       };
       return currentSnapshot.checkpoint;
     }
-    if (
-      currentSnapshot?.isVerified === true ||
-      (currentSnapshot?.term === term && currentSnapshot.transferId > transferId)
-    ) {
-      return undefined;
-    }
+
+    const isOlderTransfer = currentSnapshot?.term === term && currentSnapshot.transferId > transferId;
+    if (currentSnapshot?.isVerified === true || isOlderTransfer) return undefined;
+
     this.suspend();
     const checkpoint = this.#checkpoints.receive(identity);
     this.incoming = { from, term, transferId, position, checkpoint, isVerified: false };

@@ -130,12 +130,14 @@ export class SnapshotSender {
     const { position, logBase } = snapshot;
     const currentTransfer = this.#transfers.get(to);
     if (currentTransfer?.term === term && currentTransfer.snapshot.position.index >= logBase) return false;
+
     const sharedSnapshot = this.#openSnapshots.get(position.index) ?? {
       position,
       reader: snapshot.open(),
       isVerified: false,
     };
     this.#openSnapshots.set(position.index, sharedSnapshot);
+
     this.#transfers.set(to, {
       term,
       snapshot: sharedSnapshot,
@@ -172,12 +174,14 @@ export class SnapshotSender {
   handleAck(from: NodeId, { term, transferId, offset }: Ack, nowMs: number): void {
     const outgoing = this.#findTransfer(from, { term, transferId });
     if (outgoing === undefined || offset > outgoing.snapshot.reader.totalBytes) return;
+
     const { ackedBytes, nextOffset, isProbing } = outgoing;
     if (!isProbing && offset <= ackedBytes) {
       // The same offset was acknowledged twice: the receiver discarded a part, because an earlier part was lost.
       if (offset === ackedBytes && nextOffset > ackedBytes) this.#restart(outgoing, nowMs);
       return;
     }
+
     if (offset > ackedBytes) outgoing.lastProgressMs = nowMs;
     outgoing.ackedBytes = offset;
     outgoing.nextOffset = isProbing ? offset : Math.max(nextOffset, offset);
@@ -220,11 +224,13 @@ export class SnapshotSender {
     const parts: { readonly to: NodeId; readonly part: SnapshotPart }[] = [];
     const endedTransfers: EndedTransfer[] = [];
     for (const snapshot of this.#openSnapshots.values()) snapshot.isVerified ||= snapshot.reader.verifyNext();
+
     for (const [peer, outgoing] of this.#transfers) {
       if (!isNeeded(peer, outgoing.term)) {
         this.#transfers.delete(peer);
         continue;
       }
+
       const result = findTransferResult(outgoing, nowMs);
       if (result !== undefined) {
         this.#transfers.delete(peer);
@@ -308,6 +314,7 @@ function findTransferResult(
   if (outgoing.isInstalled) return { ok: true, reason: 'it is installed' };
   const { rejection, snapshot } = outgoing;
   if (rejection !== undefined) return nowMs < rejection.untilMs ? undefined : { ok: false, reason: rejection.reason };
+
   const idleMs = nowMs - outgoing.lastMessageMs;
   const stalledMs = nowMs - outgoing.lastProgressMs;
   if (outgoing.ackedBytes === snapshot.reader.totalBytes) {
@@ -315,6 +322,7 @@ function findTransferResult(
     if (stalledMs < installTimeoutMs) return undefined;
     return { ok: false, reason: `it is not installed after ${Math.round(stalledMs)} ms` };
   }
+
   if (idleMs >= IDLE_TIMEOUT_MS) return { ok: false, reason: `no message for ${Math.round(idleMs)} ms` };
   if (stalledMs >= PROGRESS_TIMEOUT_MS) return { ok: false, reason: `no progress for ${Math.round(stalledMs)} ms` };
   return undefined;
@@ -327,6 +335,7 @@ function* generateParts(outgoing: OutgoingTransfer, nowMs: number, resendMs: num
     outgoing.probeTimeoutMs = 2 * resendMs;
     yield createPart(outgoing, outgoing.ackedBytes, new Uint8Array(0));
   }
+
   const bytesSinceLoss = outgoing.ackedBytes - outgoing.lossFreeSinceOffset;
   const windowBytes = Math.min(IN_FLIGHT_BYTES_MIN + bytesSinceLoss, IN_FLIGHT_BYTES_MAX);
   const end = Math.min(outgoing.ackedBytes + windowBytes, reader.totalBytes);

@@ -116,7 +116,8 @@ export class SnapshotTransfer {
     const { term, first } = raft.status;
     const snapshot = { position, logBase: first - 1, open: () => checkpoints.openSource() };
     this.#trySending(() => {
-      if (this.sender.start(peer, term, snapshot, nowMs)) {
+      const hasStarted = this.sender.start(peer, term, snapshot, nowMs);
+      if (hasStarted) {
         this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`, {
           kind: 'snapshotSent',
           to: peer,
@@ -145,10 +146,12 @@ export class SnapshotTransfer {
     for (const [peer, index] of this.sender.indexesBeingSent) {
       if (!laggingPeers.has(peer)) this.#retention.recordSnapshotInstalled(peer, index, nowMs);
     }
+
     const isNeeded = (peer: NodeId, transferTerm: number): boolean => transferTerm === term && laggingPeers.has(peer);
     const { parts, endedTransfers } = this.sender.advance(nowMs, isNeeded);
     for (const { to, part } of parts) env.transport.send(to, [part]);
     for (const transfer of endedTransfers) this.#finishTransfer(transfer, nowMs);
+
     this.sender.closeUnused(checkpoints.position.index);
     if (endedTransfers.length > 0 || this.sender.deadlineMs <= nowMs) env.wake();
   }
@@ -195,6 +198,7 @@ export class SnapshotTransfer {
       snapshotter.isNewestDamaged = true;
       this.#node.logEvent(1, 'storage', `writes a new snapshot to replace a damaged one: ${error.message}`);
     }
+
     this.sender.clear();
     for (const { id, mode } of raft.status.peers) {
       if (mode === 'snapshot') raft.step(nowMs, { kind: 'snapshotSent', peer: id, ok: false });
@@ -220,6 +224,7 @@ export class SnapshotTransfer {
       this.#sendEnd(this.receiver.endTransfer('damaged'));
       return this.#node.logEvent(1, 'snapshot', `rejects the snapshot from n${from}: ${error.message}`);
     }
+
     this.#node.raft.step(nowMs, {
       kind: 'snapshotArrived',
       snapshot: { from, term, position, config },
