@@ -286,9 +286,8 @@ describe('a client that reads slowly', () => {
       return revisions.size === 1_200 && [...revisions.values()].every(({ length }) => length >= 3);
     };
     await waitUntil(isComplete);
-    for (const [id, watchRevisions] of revisions)
-    // The nine writes cycle through three keys, so each watch sees every third revision.
-    {
+    for (const [id, watchRevisions] of revisions) {
+      // The nine writes cycle through three keys, so each watch sees every third revision.
       expect(watchRevisions).toEqual([1, 4, 7].map((offset) => startRevision + offset + (id % 3)));
     }
   });
