@@ -1,0 +1,41 @@
+/** Checks the names in the table of ARCHITECTURE.md that leads from Figure 2 of the paper to the code. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { RULES } from '../src/demo/lab/figure2.ts';
+import { at } from '../src/lib/assert.ts';
+import { ROOT } from './support/readme.ts';
+
+const ROW_PATTERN = /^\| (.+?) +\| `(#?\w+)` in \[.+?\]\((.+?)\) +\| (["`])(.+)\4 +\|$/gm;
+
+const readText = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
+
+const rows = [...readText('src/ARCHITECTURE.md').matchAll(ROW_PATTERN)].map((match) => ({
+  rule: at(match, 1),
+  functionName: at(match, 2),
+  path: at(match, 3),
+  isScript: at(match, 4) === '`',
+  shownBy: at(match, 5),
+}));
+
+test('the table has a row for each rule that the lab cites', () => {
+  expect(rows.map(({ rule }) => rule)).toEqual(Object.values(RULES));
+});
+
+test('each function is declared in the file that the table names', () => {
+  for (const { functionName, path } of rows) {
+    expect(readText(`src/${path}`)).toMatch(new RegExp(`^  ${functionName}(?:: )?\\(`, 'm'));
+  }
+});
+
+test('each script in the table exists', () => {
+  for (const { shownBy } of rows.filter(({ isScript }) => isScript)) {
+    expect(readText(`test/raft/scripts/${shownBy}`)).not.toBe('');
+  }
+});
+
+test('each test in the table exists', () => {
+  for (const { shownBy } of rows.filter(({ isScript }) => !isScript)) {
+    expect(readText('test/raft/paper.test.ts')).toContain(shownBy);
+  }
+});
