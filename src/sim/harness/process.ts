@@ -59,12 +59,6 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   #isDead = false;
   #resolveKilled: () => void = () => undefined;
   readonly killed: Promise<void> = new Promise((resolve) => (this.#resolveKilled = resolve));
-  /** A service gets the same wrapper for a callback each time, so that it can remove a listener. */
-  readonly boundCallbacks: WeakMap<object, unknown> = new WeakMap();
-  /** The arguments of the process's calls to services that have not ended yet. */
-  readonly openCalls: Set<readonly unknown[]> = new Set();
-  /** Starts the calls of callbacks that had to wait for the process, oldest first. */
-  readonly waitingCalls: (() => void)[] = [];
   /** Whether the test has called a client of this process, which shows that the test runs this process's code. */
   isClientUsedByTest = false;
   isConnected = true;
