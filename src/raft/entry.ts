@@ -151,7 +151,8 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
     const index = readUint64(view, offset + 13);
     const kind = KINDS[kindCode];
 
-    if (end > bytes.length || kind === undefined || (length > 0 && kind === 'noop')) return undefined;
+    if (end > bytes.length || kind === undefined) return undefined;
+    if (length > 0 && kind === 'noop') return undefined;
     if (!Number.isSafeInteger(term) || !Number.isSafeInteger(index) || term < 1 || index < 1) return undefined;
     const continuesLog = previous === undefined || (index === previous.index + 1 && term >= previous.term);
     if (!continuesLog) return undefined;

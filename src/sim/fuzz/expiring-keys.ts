@@ -70,7 +70,8 @@ export class ExpiringKeys {
       ignoreValue: isRenewal,
     };
     const onResponse: ResponseCallback = (response) => {
-      if (response === 'lost' || response.kind !== 'done' || response.result.kind !== 'put') return;
+      if (response === 'lost' || response.kind !== 'done') return;
+      if (response.result.kind !== 'put') return;
       expiringKey.earliestExpiryMs = Math.max(
         expiringKey.earliestExpiryMs,
         sentMs + expiringKey.ttlMs / (1 + this.#options.clockDriftMax),

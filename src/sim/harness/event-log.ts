@@ -119,7 +119,8 @@ export function formatEvent(event: ProcessEvent): string {
     const shouldOmitResult = requestText === '' || (request.kind === 'query' && isRevisionQuery(request.query));
     return shouldOmitResult ? requestText : `${requestText} → ${formatReadResult(reply.result)}`;
   }
-  if (reply.kind !== 'done' || !isConditionUnmet(reply.result)) return requestText;
+  if (reply.kind !== 'done') return requestText;
+  if (!isConditionUnmet(reply.result)) return requestText;
   return requestText.startsWith('locks ') ? '' : `${requestText} → refused: the condition does not hold`;
 }
 

@@ -128,6 +128,14 @@ export class HarnessCluster {
     });
   }
 
+  get leader(): number {
+    return this.scheduler.leader;
+  }
+
+  isUp(node: number): boolean {
+    return this.scheduler.node(node).isUp;
+  }
+
   perform(action: VirtualAction): void {
     this.#catchUp();
     this.#run.perform(action);

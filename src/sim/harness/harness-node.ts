@@ -1,5 +1,4 @@
 /** A node of a `HarnessCluster`, with the methods by which tests and the fault injector control it. */
-import type { Scheduler } from '../engine/scheduler.ts';
 import type { VirtualAction } from '../time-travel/api.ts';
 import { BOOT_MS } from '../time-travel/virtual-node.ts';
 import type { SimulatedNode } from './api.ts';
@@ -7,7 +6,8 @@ import type { FaultTarget } from './target.ts';
 
 /** The part of `HarnessCluster` that a node needs. */
 interface ClusterControls {
-  readonly scheduler: Scheduler;
+  readonly leader: number;
+  isUp(node: number): boolean;
   perform(action: VirtualAction): void;
 }
 
@@ -25,7 +25,7 @@ export class HarnessNode implements SimulatedNode, FaultTarget {
   }
 
   get isLeader(): boolean {
-    return this.#cluster.scheduler.leader === this.id;
+    return this.#cluster.leader === this.id;
   }
 
   crash(): void {
@@ -63,6 +63,6 @@ export class HarnessNode implements SimulatedNode, FaultTarget {
 
   /** Injects a fault, unless the node is down. */
   #injectIfUp(kind: 'crash' | 'freeze' | 'thaw'): void {
-    if (this.#cluster.scheduler.node(this.id).isUp) this.#cluster.perform({ kind, node: this.id });
+    if (this.#cluster.isUp(this.id)) this.#cluster.perform({ kind, node: this.id });
   }
 }

@@ -63,7 +63,7 @@ export class LockTracker {
     if (operation.kind === 'put' && result.kind === 'put' && result.isConditionUnmet !== true) {
       const isNew =
         absentKeys.has(operation.key) || (operation.onlyIf !== undefined && operation.onlyIf.value === undefined);
-      if (isNew) this.#recordAcquisition(operation, caller);
+      if (isNew) this.#recordHeldLock(operation, caller);
       else this.#recordRewrite(operation, caller);
     }
     if (operation.kind === 'deleteRange' && result.kind === 'deleteRange') {
@@ -79,7 +79,7 @@ export class LockTracker {
     }
   }
 
-  #recordAcquisition(put: Put, { holder, atMs }: Caller): void {
+  #recordHeldLock(put: Put, { holder, atMs }: Caller): void {
     const ttlMs = decodeSingleKeyLeaseTtl(put) ?? Infinity;
     this.#heldLocks.set(put.key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
   }
@@ -92,7 +92,7 @@ export class LockTracker {
     const { key, ignoreLease } = put;
     const lock = this.#heldLocks.get(key);
     if (lock === undefined || ignoreLease) return;
-    if (lock.holder === caller.holder) this.#recordAcquisition(put, caller);
+    if (lock.holder === caller.holder) this.#recordHeldLock(put, caller);
     else this.#heldLocks.delete(key);
   }
 }
