@@ -60,16 +60,15 @@ function writeBigEndian(bytes: Uint8Array, offset: number, integer: number): voi
 export function encodeVersionRow(version: Version, hasRegularLease = false): EtcdRow {
   const { key, revision, subRevision, lease } = version;
   const isTombstone = version.version === 0;
+  const rowKey = encodeRevisionKey(revision, subRevision, isTombstone);
+  if (isTombstone) return { key: rowKey, value: KEY_VALUE.encode({ key }) };
+
   // A version outlives its lease, so a single-key lease is recognized by its id, which derives from this or an earlier
   // revision (`Store.nextChangeId`). The margin allows for large transactions.
   const isSingleKeyLease =
     !hasRegularLease && lease < LOW_LEASE_ID_END && LOW_LEASE_ID_END - lease < 4096n * BigInt(revision + 256);
-  return {
-    key: encodeRevisionKey(revision, subRevision, isTombstone),
-    value: KEY_VALUE.encode(
-      isTombstone ? { key } : isSingleKeyLease ? { ...version, lease: toEtcdLeaseId(lease) } : version,
-    ),
-  };
+  const keyValue = isSingleKeyLease ? { ...version, lease: toEtcdLeaseId(lease) } : version;
+  return { key: rowKey, value: KEY_VALUE.encode(keyValue) };
 }
 
 export function encodeLeaseRow(lease: EtcdLease): EtcdRow {
@@ -97,9 +96,11 @@ export function decodeVersionRow({ key, value }: EtcdRow): Version {
   if (key[8] !== UNDERSCORE || key.length !== (isTombstone ? 18 : 17)) {
     throwBadRequest('Cannot read row: its key is not a revision');
   }
+
   const view = new DataView(key.buffer, key.byteOffset);
   const revision = Number(view.getBigUint64(0));
   const subRevision = Number(view.getBigUint64(9));
+
   const keyValue = KEY_VALUE.decode(value);
   if ((keyValue.version === 0) !== isTombstone) {
     throwBadRequest(`Cannot read row ${revision}: its key and its value disagree on whether it is a tombstone`);

@@ -20,30 +20,39 @@ export function* hashHistory(store: Store, revision: number): Steps<number | und
   const { compactedRevision } = store;
   const versions: Version[] = [];
   let bytes = 0;
+
   /** Adds the scanned versions up to a revision, and returns whether the scan had any version. */
   function* addVersions(scan: Iterable<Version | undefined>, upToRevision: number): Steps<boolean> {
     let hasVersions = false;
     for (const version of scan) {
-      if (version === undefined) yield;
-      else hasVersions = true;
-      if (version === undefined || version.revision > upToRevision) continue;
+      if (version === undefined) {
+        yield;
+        continue;
+      }
+      hasVersions = true;
+      if (version.revision > upToRevision) continue;
+
       bytes += ROW_OVERHEAD_BYTES + version.key.length + version.value.length;
       if (bytes > HASH_BYTES_MAX) break;
       versions.push(version);
     }
     return hasVersions;
   }
+
   yield* addVersions(store.changesInSteps(ALL_KEYS, compactedRevision, revision), revision);
   // Of the versions at or before the compacted revision, etcd hashes only those that are still current at `revision`.
   // The exception is a store without any key at `revision`: then etcd hashes all versions that survived the compaction.
   const hasKeys = yield* addVersions(store.scanInSteps(ALL_KEYS, revision), compactedRevision);
   if (!hasKeys && compactedRevision > 0) yield* addVersions(store.scanInSteps(ALL_KEYS, compactedRevision), revision);
   if (bytes > HASH_BYTES_MAX) return undefined;
+
+  // The hash covers the name of etcd's bucket, and then its rows in the order of their revisions.
   let hash = crc32c(encodeUtf8('key'));
   for (const version of versions.toSorted(compareRevisions)) {
     if (store.meter.visit(version)) yield;
     const { key, value } = encodeVersionRow(version);
-    hash = crc32c(value, 0, value.length, crc32c(key, 0, key.length, hash));
+    hash = crc32c(key, 0, key.length, hash);
+    hash = crc32c(value, 0, value.length, hash);
   }
   return hash;
 }

@@ -86,13 +86,18 @@ export class SessionTable {
       this.#lastUsedSession?.id === commandSession.id ? this.#lastUsedSession : this.#sessions.get(commandSession.id);
     if (session === undefined) return { kind: 'sessionExpired', id: commandSession.id };
     this.#touch(session);
+
+    // The response to an acknowledged command is gone, so a late copy of that command can only be rejected.
     if (commandSession.ackedBelow > session.ackedBelow) this.#acknowledge(session, commandSession.ackedBelow);
     if (commandSession.seq < session.ackedBelow) {
       const reason = `Response ${commandSession.seq} was already acknowledged: ackedBelow is ${session.ackedBelow}`;
       return { kind: 'sessionRejected', id: commandSession.id, reason };
     }
+
+    // A retry gets the response of the first attempt, and is not applied again (§8).
     const response = session.responses.get(commandSession.seq);
     if (response !== undefined) return response;
+
     const isFull = session.responses.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
     return isFull ? { kind: 'sessionExpired', id: commandSession.id } : undefined;
   }
@@ -103,10 +108,12 @@ export class SessionTable {
     const session = this.#lastUsedSession;
     assert(session?.id === commandSession.id, 'Expected the command that was just admitted');
     assert(!session.responses.has(commandSession.seq), 'The command was already applied');
+
     const bytes = estimateResultBytes(response.result);
     session.responses.set(commandSession.seq, response);
     session.bytes += bytes;
     this.bytes += bytes;
+
     while (this.bytes > SESSIONS_BYTES_MAX && this.#sessions.size > 1) this.evictOldest();
   }
 
@@ -122,6 +129,7 @@ export class SessionTable {
    */
   restore(state: SessionState): boolean {
     if (this.#sessions.has(state.id) || this.#sessions.size >= SESSIONS_MAX) return false;
+
     const session: Session = {
       id: state.id,
       ackedBelow: state.ackedBelow,
@@ -133,6 +141,7 @@ export class SessionTable {
       session.responses.set(seq, response);
       session.bytes += estimateResultBytes(response.result);
     }
+
     this.bytes += session.bytes;
     this.#add(session);
     return true;
@@ -166,6 +175,7 @@ export class SessionTable {
     } else {
       for (const [seq] of session.responses) if (seq < ackedBelow) dropResponse(session, seq);
     }
+
     session.ackedBelow = ackedBelow;
     this.bytes -= bytesBefore - session.bytes;
   }
@@ -195,9 +205,8 @@ function estimateResultBytes(result: OperationResult | TxnStepResult): number {
     return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes([result.previous]);
   }
   if (result.kind === 'deleteRange') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.previous);
-  return result.kind === 'range'
-    ? RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.keyValues)
-    : RESULT_OVERHEAD_BYTES;
+  if (result.kind === 'range') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.keyValues);
+  return RESULT_OVERHEAD_BYTES;
 }
 
 function estimateKeyValueBytes(keyValues: readonly KeyValue[]): number {

@@ -121,6 +121,7 @@ function mixText(text: string): void {
   // The loop uses local copies, because values may be large and V8 accesses memory for each use of a module variable.
   let a = laneA;
   let b = laneB;
+
   for (let start = 0; start < length; start += textBuffer.length) {
     const size = copyToTextBuffer(text, start);
     let i = 0;
@@ -135,6 +136,7 @@ function mixText(text: string): void {
       b = mixLaneB(b, byte);
     }
   }
+
   laneA = a;
   laneB = b;
   mix(length);
