@@ -65,6 +65,7 @@ export interface BoltPart {
 export function* encodeBoltFile(buckets: readonly BoltBucket[]): Generator<BoltPart | undefined, void> {
   const pageCounter = new PageWriter();
   const root = yield* writeBuckets(pageCounter, buckets);
+
   const pageWriter = new PageWriter({ root, pageCount: pageCounter.nextPageNumber });
   const writtenRoot = yield* writeBuckets(pageWriter, buckets);
   assert(
@@ -89,10 +90,12 @@ function* writeBuckets(
       count += 1;
       bytes += keyValue?.value.length ?? BYTES_PER_STEP;
       if (count < KEY_VALUES_PER_STEP && bytes < BYTES_PER_STEP) continue;
+
       yield pageWriter.takePart();
       count = 0;
       bytes = 0;
     }
+
     rootTree.add({ key: encodeUtf8(name), value: encodePageNumber(tree.finish(), 16) });
   }
   return rootTree.finish();
@@ -138,9 +141,11 @@ class TreeBuilder {
       (sum, keyValue) => sum + measureKeyValue(keyValue, this.#contentKind),
       0,
     );
+
     const pageNumber = this.#writePage(this.#keyValues, this.#pageBytes - carriedBytes);
     this.#parent ??= new TreeBuilder(this.#pageWriter, 'branch');
     this.#parent.add({ key: at(this.#keyValues, 0).key, value: encodePageNumber(pageNumber, 8) });
+
     this.#keyValues = carriedKeyValues;
     this.#pageBytes = PAGE_HEADER_BYTES + carriedBytes;
   }
@@ -191,6 +196,7 @@ class PageWriter {
     const pageSpan = Math.ceil(contentBytes / PAGE_BYTES);
     this.nextPageNumber += pageSpan;
     if (this.#layout === undefined) return pageNumber;
+
     const buffer = this.#allocate(pageSpan * PAGE_BYTES);
     const view = createView(buffer);
     writeUint64(view, 0, pageNumber);
@@ -234,6 +240,7 @@ function writeElements(page: Uint8Array, contentKind: PageContentKind, keyValues
     const keyOffset = offset - elementOffset;
     page.set(key, offset);
     offset += key.length;
+
     if (contentKind === 'branch') {
       view.setUint32(elementOffset, keyOffset, true);
       view.setUint32(elementOffset + 4, key.length, true);
@@ -257,10 +264,11 @@ function writeMeta(
 ): void {
   const meta = page.subarray(PAGE_HEADER_BYTES);
   const view = createView(meta);
-  for (const [i, field] of [MAGIC, VERSION, PAGE_BYTES, 0].entries()) view.setUint32(4 * i, field, true);
-  for (const [i, field] of [root, 0, FREE_LIST_PAGE, pageCount, transaction].entries()) {
-    writeUint64(view, 16 + 8 * i, field);
-  }
+  const fields32 = [MAGIC, VERSION, PAGE_BYTES, 0];
+  const fields64 = [root, 0, FREE_LIST_PAGE, pageCount, transaction];
+
+  for (const [i, field] of fields32.entries()) view.setUint32(4 * i, field, true);
+  for (const [i, field] of fields64.entries()) writeUint64(view, 16 + 8 * i, field);
   view.setBigUint64(META_BYTES, fnv64(meta.subarray(0, META_BYTES)), true);
 }
 

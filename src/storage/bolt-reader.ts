@@ -77,6 +77,7 @@ export class BoltReader {
   *readBucket(bucket: string): IterableIterator<LocatedKeyValue> {
     const bucketEntry = this.#findBucket(bucket);
     if (bucketEntry === undefined) return;
+
     const { value, offset } = bucketEntry;
     if (value.length < PAGE_HEADER_BYTES) throw this.#createError(offset, 'a bucket is truncated');
     const root = readUint64(createView(value), 0);
@@ -109,19 +110,18 @@ export class BoltReader {
     const count = view.getUint16(10, true);
     const isBranch = flags === PAGE_FLAGS.branch;
     const isValidPage = isBranch ? depth < DEPTH_MAX && count > 0 : flags === PAGE_FLAGS.leaf;
-    if (!isValidPage || PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.length) {
+    const elementsEnd = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
+    if (!isValidPage || elementsEnd > bytes.length) {
       throw this.#createError(offset, 'this is not a valid branch or leaf page');
     }
-    let end = PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
-    for (
-      let elementOffset = PAGE_HEADER_BYTES;
-      elementOffset < PAGE_HEADER_BYTES + count * ELEMENT_BYTES;
-      elementOffset += ELEMENT_BYTES
-    ) {
+
+    let end = elementsEnd;
+    for (let elementOffset = PAGE_HEADER_BYTES; elementOffset < elementsEnd; elementOffset += ELEMENT_BYTES) {
       if (isBranch) {
         yield* this.#walk(this.#readPage(readUint64(view, elementOffset + 8)), depth + 1);
         continue;
       }
+
       const keyOffset = elementOffset + view.getUint32(elementOffset + 4, true);
       const valueOffset = keyOffset + view.getUint32(elementOffset + 8, true);
       if (keyOffset !== end) {
@@ -129,6 +129,7 @@ export class BoltReader {
       }
       end = valueOffset + view.getUint32(elementOffset + 12, true);
       if (end > bytes.length) throw this.#createError(offset + elementOffset, 'a value extends past its page');
+
       yield {
         key: bytes.subarray(keyOffset, valueOffset),
         value: bytes.subarray(valueOffset, end),
@@ -147,6 +148,7 @@ export class BoltReader {
         'a page number is out of range, or the pages form a cycle',
       );
     }
+
     const header = this.#read(offset, PAGE_HEADER_BYTES);
     const pageSpan = 1 + createView(header).getUint32(12, true);
     this.#pagesLeft -= pageSpan - 1;
@@ -167,6 +169,7 @@ export class BoltReader {
         if (newestMeta === undefined || meta.transaction > newestMeta.transaction) newestMeta = meta;
       }
     }
+
     if (newestMeta === undefined) throw this.#createError(0, 'it is not an etcd database');
     if (newestMeta.pageCount * newestMeta.pageBytes > this.#file.size()) {
       throw this.#createError(this.#file.size(), 'the rest is missing: the file was truncated');
@@ -177,9 +180,11 @@ export class BoltReader {
   #readMeta(offset: number): Meta | undefined {
     const bytes = this.#file.read(offset + PAGE_HEADER_BYTES, META_BYTES + 8);
     if (bytes.length < META_BYTES + 8) return undefined;
+
     const view = createView(bytes);
     const isChecksumValid = view.getBigUint64(META_BYTES, true) === fnv64(bytes.subarray(0, META_BYTES));
     if (view.getUint32(0, true) !== MAGIC || view.getUint32(4, true) !== VERSION || !isChecksumValid) return undefined;
+
     return {
       pageBytes: view.getUint32(8, true),
       root: readUint64(view, 16),

@@ -22,12 +22,15 @@ export class StepwiseCheckpointWriter implements CheckpointWriter {
     if (this.#failure !== undefined) throw this.#failure.error;
     assert(this.#outcome !== 'aborted', 'Cannot continue an aborted checkpoint');
     if (this.#outcome === 'durable') return true;
+
     try {
-      if (this.#steps.next().done !== true) return false;
+      const step = this.#steps.next();
+      if (step.done !== true) return false;
     } catch (error) {
       this.#failure = { error };
       throw error;
     }
+
     this.#outcome = 'durable';
     return true;
   }

@@ -35,7 +35,9 @@ export function writeChecksummedJson(
 export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: Validator<T>): T {
   const bytes = readFile(fs, path);
   const trailerOffset = bytes.length - TRAILER_LENGTH;
-  const [, expectedChecksum] = TRAILER_PATTERN.exec(toLatin1(bytes.subarray(Math.max(0, trailerOffset)))) ?? [];
+  const trailer = toLatin1(bytes.subarray(Math.max(0, trailerOffset)));
+  const [, expectedChecksum] = TRAILER_PATTERN.exec(trailer) ?? [];
+
   // The checksum is verified first, because the fields of a damaged file cannot be trusted.
   if (expectedChecksum !== undefined) {
     const actual = formatHex32(crc32(bytes.subarray(0, trailerOffset)));
@@ -43,10 +45,13 @@ export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: V
       throw createCorruptionError(path, `checksum is ${actual}, expected ${expectedChecksum}`);
     }
   }
+
   const text = decodeUtf8(bytes);
   if (text === undefined) throw createCorruptionError(path, 'it is not UTF-8 text');
   const parsedObject = tryValidate(expectObject, parseJson(text));
   if (parsedObject === undefined) throw createCorruptionError(path, 'it is not a JSON object');
+
+  // Another format may have another trailer, so the format is reported before a missing checksum.
   const { format, crc32: _, ...fields } = parsedObject;
   if (typeof format === 'number' && format !== JSON_FILE_FORMAT) {
     throw new OtherFormatError(path, format, JSON_FILE_FORMAT);
@@ -54,6 +59,7 @@ export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: V
   if (expectedChecksum === undefined || format !== JSON_FILE_FORMAT) {
     throw createCorruptionError(path, 'it does not end with its checksum');
   }
+
   try {
     return validate(fields, 'it');
   } catch (error) {

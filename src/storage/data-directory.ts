@@ -72,9 +72,11 @@ export function openDataDirectory(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path } = options;
   if (fs.exists(path)) checkIsDataDirectory(fs, path);
   fs.makeDirectory(path);
+
   const storedIdentity = readIdentity(fs, path);
   if (storedIdentity !== undefined) checkIdentity(options, storedIdentity);
   const identity = storedIdentity ?? createIdentity(options);
+
   fs.makeDirectory(`${path}/${WAL_NAME}`);
   fs.makeDirectory(`${path}/${SNAPSHOTS_NAME}`);
   // The sync is always needed, because an earlier start may have crashed after creating the subdirectories and before
@@ -104,20 +106,22 @@ function createIdentity(options: DataDirectoryOptions): NodeIdentity {
 
 function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): void {
   const { path, cluster, nodeId, engine } = options;
+  const prefix = `Cannot open data directory "${path}"`;
+  const identityPath = `${path}/${IDENTITY_NAME}`;
+
   if (stored.nodeId !== nodeId) {
-    throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to node ${stored.nodeId}, not node ${nodeId}`,
-    );
+    throw new StorageError(`${prefix}: "${identityPath}" belongs to node ${stored.nodeId}, not node ${nodeId}`);
   }
+
   if (cluster !== undefined && stored.cluster !== undefined && stored.cluster !== cluster) {
-    throw new StorageError(
-      `Cannot open data directory "${path}": "${path}/${IDENTITY_NAME}" belongs to cluster "${stored.cluster}", not "${cluster}"; start the node with the same addresses or cluster name as at its first start; if it never joined the cluster, use an empty directory`,
-    );
+    const problem = `"${identityPath}" belongs to cluster "${stored.cluster}", not "${cluster}"`;
+    const remedy = 'start the node with the same addresses or cluster name as at its first start';
+    throw new StorageError(`${prefix}: ${problem}; ${remedy}; if it never joined the cluster, use an empty directory`);
   }
+
   if (engine !== undefined && stored.engine !== engine) {
-    throw new StorageError(
-      `Cannot open data directory "${path}": its data were written by the engine "${stored.engine}", not "${engine}"; omit the engine option, or choose another directory`,
-    );
+    const problem = `its data were written by the engine "${stored.engine}", not "${engine}"`;
+    throw new StorageError(`${prefix}: ${problem}; omit the engine option, or choose another directory`);
   }
 }
 
@@ -132,17 +136,18 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   if (names.includes(IDENTITY_NAME)) return;
   const foreignName = names.find((name) => !isIgnoredInNewDirectory(name));
   if (foreignName === undefined) return;
+
   // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have
   // passed that parent by mistake.
   const nodeDirectory = names.toSorted().find((name) => /^node-\d+$/.test(name));
+  const prefix = `Cannot open data directory "${path}"`;
   if (nodeDirectory !== undefined) {
-    throw new StorageError(
-      `Cannot open data directory "${path}": it contains the directories of several nodes; choose one of them, such as "${path}/${nodeDirectory}"`,
-    );
+    const remedy = `choose one of them, such as "${path}/${nodeDirectory}"`;
+    throw new StorageError(`${prefix}: it contains the directories of several nodes; ${remedy}`);
   }
-  throw new StorageError(
-    `Cannot open data directory "${path}": it contains "${foreignName}" but no "${IDENTITY_NAME}", so it is not a data directory; choose an empty one`,
-  );
+
+  const problem = `it contains "${foreignName}" but no "${IDENTITY_NAME}", so it is not a data directory`;
+  throw new StorageError(`${prefix}: ${problem}; choose an empty one`);
 }
 
 /**
@@ -150,13 +155,10 @@ export function checkIsDataDirectory(fs: FileSystem, path: string): void {
  * syncing them. `node.json` is written after this sync, so later starts that find that file can skip the sync.
  */
 function syncAncestors(fs: FileSystem, path: string): void {
-  for (
-    let parent = getParentPath(path), child = path;
-    parent !== child;
-    child = parent, parent = getParentPath(child)
-  ) {
+  // The root is its own parent.
+  for (let child = path; getParentPath(child) !== child; child = getParentPath(child)) {
     try {
-      fs.syncDirectory(parent);
+      fs.syncDirectory(getParentPath(child));
     } catch (error) {
       // We cannot have created anything in a directory that we may not read, such as another user's /home.
       if (!isPermissionDenied(error)) throw error;

@@ -58,6 +58,7 @@ export function* replaceInSteps(
   const temporaryPath = `${directory}/${name}${TEMPORARY_SUFFIX}`;
   if (fs.exists(temporaryPath)) fs.remove(temporaryPath);
   const file = fs.open(temporaryPath, 'create');
+
   let offset = 0;
   let syncedOffset = 0;
   let isWritten = false;
@@ -78,6 +79,8 @@ export function* replaceInSteps(
   } finally {
     if (!isWritten) discardUnfinishedFile(fs, file, temporaryPath);
   }
+
+  // The contents are durable before the file gets its name, so a crash leaves either the old file or the whole new one.
   file.close();
   fs.rename(temporaryPath, `${directory}/${name}`);
   fs.syncDirectory(directory);

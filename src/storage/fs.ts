@@ -141,6 +141,7 @@ export function syncDirectory(path: string): boolean {
   return wrapErrors('sync directory', path, () => {
     // Windows has no way to sync a directory handle; its file systems journal names by themselves.
     if (process.platform === 'win32' && statSync(path).isDirectory()) return true;
+
     const descriptor = openSync(path, constants.O_RDONLY | (constants.O_DIRECTORY ?? 0));
     try {
       fsyncSync(descriptor);
@@ -195,6 +196,7 @@ export function retryWhileHeld<T>(call: () => T, transientCode?: string): T {
       const code = getErrorCode(error) ?? '';
       const isTransient = code === transientCode || (process.platform === 'win32' && HELD_CODES.has(code));
       if (!isTransient || waitedMs >= HELD_WAIT_MS_MAX) throw error;
+      // The file system's interface is synchronous, and this is the only way to sleep without returning.
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, delayMs);
     }
   }
@@ -226,6 +228,7 @@ class NodeFile implements File {
     return wrapErrors('read', this.#path, () => {
       const descriptor = this.#getDescriptor();
       const bytes = buffer === undefined || buffer.length < length ? new Uint8Array(length) : buffer;
+
       let readBytes = 0;
       while (readBytes < length) {
         const count = retryOnInterrupt(() =>
@@ -295,6 +298,7 @@ function makeDirectoryWithParents(path: string): void {
     if (!statSync(path).isDirectory()) mkdirSync(path);
     return;
   }
+
   const parent = dirname(path);
   if (parent !== path && !existsSync(parent)) makeDirectoryWithParents(parent);
   mkdirSync(path, { mode: 0o700 });

@@ -29,6 +29,7 @@ export class CompactionFilter {
       this.#dropsOlderVersions = false;
       if (!isTombstone(version)) this.keyCount += 1;
     }
+
     if (this.#dropsOlderVersions) return false;
     this.#dropsOlderVersions = version.revision <= this.#compactedRevision;
     // The newest version at or below the compacted revision is kept, unless it is a tombstone.
@@ -49,6 +50,7 @@ export function* buildHistoryInMemory(
     for (const version of batch) if (filter.shouldKeep(version)) keptVersions.push(version);
     yield undefined;
   }
+
   const versions = yield* sortInSteps(keptVersions, compareRevisions);
   return { keyCount: filter.keyCount, versions: () => versions.values(), close: () => undefined };
 }

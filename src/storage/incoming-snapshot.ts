@@ -88,8 +88,10 @@ export class IncomingSnapshot implements IncomingCheckpoint {
       errorPrefix: `Cannot install snapshot "${this.path}"`,
       expectedPosition: { index, term },
     });
+
     const result = this.#snapshot.verify();
     if (result.kind !== 'valid') return result;
+
     if (this.#snapshot.crc32 === crc32) return this.#verifyVersions(this.#snapshot);
     return {
       kind: 'damaged',

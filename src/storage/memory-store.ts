@@ -40,6 +40,7 @@ export class MemoryStore implements CheckpointStore {
     const index = this.#snapshots.listIndexes().at(-1);
     const file = index === undefined ? undefined : this.#snapshots.open(index);
     if (file === undefined) return;
+
     try {
       while (!file.verifyNext());
       this.newestCheckpoint = this.#load(file);
@@ -83,6 +84,7 @@ export class MemoryStore implements CheckpointStore {
     assert(this.#writer === undefined, 'Cannot install a checkpoint while writing one');
     assert(incoming instanceof IncomingSnapshot, 'Expected a checkpoint that this store received');
     assert(incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
+
     const file = this.#snapshots.install(incoming);
     try {
       this.newestCheckpoint = this.#load(file);

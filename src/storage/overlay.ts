@@ -30,11 +30,13 @@ export class OverlayFileSystem implements FileSystem {
       }
       return this.#openContent(path, { bytes: new Uint8Array(0) }, mode);
     }
+
     if (this.#directories.has(path)) throw createSystemError('open', path, 'EISDIR', 'it is not a regular file');
     if (!this.#files.has(path)) {
       if (mode === 'read') return this.#base.open(path, 'read');
       return this.#openContent(path, { bytes: readFile(this.#base, path) }, mode);
     }
+
     const content = this.#files.get(path);
     if (content === undefined) throw createSystemError('open', path, 'ENOENT', 'no such file or directory');
     return this.#openContent(path, content, mode);
@@ -54,6 +56,7 @@ export class OverlayFileSystem implements FileSystem {
     if (this.#files.get(directory) !== undefined) {
       throw createSystemError('list', directory, 'ENOTDIR', 'not a directory');
     }
+
     const names = new Set(this.#directories.has(directory) ? [] : this.#base.list(directory));
     for (const path of this.#directories) {
       if (getParentPath(path) === directory) names.add(path.slice(directory.length + 1));
@@ -98,6 +101,7 @@ export class OverlayFileSystem implements FileSystem {
   #isDirectory(path: string): boolean {
     if (this.#directories.has(path)) return true;
     if (this.#files.has(path) || (path !== '.' && !this.#base.exists(path))) return false;
+
     try {
       this.#base.list(path);
       return true;

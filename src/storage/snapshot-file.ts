@@ -77,17 +77,20 @@ export function* encodeSnapshot(
     crc = crc32(chunk, 0, chunk.length, crc);
     return chunk;
   };
+
   for (const line of state) {
     assert(!line.includes('\n'), 'A snapshot line must not contain a line break');
     assert(line.isWellFormed(), 'A snapshot line must be well-formed text');
     text += `${line}\n`;
     if (text.length >= SNAPSHOT_SLICE_BYTES) yield takeChunk();
   }
+
   for (const lines of versions) {
     for (const line of lines) text += `${line}\n`;
     lineCount += lines.length;
     yield takeChunk();
   }
+
   yield takeChunk();
   yield Buffer.from(`${JSON.stringify({ end: true, lines: lineCount, crc32: formatHex32(crc) })}\n`);
 }
@@ -181,9 +184,11 @@ export class SnapshotFile {
   read(offset: number): Uint8Array {
     assert(this.#verifyResult.kind === 'valid', 'Expected a verified snapshot');
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a snapshot');
+
     const sliceIndex = Math.floor(offset / SNAPSHOT_SLICE_BYTES);
     const start = sliceIndex * SNAPSHOT_SLICE_BYTES;
     const bytes = this.#file.read(start, Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start));
+
     const checksum = crc32(bytes, 0, bytes.length, at(this.#checksums, sliceIndex));
     if (checksum !== at(this.#checksums, sliceIndex + 1)) {
       throw new SnapshotDamageError(
@@ -211,12 +216,16 @@ export class SnapshotFile {
       for (let lineEnd = sliceText.indexOf('\n'); lineEnd >= 0; lineEnd = sliceText.indexOf('\n', start)) {
         // Nearly all lines are ASCII and lie within one slice, so they need no decoder.
         const text = sliceText.slice(start, lineEnd);
-        if (lineNumber > 1 && parts.length === 0 && isAscii(text)) yield text;
-        else if (lineNumber > 1) yield this.#decodeLine([...parts, bytes.subarray(start, lineEnd)], lineNumber);
+        const isHeader = lineNumber === 1;
+        if (!isHeader) {
+          const isPlain = parts.length === 0 && isAscii(text);
+          yield isPlain ? text : this.#decodeLine([...parts, bytes.subarray(start, lineEnd)], lineNumber);
+        }
         start = lineEnd + 1;
         lineNumber += 1;
         parts = [];
       }
+
       if (start < bytes.length) parts.push(bytes.subarray(start));
     }
   }
@@ -234,13 +243,17 @@ export class SnapshotFile {
   #verifySlice(): VerifyResult {
     this.#endLine ??= this.#readEndLine();
     if (this.#endLine === undefined) return createDamagedResult('its end line is missing or incomplete');
+
     const verifiedSlices = this.#checksums.length - 1;
     const start = verifiedSlices * SNAPSHOT_SLICE_BYTES;
     if (start >= this.totalBytes) return this.#validate(this.#endLine);
+
     const length = Math.min(SNAPSHOT_SLICE_BYTES, this.totalBytes - start);
     const bytes = this.#file.read(start, length);
     if (bytes.length < length) return createDamagedResult(`it ends at ${start + bytes.length}`);
     if (verifiedSlices === 0) this.#header = parseObject(bytes.subarray(0, Math.max(0, bytes.indexOf(NEWLINE))));
+
+    // The end line holds the checksum of the bytes before it. The checksums of the slices cover the end line too.
     const bodyEnd = Math.max(0, Math.min(length, this.#endLine.start - start));
     for (let i = bytes.indexOf(NEWLINE); i >= 0 && i < bodyEnd; i = bytes.indexOf(NEWLINE, i + 1)) this.#lineCount += 1;
     const bodyChecksum = crc32(bytes, 0, bodyEnd, at(this.#checksums, verifiedSlices));
@@ -268,15 +281,18 @@ export class SnapshotFile {
     if (endLine.fields['crc32'] !== checksum) {
       return createDamagedResult(`checksum is ${checksum}, expected ${String(endLine.fields['crc32'])}`);
     }
+
     const { format, stateLines } = this.#header ?? {};
     if (typeof format === 'number' && format > SNAPSHOT_FORMAT) {
       const reason = describeNewerFormat(format, SNAPSHOT_FORMAT);
       return { kind: 'newerFormat', reason };
     }
+
     const lineCount = this.#lineCount - 1;
     if (endLine.fields['lines'] !== lineCount) {
       return createDamagedResult(`it has ${lineCount} lines, expected ${String(endLine.fields['lines'])}`);
     }
+
     this.#isIntact = true;
     if (this.#header === undefined || !hasPosition(this.#header)) {
       return createDamagedResult('its header has no valid index and term');
@@ -284,6 +300,7 @@ export class SnapshotFile {
     if (format !== SNAPSHOT_FORMAT || !isNatural(stateLines) || stateLines > lineCount) {
       return createDamagedResult('its header has an invalid format number or state line count');
     }
+
     const { index, term } = this.#header;
     if (index !== (this.#expectedPosition.index ?? index)) {
       return createDamagedResult(`its header has the unexpected index ${index}`);

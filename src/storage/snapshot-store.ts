@@ -38,6 +38,7 @@ export class SnapshotStore {
     for (const name of this.#fs.list(this.#directory)) {
       if (name.startsWith('.') || name.endsWith(TEMPORARY_SUFFIX)) continue;
       if (parseIncomingIndex(name) !== undefined) continue;
+
       const index = parseSnapshotIndex(name);
       if (index === undefined) {
         throw new StorageError(
@@ -80,6 +81,7 @@ export class SnapshotStore {
   open(index: number): SnapshotFile | undefined {
     const path = `${this.#directory}/${formatSnapshotName(index)}`;
     if (!this.#fs.exists(path)) return undefined;
+
     const file = this.#fs.open(path, 'read');
     try {
       return new SnapshotFile(file, {
@@ -108,12 +110,14 @@ export class SnapshotStore {
    */
   install(incoming: IncomingSnapshot): SnapshotFile {
     assert(incoming.verify().kind === 'valid', 'Only a verified snapshot can be installed');
+
     // An earlier attempt may have renamed the file already.
     if (this.#fs.exists(incoming.path)) {
       this.#fs.rename(incoming.path, `${this.#directory}/${formatSnapshotName(incoming.identity.index)}`);
     }
     // A failed sync must not be retried, because a second sync might report success without writing anything.
     syncDirectoryOrFail(this.#fs, this.#directory);
+
     this.#removeOldSnapshots();
     return incoming.takeFile();
   }

@@ -33,13 +33,16 @@ export function measureEscapes({ key, value, lease }: Version): number {
 /** Formats a version as a line, without a trailing newline. */
 export function formatVersion({ key, value, revision, subRevision, createRevision, version, lease }: Version): string {
   if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, subRevision });
+
   // Plain text takes a fast path, because a checkpoint has a line for every key.
   const textFields =
     PLAIN_TEXT_PATTERN.test(key) && PLAIN_TEXT_PATTERN.test(value)
       ? `"key":"${key}","value":"${value}"`
       : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
-  const numberFields = `"revision":${revision},"subRevision":${subRevision},"createRevision":${createRevision},"version":${version}`;
-  return `{${textFields},${numberFields}${lease === 0n ? '' : `,"lease":"${lease}"`}}`;
+  const positionFields = `"revision":${revision},"subRevision":${subRevision}`;
+  const historyFields = `"createRevision":${createRevision},"version":${version}`;
+  const leaseField = lease === 0n ? '' : `,"lease":"${lease}"`;
+  return `{${textFields},${positionFields},${historyFields}${leaseField}}`;
 }
 
 /**
@@ -61,6 +64,7 @@ export function* readVersions(
       state.push(line);
       continue;
     }
+
     const version = parseVersion(line, lineNumber);
     if (previous !== undefined && compareVersions(previous, version) >= 0) {
       throw createCorruptionError(lineNumber, 'it is out of order');

@@ -41,6 +41,8 @@ export class BlockBuilder {
     const { revision, subRevision, createRevision, lease, value } = version;
     const isTombstone = version.version === 0;
     const isFirstPut = version.version === 1 && createRevision === revision;
+
+    // The entry's header holds the length of its tail, so the fields are measured before any of them is written.
     let flags = 0;
     let tailBytes = measureVarint(revision) + 1 + value.length;
     if (isTombstone) flags |= ENTRY_FLAGS.tombstone;
@@ -54,6 +56,7 @@ export class BlockBuilder {
       flags |= ENTRY_FLAGS.lease;
       tailBytes += 8;
     }
+
     this.#beginEntry(version.key, tailBytes);
     this.#writeVarint(revision);
     this.#bytes[this.#length++] = flags;
@@ -90,6 +93,7 @@ export class BlockBuilder {
     assert(this.#length > 0, 'Cannot finish an empty block');
     const totalBytes = this.byteLength;
     this.#ensureCapacity(totalBytes);
+
     for (const restartOffset of this.#restartOffsets) {
       this.#view.setUint32(this.#length, restartOffset, true);
       this.#length += 4;
@@ -97,6 +101,7 @@ export class BlockBuilder {
     this.#view.setUint32(this.#length, this.#restartOffsets.length, true);
     this.#bytes[this.#length + 4] = kind;
     this.#view.setUint32(totalBytes - 4, computeBlockChecksum(this.#bytes, 0, totalBytes - 4, offset), true);
+
     this.#length = 0;
     this.#restartOffsets = [];
     this.#entriesSinceRestart = 0;
@@ -110,6 +115,8 @@ export class BlockBuilder {
    */
   #beginEntry(key: string, tailBytes: number): void {
     this.#ensureCapacity(this.#length + key.length + tailBytes + ENTRY_OVERHEAD_BYTES_MAX);
+
+    // An entry at a restart point has its whole key. Any other omits the prefix that it shares with the previous key.
     let sharedLength = 0;
     if (this.#restartOffsets.length === 0 || this.#entriesSinceRestart === this.#restartInterval) {
       this.#restartOffsets.push(this.#length);
@@ -123,9 +130,11 @@ export class BlockBuilder {
     }
     this.#entriesSinceRestart++;
     this.#previousKey = key;
+
     this.#writeVarint(sharedLength);
     this.#writeVarint(key.length - sharedLength);
     this.#writeVarint(tailBytes);
+
     const bytes = this.#bytes;
     let position = this.#length;
     let combinedBits = 0;

@@ -49,6 +49,7 @@ export class BlockCache {
   allocate(bytes: number): Uint8Array | undefined {
     const capacity = Math.ceil(bytes / BUFFER_UNIT_BYTES) * BUFFER_UNIT_BYTES;
     if (capacity > REUSED_BUFFER_BYTES_MAX || capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) return undefined;
+
     let buffer: Uint8Array | undefined;
     while (this.usedBytes + capacity + ENTRY_OVERHEAD_BYTES > this.#bytesMax) {
       const evictedBuffer = this.#evict();
@@ -70,6 +71,7 @@ export class BlockCache {
     const bytes = (buffer?.length ?? block.byteLength) + ENTRY_OVERHEAD_BYTES;
     if (bytes > this.#bytesMax) return undefined;
     while (this.usedBytes + bytes > this.#bytesMax) this.#evict();
+
     const entry: CachedBlock = {
       block,
       buffer,

@@ -51,11 +51,13 @@ export function createCorruptionError(path: string, offset: number, reason: stri
 export function verifyAndStripTrailer(bytes: Uint8Array, kind: BlockKind, path: string, offset: number): Uint8Array {
   const length = bytes.length;
   if (length < TRAILER_BYTES) throw createDamageError(path, offset, `the block has only ${length} bytes`);
+
   const expected = readUint32At(bytes, length - 4);
   const actual = computeBlockChecksum(bytes, 0, length - 4, offset);
   if (actual !== expected) {
     throw createDamageError(path, offset, `checksum is ${actual.toString(16)}, expected ${expected.toString(16)}`);
   }
+
   const actualKind = bytes[length - TRAILER_BYTES];
   if (actualKind !== kind) throw createCorruptionError(path, offset, `block of kind ${actualKind}, expected ${kind}`);
   return bytes.subarray(0, length - TRAILER_BYTES);
@@ -114,6 +116,7 @@ export class Block {
       const version = this.#findInInterval(nextIntervalIndex - 1, key, revision);
       if (version !== undefined) return version;
     }
+
     // All entries of the searched interval come before (key, revision), so only the first entry of the next interval
     // can match.
     return nextIntervalIndex < this.restartCount ? this.#readFirstVersion(nextIntervalIndex, key) : undefined;
@@ -153,6 +156,7 @@ export class Block {
     let keyLength = 0;
     let keyBufferLength = 0;
     let isKeyResolved = false;
+
     while (entryOffset < end) {
       this.#position = entryOffset;
       const sharedLength = this.#readVarint();
@@ -160,6 +164,7 @@ export class Block {
       const tailLength = this.#readVarint();
       const suffixOffset = this.#position;
       const nextOffset = suffixOffset + suffixLength + tailLength;
+      // The comparison is negated so that it also rejects NaN, which an overlong varint can produce.
       if (!(nextOffset <= end) || sharedLength > keyLength) {
         throw this.#createError(entryOffset, 'an entry is out of bounds');
       }
@@ -175,9 +180,8 @@ export class Block {
       isKeyResolved = this.#readVarint() <= revision;
 
       if (!isSameKey) {
-        if (keyBufferLength + sharedLength + suffixLength > keyBuffer.length) {
-          growKeyBuffer(keyBufferLength + sharedLength + suffixLength);
-        }
+        const neededLength = keyBufferLength + sharedLength + suffixLength;
+        if (neededLength > keyBuffer.length) growKeyBuffer(neededLength);
         const keyBytes = keyBuffer;
         for (let i = 0; i < sharedLength; i++) keyBytes[keyBufferLength + i] = keyBytes[keyStart + i] ?? 0;
         for (let i = 0; i < suffixLength; i++) {
@@ -221,6 +225,7 @@ export class Block {
       this.#readVarint();
       const offset = this.#readVarint();
       const bytes = this.#readVarint();
+
       if (this.#position !== this.#readIntervalEnd(interval)) {
         throw this.#createError(this.#position, 'an entry is out of bounds');
       }
@@ -234,6 +239,7 @@ export class Block {
     const bytes = this.#bytes;
     const end = this.#readIntervalEnd(interval);
     let entryOffset = this.#readRestartOffset(interval);
+
     /*
      * `matchedLength` is the length of the common prefix of `key` and the previous entry, which sorts before `key`. An
      * entry that shares a longer prefix with the previous entry also sorts before `key`, and one that shares a shorter
@@ -248,6 +254,7 @@ export class Block {
       const suffixOffset = this.#position;
       const nextOffset = suffixOffset + suffixLength + tailLength;
       if (!(nextOffset <= end)) throw this.#createError(entryOffset, 'an entry is out of bounds');
+
       if (sharedLength < matchedLength) return undefined;
       if (sharedLength === matchedLength) {
         const lengthMax = Math.min(suffixLength, key.length - matchedLength);
@@ -255,12 +262,13 @@ export class Block {
         while (i < lengthMax && bytes[suffixOffset + i] === key.charCodeAt(matchedLength + i)) i++;
         matchedLength += i;
         if (i < suffixLength) {
-          if (matchedLength === key.length || (bytes[suffixOffset + i] ?? 0) > key.charCodeAt(matchedLength)) {
-            return undefined;
-          }
+          const isPastKey =
+            matchedLength === key.length || (bytes[suffixOffset + i] ?? 0) > key.charCodeAt(matchedLength);
+          if (isPastKey) return undefined;
         } else if (matchedLength === key.length) {
           this.#position = suffixOffset + suffixLength;
-          if (this.#readVarint() <= revision) return this.#decodeVersion(key, suffixOffset + suffixLength, nextOffset);
+          const entryRevision = this.#readVarint();
+          if (entryRevision <= revision) return this.#decodeVersion(key, suffixOffset + suffixLength, nextOffset);
         }
       }
       entryOffset = nextOffset;
@@ -324,6 +332,7 @@ export class Block {
     this.#position = start;
     const revision = this.#readVarint();
     const flags = bytes[this.#position++] ?? 0;
+
     let createRevision = 0;
     let version = 0;
     if ((flags & ENTRY_FLAGS.firstPut) !== 0) {
@@ -333,12 +342,14 @@ export class Block {
       createRevision = this.#readVarint();
       version = this.#readVarint();
     }
+
     const subRevision = (flags & ENTRY_FLAGS.subRevision) === 0 ? 0 : this.#readVarint();
     let lease = 0n;
     if ((flags & ENTRY_FLAGS.lease) !== 0) {
       lease = readInt64(bytes, this.#position);
       this.#position += 8;
     }
+
     const length = end - this.#position;
     if (!(length >= 0) || flags > ALL_FLAGS) throw this.#createError(start, 'a version is out of bounds');
     return {
@@ -367,6 +378,7 @@ export class Block {
     const bytes = this.#bytes;
     let byte = bytes[this.#position++] ?? 0;
     if (byte < 0x80) return byte;
+
     let value = byte & 0x7f;
     let scale = 0x80;
     do {

@@ -43,6 +43,7 @@ function hashKey(key: string): void {
     a = Math.imul(a ^ byte, 0x9e3779b1);
     b = Math.imul(b ^ byte, 0x5f356495);
   }
+
   a = Math.imul(a ^ (a >>> 16), 0x85ebca6b) ^ Math.imul(b ^ (b >>> 13), 0xc2b2ae35);
   b = Math.imul(b ^ (b >>> 16), 0x85ebca6b) ^ Math.imul(a ^ (a >>> 13), 0xc2b2ae35);
   cacheLineHash = (a ^ (a >>> 15)) >>> 0;
@@ -73,6 +74,7 @@ export class BloomBuilder {
       larger.set(this.#hashes);
       this.#hashes = larger;
     }
+
     hashKey(key);
     this.#hashes[this.#hashCount] = cacheLineHash;
     this.#hashes[this.#hashCount + 1] = probeHash;
@@ -81,14 +83,18 @@ export class BloomBuilder {
 
   finish(): Uint8Array {
     if (this.#bitsPerKey === 0) return new Uint8Array(0);
-    const cacheLineCount = Math.max(1, Math.ceil(((this.#hashCount / 2) * this.#bitsPerKey) / (CACHE_LINE_BYTES * 8)));
+
+    const keyCount = this.#hashCount / 2;
+    const cacheLineCount = Math.max(1, Math.ceil((keyCount * this.#bitsPerKey) / (CACHE_LINE_BYTES * 8)));
     const probeCount = Math.min(PROBES_MAX, Math.max(1, Math.round(this.#bitsPerKey * PROBE_COUNT_FACTOR)));
     const filter = new Uint8Array(cacheLineCount * CACHE_LINE_BYTES + 1);
     filter[filter.length - 1] = probeCount;
+
     for (let i = 0; i < this.#hashCount; i += 2) {
       const start = (at(this.#hashes, i) % cacheLineCount) * CACHE_LINE_BYTES;
       let bits = at(this.#hashes, i + 1);
       for (let probe = 0; probe < probeCount; probe++) {
+        // The top six bits choose a byte of the cache line, and the next three a bit of that byte.
         const byteIndex = start + (bits >>> 26);
         filter[byteIndex] = (filter[byteIndex] ?? 0) | (1 << ((bits >>> 23) & 7));
         bits = Math.imul(bits, GOLDEN_RATIO_MULTIPLIER);
@@ -113,12 +119,15 @@ export function isValidFilter(filter: Uint8Array): boolean {
 export function mayContain(filter: Uint8Array, key: string): boolean {
   const lastIndex = filter.length - 1;
   if (lastIndex <= 0) return true;
+
   hashKey(key);
   const start = (cacheLineHash % (lastIndex / CACHE_LINE_BYTES)) * CACHE_LINE_BYTES;
   const probeCount = filter[lastIndex] ?? 0;
   let bits = probeHash;
   for (let probe = 0; probe < probeCount; probe++) {
-    if (((filter[start + (bits >>> 26)] ?? 0) & (1 << ((bits >>> 23) & 7))) === 0) return false;
+    const byte = filter[start + (bits >>> 26)] ?? 0;
+    const mask = 1 << ((bits >>> 23) & 7);
+    if ((byte & mask) === 0) return false;
     bits = Math.imul(bits, GOLDEN_RATIO_MULTIPLIER);
   }
   return true;

@@ -53,12 +53,14 @@ export class LsmCheckpointSource implements SnapshotSource {
       getStatePath(directory, state.checkpoint?.fileNumber ?? 0),
       ...numbers.map((number) => getTablePath(directory, number)),
     ];
+
     let start = bytes.length;
     this.#outgoingFiles = files.map((expected, i) => {
       const outgoingFile: OutgoingFile = { path: at(paths, i), expected, start, cumulativeChecksums: [0] };
       start += expected.bytes;
       return outgoingFile;
     });
+
     this.totalBytes = start;
     this.crc32 = computeStreamChecksum(bytes, files);
     this.#header = bytes;
@@ -77,16 +79,19 @@ export class LsmCheckpointSource implements SnapshotSource {
     assert(offset >= 0 && offset < this.totalBytes, 'Offset past the end of a checkpoint');
     const header = this.#header;
     if (offset < header.length) return header.slice(offset, offset + SNAPSHOT_SLICE_BYTES);
+
     const outgoingFile = defined(
       this.#outgoingFiles.findLast(({ start }) => start <= offset),
       'the file that contains this offset',
     );
     const file = this.#openFile(outgoingFile);
     this.#verifyFile(outgoingFile, file);
+
     const fileOffset = offset - outgoingFile.start;
     if (this.#cachedFile?.outgoingFile === outgoingFile) {
       return this.#cachedFile.bytes.slice(fileOffset, fileOffset + SNAPSHOT_SLICE_BYTES);
     }
+
     const sliceIndex = Math.floor(fileOffset / SNAPSHOT_SLICE_BYTES);
     const bytes = readSlice(outgoingFile, file, sliceIndex);
     const checksum = crc32(bytes, 0, bytes.length, at(outgoingFile.cumulativeChecksums, sliceIndex));
@@ -121,6 +126,7 @@ export class LsmCheckpointSource implements SnapshotSource {
     const fileBytes = outgoingFile.expected.bytes;
     const sliceCount = Math.ceil(fileBytes / SNAPSHOT_SLICE_BYTES);
     if (outgoingFile.cumulativeChecksums.length > sliceCount) return;
+
     this.#cachedFile = undefined;
     const fileBuffer = fileBytes <= CACHED_FILE_BYTES_MAX ? new Uint8Array(fileBytes) : undefined;
     const checksums = [0];
@@ -130,6 +136,7 @@ export class LsmCheckpointSource implements SnapshotSource {
       if (sliceBuffer !== undefined && bytes.buffer !== sliceBuffer.buffer) sliceBuffer.set(bytes);
       checksums.push(crc32(bytes, 0, bytes.length, at(checksums, sliceIndex)));
     }
+
     const checksum = at(checksums, sliceCount);
     if (checksum !== outgoingFile.expected.crc32) {
       throw createDamageError(
@@ -137,6 +144,7 @@ export class LsmCheckpointSource implements SnapshotSource {
         `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(outgoingFile.expected.crc32)}`,
       );
     }
+
     for (const sliceChecksum of checksums.slice(1)) outgoingFile.cumulativeChecksums.push(sliceChecksum);
     if (fileBuffer !== undefined) this.#cachedFile = { outgoingFile, bytes: fileBuffer };
   }

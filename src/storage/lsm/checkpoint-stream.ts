@@ -65,6 +65,7 @@ export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' |
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
   const { checkpoint, levels } = tree;
   assert(checkpoint !== undefined, 'Expected the tree to have a checkpoint');
+
   const { index, term } = checkpoint;
   const stateFile = { bytes: checkpoint.bytes, crc32: checkpoint.crc32 };
   const header = { index, term, stateFile, tables: [...iterateTables(levels)] };
@@ -72,6 +73,7 @@ export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; 
   if (json.length > STREAM_HEADER_BYTES_MAX) {
     throw new StorageError(`Cannot send a checkpoint: its header has ${json.length} bytes, over the limit`);
   }
+
   const fixedHeader = new Uint8Array(FIXED_HEADER_BYTES);
   const view = new DataView(fixedHeader.buffer);
   fixedHeader.set(MAGIC);
@@ -117,6 +119,7 @@ export function decodeHeader(
   if (actual !== expected) {
     return rejectAsDamaged(`header checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`);
   }
+
   const format = view.getUint32(8, true);
   if (format > STREAM_FORMAT) {
     return {
@@ -124,6 +127,7 @@ export function decodeHeader(
       reason: describeNewerFormat(format, STREAM_FORMAT),
     };
   }
+
   const header = tryValidate(HEADER_VALIDATOR, parseJson(decodeUtf8(json)));
   if (header === undefined) return rejectAsDamaged('its header has invalid fields');
   const { index, term } = header;
@@ -132,6 +136,8 @@ export function decodeHeader(
   }
   const levels = applyLevelsEdit(EMPTY_LEVELS, { added: header.tables, removed: [] });
   if (typeof levels === 'string') return rejectAsDamaged(`its list of tables is invalid: ${levels}`);
+
+  // The header must describe exactly the stream that the sender has announced.
   const files = listStreamFiles(header);
   let totalBytes = bytes.length;
   for (const file of files) totalBytes += file.bytes;

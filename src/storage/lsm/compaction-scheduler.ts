@@ -85,8 +85,11 @@ export class CompactionScheduler {
   work(onCompacted?: (description: string) => void): boolean {
     const running = this.#runningCompaction;
     if (running === undefined) return this.#startNext();
+
+    // A compaction on this thread advances by one step. One on another thread is only asked for its result.
     const result = running.steps === undefined ? running.result : running.steps.next().value;
     if (result === undefined) return running.steps !== undefined;
+
     const previousCount = this.completedCount;
     this.#finishCompaction(running, result);
     if (this.completedCount > previousCount) onCompacted?.(describeCompaction(running.plan));
@@ -119,6 +122,7 @@ export class CompactionScheduler {
       this.#backoffCallsLeft -= 1;
       return false;
     }
+
     const { levels, compactedRevision } = this.#tree.state;
     const { options } = this.#tree;
     const isUnreclaimed = (table: LevelTable): boolean => mayHoldCompacted(levels, table, this.#reclaimRevision);
@@ -127,9 +131,11 @@ export class CompactionScheduler {
     const reclaimRevision = this.reclaimState === 'running' ? this.#reclaimRevision : undefined;
     const plan = pickCompaction({ levels, options, compactedRevision, cursors: this.#cursors, reclaimRevision });
     if (plan === undefined) return false;
+
     const sourceTables = plan.inputs.filter((table) => table.level === plan.fromLevel);
     if (plan.fromLevel > 0) this.#cursors[plan.fromLevel] = computeKeyRange(sourceTables).lastKey;
-    return this.#runOrBackOff(() => (plan.isTrivialMove ? this.#moveTable(plan) : this.#startMerge(plan)));
+    if (plan.isTrivialMove) return this.#runOrBackOff(() => this.#moveTable(plan));
+    return this.#runOrBackOff(() => this.#startMerge(plan));
   }
 
   #moveTable({ inputs, toLevel }: CompactionPlan): boolean {
@@ -154,13 +160,16 @@ export class CompactionScheduler {
       freeBytesMin: readFreeBytes(tree.fs, directory) * RESERVED_SPACE_RATIO,
       options,
     };
+
     if (this.#compactor === undefined) {
       this.#runningCompaction = { plan, job, steps: runCompaction(tree.fs, job), result: undefined };
       return true;
     }
+
     // The other thread may still be writing files after this node has been stopped and restarted. This empty edit makes
     // the reserved file numbers durable, so that the restarted node does not reuse them.
     tree.commit({ added: [], removed: [] });
+
     const running: RunningCompaction = { plan, job, steps: undefined, result: undefined };
     this.#runningCompaction = running;
     this.#compactor.run(job, (result) => {
@@ -174,6 +183,7 @@ export class CompactionScheduler {
     const { plan, job } = running;
     this.#runningCompaction = undefined;
     if (result.kind !== 'done') this.#discardOutputs(job);
+
     switch (result.kind) {
       case 'done':
         this.#runOrBackOff(() => this.#commitResult(plan, job, result));

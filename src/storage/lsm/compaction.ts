@@ -20,6 +20,7 @@ import { Table } from './table.ts';
 /** Runs a compaction in short steps. The generator removes its files if it fails or is ended with `return()`. */
 export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<undefined, CompactionResult> {
   const { directory, inputs, compactedRevision, isDeepest } = job;
+
   /** The number of the table whose read threw an error. */
   let failedTableNumber = at(inputs, 0).fileNumber;
   function* readTable(table: Table): Run {
@@ -30,15 +31,18 @@ export function* runCompaction(fs: FileSystem, job: CompactionJob): Generator<un
       throw error;
     }
   }
+
   // Every block is read once, so none is cached.
   const cache = new BlockCache(0);
   const tables = inputs.map((meta) => new Table({ fs, directory, meta, cache }));
+
   try {
     const keptVersions = dropCompacted(mergeRuns(tables.map(readTable)), compactedRevision, isDeepest);
     const outputs = yield* writeTables(fs, keptVersions, { ...job.options, ...job });
     if (outputs.length > 0) fs.syncDirectory(directory);
     return { kind: 'done', outputs };
   } catch (error) {
+    // Failures become plain results, because an error loses its class when it crosses to another thread.
     if (error instanceof DiskDamageError) {
       return { kind: 'damaged', tableNumber: failedTableNumber, message: error.message };
     }

@@ -30,6 +30,7 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
   const { tree, memtables, compactedRevision, checkpoint } = options;
   const tableNumber = tree.reserveFileNumbers(2);
   yield undefined;
+
   const { fs, directory } = tree;
   const { blockBytes, bloomBitsPerKey } = tree.options;
   const stateNumber = tableNumber + 1;
@@ -47,12 +48,15 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
     });
     const addedTables = metas.map((meta) => ({ level: 0, meta, compactedRevision: 0 }));
     yield undefined;
+
     const stateFile = yield* writeStateFile(fs, directory, stateNumber, checkpoint);
     // Each sync is a step of its own. On a slow disk, several in a row would keep the node from its input for an
     // election timeout.
     yield undefined;
     fs.syncDirectory(directory);
     yield undefined;
+
+    // The manifest may name the files only now that they are durable.
     isCommitting = true;
     tree.commit({
       added: addedTables,

@@ -51,6 +51,7 @@ export function* sortHistory(tree: Tree, source: HistorySource): Generator<undef
   const runBytesMax = RUN_SIZE_RATIO * memtableBytesMax;
   const neededBytes = sumTableBytes(tree.state.levels.flat()) + memtableBytesMax;
   const hasRoom = neededBytes < readFreeBytes(tree.fs, tree.directory) * (1 - 2 * RESERVED_SPACE_RATIO);
+
   const filter = new CompactionFilter(source.compactedRevision);
   const tables: Table[] = [];
   const close = (): void => {
@@ -60,8 +61,10 @@ export function* sortHistory(tree: Tree, source: HistorySource): Generator<undef
       removeQuietly(tree.fs, getTablePath(tree.directory, table.meta.fileNumber));
     }
   };
+
   let isDone = false;
   try {
+    // Each full run is sorted and written to a temporary table. Without room for those, this pass only counts keys.
     let keptVersions: Version[] = [];
     let bytes = 0;
     for (const version of readKept(source, filter, 0)) {
@@ -70,13 +73,17 @@ export function* sortHistory(tree: Tree, source: HistorySource): Generator<undef
       keptVersions.push(version);
       bytes += estimateBytes(version);
       if (bytes < runBytesMax) continue;
-      tables.push(yield* writeTemporaryTable(tree, yield* sortInSteps(keptVersions, compareRevisions)));
+
+      const sortedRun = yield* sortInSteps(keptVersions, compareRevisions);
+      tables.push(yield* writeTemporaryTable(tree, sortedRun));
       keptVersions = [];
       bytes = 0;
     }
+
     const lastRun = yield* sortInSteps(keptVersions, compareRevisions);
     isDone = true;
     if (!hasRoom) return { keyCount: filter.keyCount, versions: () => readInPasses(source, memtableBytesMax), close };
+
     source.pin.return?.();
     const versions = (): Run =>
       stripRevisionPrefix(mergeRuns([...tables.map((table) => table.scanUncached()), addRevisionPrefix(lastRun)]));
@@ -101,19 +108,25 @@ function* readKept({ openRun, pin, upToRevision }: HistorySource, filter: Compac
  */
 function* readInPasses(source: HistorySource, bytesMax: number): Run {
   for (let after: Version | undefined = PAUSE; after !== undefined;) {
-    let [kept, bytes]: [Version[], number] = [[], 0];
+    let kept: Version[] = [];
+    let bytes = 0;
     let last: Version | undefined;
     for (const version of readKept(source, new CompactionFilter(source.compactedRevision), after.revision)) {
       if (version === PAUSE) yield PAUSE;
-      if (compareRevisions(version, after) <= 0 || (last && compareRevisions(version, last) > 0)) continue;
+      if (compareRevisions(version, after) <= 0) continue;
+      if (last !== undefined && compareRevisions(version, last) > 0) continue;
       kept.push(version);
       bytes += estimateBytes(version);
       if (bytes < bytesMax) continue;
+
+      // The memory is used up, so the newest quarter is left to a later pass.
       kept = kept.toSorted(compareRevisions).slice(0, Math.max(1, kept.length * 0.75));
       bytes = kept.reduce((sum, each) => sum + estimateBytes(each), 0);
       last = kept.at(-1);
     }
-    if (source.pin.next().done === true) throw new OxideError('unavailable', 'The store was replaced: try again');
+
+    const isPinLost = source.pin.next().done === true;
+    if (isPinLost) throw new OxideError('unavailable', 'The store was replaced: try again');
     yield* kept.toSorted(compareRevisions);
     after = last;
   }

@@ -46,15 +46,18 @@ export function findIncomingFiles(fs: FileSystem, directory: string, state: Tree
   const usedNumbers = new Set<number>();
   for (const { meta } of iterateTables(state.levels)) usedNumbers.add(meta.fileNumber);
   if (state.checkpoint !== undefined) usedNumbers.add(state.checkpoint.fileNumber);
+
   const resumable: IncomingFiles[] = [];
   for (const name of fs.list(directory)) {
     const incoming = readIncomingHeader(fs, directory, name);
     if (incoming === undefined || incoming.identity.index <= (state.checkpoint?.index ?? -1)) continue;
+
     let areNumbersFree = true;
     for (let number = incoming.firstNumber; number < incoming.nextFileNumber; number++) {
       if (usedNumbers.has(number)) areNumbersFree = false;
     }
     if (!areNumbersFree) continue;
+
     for (let number = incoming.firstNumber; number < incoming.nextFileNumber; number++) usedNumbers.add(number);
     resumable.push(incoming);
   }
@@ -72,10 +75,12 @@ function readIncomingHeader(fs: FileSystem, directory: string, headerName: strin
   };
   const firstNumber = Number(parts[5]);
   if (formatHeaderName(identity, firstNumber) !== headerName) return undefined;
+
   const bytes = readFile(fs, `${directory}/${headerName}`);
   if (bytes.length < FIXED_HEADER_BYTES) return undefined;
   const decoded = decodeHeader(bytes, identity);
   if (decoded.kind !== 'header') return undefined;
+
   const { header } = decoded;
   const nextFileNumber = firstNumber + 1 + header.tables.length;
   return { headerName, identity, header, headerBytes: bytes.length, firstNumber, nextFileNumber };

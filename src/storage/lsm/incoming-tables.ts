@@ -82,6 +82,7 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
   verify(): VerifyResult {
     assert(this.isComplete, 'Only a complete checkpoint can be verified');
     if (this.#verifyResult.kind !== 'inProgress') return this.#verifyResult;
+
     this.#verifySteps ??= this.#verifyInSteps();
     try {
       const step = this.#verifySteps.next();
@@ -108,9 +109,11 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
   takeFiles(): VerifiedCheckpoint {
     const isReady = this.#areFilesTaken || !this.#isClosed;
     assert(isReady && this.#verifyResult.kind === 'valid', 'Cannot install an unverified checkpoint');
+
     this.#areFilesTaken = true;
     const files = defined(this.#files, 'the header of a verified checkpoint');
     this.close();
+
     const metas = listTableMetas(files);
     return {
       tables: files.header.tables.map((table, i) => ({ ...table, meta: at(metas, i) })),
@@ -142,7 +145,10 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
     const { fs, directory } = this.#tree;
     const paths = listIncomingPaths(directory, files);
     const firstMissingIndex = paths.findIndex((path) => !fs.exists(path));
-    this.#completeFileCount = Math.max(0, (firstMissingIndex === -1 ? paths.length : firstMissingIndex) - 1);
+    const presentCount = firstMissingIndex === -1 ? paths.length : firstMissingIndex;
+    // A file is synced before the next one is created, so only the last present file can be incomplete.
+    this.#completeFileCount = Math.max(0, presentCount - 1);
+
     this.#files = files;
     this.receivedBytes = files.headerBytes;
     for (const { bytes } of listStreamFiles(files.header).slice(0, this.#completeFileCount)) {
@@ -162,6 +168,7 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
       this.receivedBytes = bufferedBytes.length;
       return NO_BYTES;
     }
+
     this.#partialHeader = NO_BYTES;
     const encodedHeader = bufferedBytes.subarray(0, headerBytes);
     const decoded = decodeHeader(encodedHeader, this.identity);
@@ -172,6 +179,7 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
       this.receivedBytes = totalBytes;
       return NO_BYTES;
     }
+
     this.#files = this.#saveHeader(decoded.header, encodedHeader);
     this.receivedBytes = headerBytes;
     return bufferedBytes.subarray(headerBytes);
@@ -183,11 +191,14 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
    */
   #writeFile(bytes: Uint8Array): Uint8Array {
     const { fs, directory } = this.#tree;
-    const currentFile = (this.#currentFile ??= this.#beginFile());
+    this.#currentFile ??= this.#beginFile();
+    const currentFile = this.#currentFile;
+
     const chunk = bytes.subarray(0, currentFile.totalBytes - currentFile.writtenBytes);
     currentFile.file.write(chunk, currentFile.writtenBytes);
     currentFile.writtenBytes += chunk.length;
     this.receivedBytes += chunk.length;
+
     if (currentFile.writtenBytes === currentFile.totalBytes) {
       currentFile.file.sync();
       currentFile.file.close();
@@ -215,6 +226,7 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
     const firstNumber = this.#tree.reserveFileNumbers(fileCount);
     const headerName = formatHeaderName(identity, firstNumber);
     replaceFile(fs, directory, headerName, [bytes]);
+
     return {
       headerName,
       identity,
@@ -230,9 +242,11 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
     if (this.#rejection !== undefined) return this.#rejection;
     const files = this.#files;
     if (files === undefined) return { kind: 'damaged', reason: 'its header is cut off' };
+
     const { fs, directory } = this.#tree;
     this.#checkpoint = readStateFile(fs, directory, getStateFile(files));
     yield undefined;
+
     for (const meta of listTableMetas(files)) {
       const table = new Table({ fs, directory, meta, cache: new BlockCache(0) });
       yield* table.verifyInSteps();

@@ -4,6 +4,7 @@
  * at most one table. A key's newer versions are in the lower-numbered levels.
  */
 import { assert, at } from '../../lib/assert.ts';
+import { compareAscending } from '../../lib/compare.ts';
 import { findLowerBound } from '../../lib/binary-search.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LEVELS_MAX, type LsmOptions, type TableMeta } from './table-format.ts';
@@ -36,24 +37,31 @@ export const EMPTY_LEVELS: Levels = Array.from({ length: LEVELS_MAX }, () => [])
 export function applyLevelsEdit(levels: Levels, edit: LevelsEdit): Levels | string {
   const removedNumbers = new Set(edit.removed);
   if (removedNumbers.size < edit.removed.length) return 'it removes a table twice';
+
   const presentNumbers = new Set<number>();
   for (const table of iterateTables(levels)) presentNumbers.add(table.meta.fileNumber);
   for (const number of removedNumbers) {
-    if (!presentNumbers.delete(number)) return `it removes table ${number}, which is not there`;
+    if (!presentNumbers.has(number)) return `it removes table ${number}, which is not there`;
+    presentNumbers.delete(number);
   }
   for (const { level, meta } of edit.added) {
     if (level >= LEVELS_MAX) return `it puts table ${meta.fileNumber} into level ${level}`;
     if (presentNumbers.has(meta.fileNumber)) return `it adds table ${meta.fileNumber} twice`;
     presentNumbers.add(meta.fileNumber);
   }
+
   const newLevels: (readonly LevelTable[])[] = [];
   for (const [level, tables] of levels.entries()) {
     const keptTables = tables.filter((table) => !removedNumbers.has(table.meta.fileNumber));
     const addedTables = edit.added.filter((table) => table.level === level);
-    const newTables =
-      addedTables.length === 0 && keptTables.length === tables.length ? tables : [...keptTables, ...addedTables];
-    const sortedTables = newTables === tables ? tables : newTables.toSorted(level === 0 ? compareByAge : compareByKey);
-    const overlap = sortedTables === tables ? undefined : describeOverlap(level, sortedTables);
+    const isUnchanged = addedTables.length === 0 && keptTables.length === tables.length;
+    if (isUnchanged) {
+      newLevels.push(tables);
+      continue;
+    }
+
+    const sortedTables = [...keptTables, ...addedTables].toSorted(level === 0 ? compareByAge : compareByKey);
+    const overlap = describeOverlap(level, sortedTables);
     if (overlap !== undefined) return overlap;
     newLevels.push(sortedTables);
   }
@@ -88,6 +96,7 @@ export function findTablesInRange(
   if (level === 0) {
     return tables.filter(({ meta }) => meta.lastKey >= start && (end === undefined || meta.firstKey < end));
   }
+
   const startIndex = findTableIndex(tables, start);
   let endIndex = end === undefined ? tables.length : findTableIndex(tables, end);
   // The table that contains `end` may also contain keys before it.
@@ -143,7 +152,7 @@ function compareByAge(a: LevelTable, b: LevelTable): number {
 }
 
 function compareByKey(a: LevelTable, b: LevelTable): number {
-  return a.meta.firstKey < b.meta.firstKey ? -1 : a.meta.firstKey > b.meta.firstKey ? 1 : 0;
+  return compareAscending(a.meta.firstKey, b.meta.firstKey);
 }
 
 /**

@@ -59,6 +59,7 @@ export class LsmStore implements CheckpointStore {
       fs.makeDirectory(directory);
       fs.syncDirectory(getParentPath(directory));
     }
+
     this.#tree = new Tree({ fs, directory, options: options.options ?? DEFAULT_LSM_OPTIONS, manifestEditBytesMax });
     try {
       const { checkpoint } = this.#tree.state;
@@ -67,6 +68,7 @@ export class LsmStore implements CheckpointStore {
       this.#tree.close();
       throw error;
     }
+
     this.engine = new LsmEngine(this.#tree, compactor);
   }
 
@@ -100,11 +102,13 @@ export class LsmStore implements CheckpointStore {
   receive(identity: SnapshotIdentity): IncomingCheckpoint {
     const tree = this.#tree;
     this.#incoming?.close();
+
     let resumedFiles;
     for (const files of findIncomingFiles(tree.fs, tree.directory, tree.state)) {
       if (isSameIdentity(identity, files.identity)) resumedFiles = files;
       else discardIncomingFiles(tree, files);
     }
+
     this.#incoming = new IncomingLsmCheckpoint(tree, identity, resumedFiles);
     return this.#incoming;
   }
@@ -112,15 +116,18 @@ export class LsmStore implements CheckpointStore {
   install(incoming: IncomingCheckpoint): Checkpoint {
     assert(incoming instanceof IncomingLsmCheckpoint, 'Expected a checkpoint that this store received');
     assert(incoming.identity.index > (this.newestCheckpoint?.meta.index ?? -1), 'The checkpoint index must increase');
+
     const { tables, stateFile, checkpoint, headerPath } = incoming.takeFiles();
     const levels = applyLevelsEdit(EMPTY_LEVELS, { added: tables, removed: [] });
     if (typeof levels === 'string') assert(false, `A verified checkpoint has invalid tables: ${levels}`);
+
     // The engine is suspended first, so that it cannot edit the manifest until the installation has succeeded. If
     // `replace()` fails, the next successful edit deletes the files that `replace()` tried to add. A flush or a
     // compaction would thus delete the received files before the installation is retried.
     this.engine.suspend();
     this.#tree.replace({ levels, checkpoint: stateFile, compactedRevision: 0 });
     this.engine.resumeAfterInstall();
+
     this.newestCheckpoint = checkpoint;
     removeQuietly(this.#tree.fs, headerPath);
     return checkpoint;

@@ -103,14 +103,17 @@ export class Manifest {
     this.#fs = options.fs;
     this.#directory = options.directory;
     this.#editBytesMax = options.editBytesMax ?? MANIFEST_EDIT_BYTES_MAX;
+
     const stored = readManifest(options);
     if (stored !== undefined) options.verify?.(stored);
     this.hadTornTail = stored?.isTorn ?? false;
     this.#number = stored?.number ?? 0;
+
     if (stored === undefined || !stored.isClean) {
       this.#replaceOrClose(stored?.state ?? EMPTY_STATE);
       return;
     }
+
     this.#state = stored.state;
     this.#file = this.#fs.open(this.#getPath(stored.number), 'readWrite');
     this.#endOffset = stored.endOffset;
@@ -134,22 +137,27 @@ export class Manifest {
   append(edit: TreeEdit): void {
     const newState = applyTreeEdit(this.#state, edit);
     if (typeof newState === 'string') assert(false, `Bad edit of the tree: ${newState}`);
+
     const isTooLarge = this.#endOffset - this.#firstRecordBytes > Math.max(this.#editBytesMax, this.#firstRecordBytes);
     if (this.#hasFailedWrite || isTooLarge) {
       this.replace(newState);
       return;
     }
+
+    // The flag stays set if a write throws. The next edit then starts a new manifest instead of trusting this one.
     this.#hasFailedWrite = true;
     const file = this.#file;
     assert(file !== undefined, 'Expected the manifest to be open');
-    const editEnd =
-      this.#endOffset +
-      this.#writeRecord(file, { type: EDIT_RECORD, offset: this.#endOffset, syncedOffset: this.#durableOffset }, edit);
+    const editFields = { type: EDIT_RECORD, offset: this.#endOffset, syncedOffset: this.#durableOffset };
+    const editBytes = this.#writeRecord(file, editFields, edit);
+    const editEnd = this.#endOffset + editBytes;
     file.sync();
     this.#durableOffset = editEnd;
+
     // The sync mark itself becomes durable only when the next edit is synced, so `#durableOffset` does not include it.
-    this.#endOffset =
-      editEnd + this.#writeRecord(file, { type: SYNC_MARK_RECORD, offset: editEnd, syncedOffset: editEnd });
+    const markBytes = this.#writeRecord(file, { type: SYNC_MARK_RECORD, offset: editEnd, syncedOffset: editEnd });
+    this.#endOffset = editEnd + markBytes;
+
     this.#state = newState;
     this.#hasFailedWrite = false;
   }
@@ -160,6 +168,7 @@ export class Manifest {
     this.#file?.close();
     this.#file = undefined;
     if (this.#number > 0) this.#supersededNumbers.push(this.#number);
+
     const number = this.#number + 1;
     this.#number = number; // A retry needs a new name, because this manifest may be current already.
     if (this.#fs.exists(this.#getPath(number))) this.#fs.remove(this.#getPath(number));
@@ -172,14 +181,18 @@ export class Manifest {
     );
     file.sync();
     this.#fs.syncDirectory(this.#directory);
+
+    // The new manifest is durable, so CURRENT may name it. That rename is the moment at which the state changes.
     const text = `${formatManifestName(number)} ${firstRecordBytes}`;
     const line = `${text} ${formatHex32(crc32(encodeUtf8(text)))}\n`;
     replaceFile(this.#fs, this.#directory, CURRENT_FILE_NAME, [encodeUtf8(line)]);
+
     this.#state = state;
     this.#endOffset = firstRecordBytes;
     this.#durableOffset = firstRecordBytes;
     this.#firstRecordBytes = firstRecordBytes;
     this.#hasFailedWrite = false;
+
     for (const oldNumber of this.#supersededNumbers) removeQuietly(this.#fs, this.#getPath(oldNumber));
     this.#supersededNumbers = [];
   }
@@ -231,6 +244,7 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
   const path = `${directory}/${formatManifestName(current.number)}`;
   if (!fs.exists(path)) throw createCorruptionError(path, 'it is missing');
   const bytes = readFile(fs, path);
+
   let state = EMPTY_STATE;
   let endOffset = 0;
   let durableOffset = current.durableOffset;
@@ -248,9 +262,11 @@ export function readManifest({ fs, directory }: ManifestOptions): StoredManifest
     durableOffset = Math.max(durableOffset, record.syncedOffset);
     endOffset += record.bytes;
   }
+
   if (endOffset < durableOffset) {
     throw createDamageError(path, `it ends at ${endOffset}, expected ${durableOffset} bytes at least`);
   }
+
   // The manifest is clean if at most one sync mark follows its durable part.
   const isTorn = endOffset < bytes.length;
   const isClean = !isTorn && endOffset - durableOffset <= RECORD_HEADER_BYTES;
@@ -281,6 +297,7 @@ function readCurrent(
     if (fs.exists(leftoverPath)) fs.remove(leftoverPath);
     return undefined;
   }
+
   const line = decodeUtf8(readFile(fs, path)) ?? '';
   const parts = /^((MANIFEST-\d{6,}) (\d+)) ([0-9a-f]{8})\n$/.exec(line);
   const text = parts?.[1] ?? '';

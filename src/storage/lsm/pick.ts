@@ -66,6 +66,8 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
   const level0 = at(levels, 0);
   const isUrgent = level0.length >= computeUrgentThreshold(options.level0TablesMax);
   if (isUrgent) return planMergeDown(levels, 0, level0, 'level 0');
+
+  // A level's score is its size relative to its limit. Level 0 counts tables, because a read must search each of them.
   let dueLevel: number | undefined;
   let highestScore = 0;
   for (let level = 0; level < LEVELS_MAX - 1; level++) {
@@ -79,6 +81,7 @@ export function pickCompaction(input: PickInput): CompactionPlan | undefined {
     dueLevel = level;
     highestScore = score;
   }
+
   if (dueLevel === 0) return planMergeDown(levels, 0, level0, 'level 0');
   if (dueLevel !== undefined) return planMergeDown(levels, dueLevel, pickNextTables(input, dueLevel), 'size');
   return pickHistoryCompaction(input);
@@ -108,6 +111,7 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
   const cursor = cursors[level];
   const indexAfterCursor = cursor === undefined ? 0 : tables.findIndex((table) => table.meta.firstKey > cursor);
   const start = Math.max(0, indexAfterCursor);
+
   let excessBytes = sumTableBytes(tables) - computeLevelLimit(level, options);
   let end = start;
   for (const table of tables.slice(start)) {
@@ -115,9 +119,11 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
     // A table that overlaps nothing in the next level is picked alone, so that it can move down without being
     // rewritten.
     const hasNoOverlap = findOverlapping(nextLevelTables, table.meta).length === 0;
-    const mergedBytes =
-      sumTableBytes(pickedTables) + sumTableBytes(findOverlapping(nextLevelTables, computeKeyRange(pickedTables)));
-    if (end > start && (hasNoOverlap || mergedBytes > MERGED_TABLES_MAX * options.tableBytesMax)) break;
+    const overlappingTables = findOverlapping(nextLevelTables, computeKeyRange(pickedTables));
+    const mergedBytes = sumTableBytes(pickedTables) + sumTableBytes(overlappingTables);
+    const isTooLarge = mergedBytes > MERGED_TABLES_MAX * options.tableBytesMax;
+    if (end > start && (hasNoOverlap || isTooLarge)) break;
+
     end += 1;
     excessBytes -= table.meta.bytes;
     if (hasNoOverlap || excessBytes <= 0) break;
@@ -146,6 +152,7 @@ function pickHistoryCompaction({ levels, compactedRevision, reclaimRevision }: P
     }
   }
   if (bestTable === undefined) return undefined;
+
   const { level } = bestTable;
   // The tables of level 0 overlap, so they can only move down together.
   const inputs = level === 0 ? at(levels, 0) : [bestTable];
@@ -176,11 +183,13 @@ function estimateDroppableVersions(
   compactedRevision: number,
 ): number {
   if (compactedRevision <= compactedRevisionAtWrite) return 0;
+
   // The table still has the tombstones of the revision `compactedRevisionAtWrite`.
   const fromRevision = Math.max(compactedRevisionAtWrite, meta.revisionMin) - 1;
   const toRevision = Math.min(compactedRevision, meta.revisionMax);
   if (meta.obsoleteCount === 0 || toRevision <= fromRevision) return 0;
   if (toRevision === meta.revisionMax) return meta.obsoleteCount;
+
   const fraction = (toRevision - fromRevision) / (meta.revisionMax - meta.revisionMin + 1);
   const estimate = meta.obsoleteCount * fraction;
   return estimate >= meta.versionCount * OBSOLETE_RATIO_MIN ? estimate : 0;

@@ -48,11 +48,13 @@ export class FileRetention {
    */
   deleteUnreferenced(): void {
     if (this.#retiredFiles.length === 0) return;
+
     const heldEpochs = [...this.#readerCounts.keys()];
     const isHeld = ({ addedEpoch, retiredEpoch }: RetiredFile): boolean =>
       heldEpochs.some((epoch) => epoch >= addedEpoch && epoch < retiredEpoch);
     const removableFiles = this.#retiredFiles.filter((file) => !isHeld(file));
     if (removableFiles.length === 0) return;
+
     this.#retiredFiles = this.#retiredFiles.filter((file) => isHeld(file));
     for (const { remove } of removableFiles) remove();
   }

@@ -37,6 +37,7 @@ export function* writeStateFile(
   } finally {
     file.close();
   }
+
   const { index, term } = meta;
   return { index, term, fileNumber: number, bytes, crc32: checksum };
 }

@@ -99,8 +99,10 @@ export class TableCache {
     for (const table of this.#openTables) {
       if (table === requestingTable) continue;
       this.#openTables.delete(table);
-      if (table.unload()) return true;
+      const wasOpen = table.unload();
+      if (wasOpen) return true;
     }
+
     const placeholderFile = this.#placeholderFile;
     this.#placeholderFile = undefined;
     placeholderFile?.close();

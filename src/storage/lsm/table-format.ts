@@ -66,6 +66,7 @@ export class PropertiesCollector {
   add(version: Version): boolean {
     const last = this.#lastVersion;
     if (last !== undefined && compareVersions(last, version) >= 0) return false;
+
     if (last?.key === version.key || isTombstone(version)) this.#obsoleteCount++;
     this.#firstVersion ??= version;
     this.#lastVersion = version;

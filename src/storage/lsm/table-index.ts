@@ -27,6 +27,7 @@ export class TableIndex {
     this.#firstKey = range.firstKey;
     this.#lastKey = range.lastKey;
     this.prefixLength = measureCommonPrefix(range.firstKey, range.lastKey);
+
     this.handles = block.decodeHandles();
     this.#abbreviatedKeys = new Float64Array(this.handles.length);
     for (let i = 0; i < this.handles.length; i++) {
@@ -41,6 +42,7 @@ export class TableIndex {
   find(key: string, revision: number): number {
     if (key < this.#firstKey) return 0;
     if (key > this.#lastKey) return this.handles.length;
+
     // `key` lies between the first and the last key, so it has their common prefix too.
     const abbreviatedKeys = this.#abbreviatedKeys;
     const abbreviatedKey = abbreviateKey(key, this.prefixLength);
@@ -52,6 +54,8 @@ export class TableIndex {
       else high = middle;
     }
     if (low === abbreviatedKeys.length || abbreviatedKeys[low] !== abbreviatedKey) return low;
+
+    // Blocks with an equal abbreviation can only be told apart by their full keys.
     let end = low + 1;
     for (let stride = 1; end < abbreviatedKeys.length && abbreviatedKeys[end] === abbreviatedKey; stride *= 2) {
       end += stride;

@@ -23,6 +23,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
   if (!equalBytes(bytes.subarray(40), TABLE_MAGIC)) {
     throw createDamageError(path, footerOffset + 40, 'it does not end with the magic bytes of a table');
   }
+
   const view = createView(bytes);
   const expected = view.getUint32(36, true);
   const actual = computeBlockChecksum(bytes, 0, 36, footerOffset);
@@ -33,10 +34,12 @@ export function readFooter(file: File, path: string, size: number): Footer {
       `checksum of the footer is ${formatHex32(actual)}, expected ${formatHex32(expected)}`,
     );
   }
+
   const format = view.getUint32(32, true);
   if (format !== TABLE_FORMAT) {
     throw new StorageError(`Cannot open table "${path}": ${describeNewerFormat(format, TABLE_FORMAT)}`);
   }
+
   const filterOffset = readUint64(view, 0);
   const indexOffset = readUint64(view, 8);
   const propertiesOffset = readUint64(view, 16);
@@ -74,7 +77,7 @@ export function checkProperties(
   path: string,
   offset: number,
 ): void {
-  for (const name of [
+  const names = [
     'blockCount',
     'versionCount',
     'obsoleteCount',
@@ -82,7 +85,9 @@ export function checkProperties(
     'revisionMax',
     'firstKey',
     'lastKey',
-  ] as const) {
+  ] as const;
+
+  for (const name of names) {
     if (actual[name] === expected[name]) continue;
     const reason = `${name} is ${JSON.stringify(actual[name])}, expected ${JSON.stringify(expected[name])}`;
     throw createCorruptionError(path, offset, reason);

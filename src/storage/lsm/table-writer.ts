@@ -94,6 +94,7 @@ export function* writeTables(
   let versionsInStep = 0;
   let stepStartBytes = 0;
   let isDone = false;
+
   try {
     for (const version of run) {
       // All versions of a key must be in the same table, because a reader reads only one table per level, except in
@@ -112,10 +113,12 @@ export function* writeTables(
         writer = new TableFileWriter({ ...options, fs, fileNumber: number });
         stepStartBytes = 0;
       }
+
       writer.add(version);
       lastKey = version.key;
       versionsInStep += 1;
       if (versionsInStep < VERSIONS_PER_STEP && writer.estimatedBytes - stepStartBytes < BYTES_PER_STEP) continue;
+
       if (freeBytesMin > 0 && readFreeBytes(fs, directory) < freeBytesMin) {
         const message = `Cannot write to "${directory}": the remaining disk space is reserved for other writes`;
         throw new StorageError(message, { cause: { code: 'ENOSPC' } });
@@ -124,6 +127,7 @@ export function* writeTables(
       versionsInStep = 0;
       stepStartBytes = writer.estimatedBytes;
     }
+
     if (writer !== undefined) metas.push(writer.finish());
     isDone = true;
     return metas;
@@ -189,8 +193,11 @@ export class TableFileWriter {
       !isTombstone || (version.value.length === 0 && version.createRevision === 0),
       'A tombstone must have no value and no create revision',
     );
-    assert(this.#collector.add(version), 'Versions must be added in sorted order');
+
+    const isInOrder = this.#collector.add(version);
+    assert(isInOrder, 'Versions must be added in sorted order');
     if (lastVersion?.key !== key) this.#bloom.add(key);
+
     // The block is ended before it would exceed `blockBytes`. Blocks then fit into buffers of one size, which the cache
     // can reuse. Readers rely on this too: a much larger block has only one version (table-index.ts).
     if (lastVersion !== undefined && !this.#dataBlock.isEmpty) {
@@ -209,6 +216,7 @@ export class TableFileWriter {
     assert(this.#isOpen, 'The table is finished or aborted');
     assert(lastVersion !== undefined, 'A table has at least one version');
     if (!this.#dataBlock.isEmpty) this.#endBlock(lastVersion);
+
     const output = this.#output;
     const filterOffset = output.length;
     output.append(appendTrailer(this.#bloom.finish(), BLOCK_KINDS.filter, filterOffset));
@@ -219,6 +227,7 @@ export class TableFileWriter {
     const content = PROPERTIES_CODEC.encode({ blockCount: this.#blockCount, ...properties });
     output.append(appendTrailer(content, BLOCK_KINDS.properties, propertiesOffset));
     output.append(encodeFooter(filterOffset, indexOffset, propertiesOffset, output.length));
+
     const crc = output.finish();
     this.#isOpen = false;
     return { fileNumber: this.#options.fileNumber, bytes: output.length, crc32: crc, ...properties };

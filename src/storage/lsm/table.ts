@@ -147,6 +147,7 @@ export class Table {
   #loadBlock(blockNumber: number): Block {
     const cached = this.#cachedBlocks.get(blockNumber);
     if (cached !== undefined) return cached;
+
     const { file, index } = this.#ensureOpen();
     const handle = at(index.handles, blockNumber);
     const buffer = this.#cache.allocate(handle.bytes);
@@ -183,26 +184,31 @@ export class Table {
     const { handles } = index;
     const collector = new PropertiesCollector();
     const dataEnd = getDataEnd(handles);
+
     let checksum = 0;
     let stepEnd = VERIFY_BYTES_PER_STEP;
     for (const { rawBytes, block, offset } of this.#readBlocks(file, index)) {
       checksum = crc32(rawBytes, 0, rawBytes.length, checksum);
       for (const version of block.decodeVersions()) {
-        if (!collector.add(version)) throw createCorruptionError(this.#path, offset, 'its versions are out of order');
+        const isInOrder = collector.add(version);
+        if (!isInOrder) throw createCorruptionError(this.#path, offset, 'its versions are out of order');
         if (!mayContain(filter, version.key)) {
           throw createCorruptionError(this.#path, offset, 'one of its keys is not in its Bloom filter');
         }
       }
+
       if (offset < stepEnd) continue;
       stepEnd = offset + VERIFY_BYTES_PER_STEP;
       yield undefined;
     }
+
     const trailingBytes = this.#read(file, dataEnd, this.meta.bytes - dataEnd);
     checksum = crc32(trailingBytes, 0, trailingBytes.length, checksum);
     if (checksum !== this.meta.crc32) {
       const reason = `checksum of the file is ${formatHex32(checksum)}, expected ${formatHex32(this.meta.crc32)}`;
       throw createDamageError(this.#path, 0, reason);
     }
+
     const blockCount = handles.length;
     checkProperties({ blockCount, ...this.meta }, { blockCount, ...collector.getProperties() }, this.#path, 0);
   }
@@ -278,20 +284,25 @@ export class Table {
     if (size !== this.meta.bytes) {
       throw createDamageError(path, size, `it has ${size} bytes, expected ${this.meta.bytes}`);
     }
+
+    // The three blocks between the data and the footer are adjacent, so one read fetches them all.
     const footer = readFooter(file, path, size);
     const { filterOffset, indexOffset, propertiesOffset, footerOffset } = footer;
     const rawBytes = this.#read(file, filterOffset, footerOffset - filterOffset);
     function extractBlock(kind: BlockKind, start: number, end: number): Uint8Array {
       return verifyAndStripTrailer(rawBytes.subarray(start - filterOffset, end - filterOffset), kind, path, start);
     }
+
     const filter = extractBlock(BLOCK_KINDS.filter, filterOffset, indexOffset);
     if (!isValidFilter(filter)) throw createCorruptionError(path, filterOffset, 'its Bloom filter is invalid');
+
     const properties = PROPERTIES_CODEC.decodeIfValid(
       extractBlock(BLOCK_KINDS.properties, propertiesOffset, footerOffset),
     );
     if (properties === undefined) {
       throw createCorruptionError(path, propertiesOffset, 'its properties block is invalid');
     }
+
     const block = new Block(extractBlock(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
     const index = new TableIndex(block, properties);
     checkHandles(index.handles, filterOffset, path, indexOffset);
@@ -341,6 +352,7 @@ class BatchRun implements Run {
         this.#nextIndex++;
         return { done: false, value };
       }
+
       const { done, value: batch } = this.#batches.next();
       if (done === true) return { done: true, value: undefined };
       this.#batch = batch;

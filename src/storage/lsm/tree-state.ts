@@ -109,11 +109,13 @@ export const EMPTY_STATE: TreeState = {
 export function applyTreeEdit(state: TreeState, edit: TreeEdit): TreeState | string {
   const levels = applyLevelsEdit(state.levels, edit);
   if (typeof levels === 'string') return levels;
+
   const { checkpoint = state.checkpoint, compactedRevision = state.compactedRevision, nextFileNumber } = edit;
   if (compactedRevision < state.compactedRevision) {
     return `it moves the compacted revision back to ${compactedRevision}`;
   }
   if (nextFileNumber < state.nextFileNumber) return `it moves the next file number back to ${nextFileNumber}`;
+
   const numbers = edit.added.map(({ meta }) => meta.fileNumber);
   if (edit.checkpoint !== undefined) numbers.push(edit.checkpoint.fileNumber);
   const unreservedNumber = numbers.find((number) => number >= nextFileNumber);

@@ -54,6 +54,7 @@ export class Tree {
     this.directory = directory;
     this.options = options;
     this.blockCache = new BlockCache(options.cacheBytesMax);
+
     const { openTablesMax } = options;
     this.#manifest = new Manifest({
       fs,
@@ -75,6 +76,7 @@ export class Tree {
       this.#manifest.close();
       throw error;
     }
+
     this.#registerFiles(this.state);
   }
 
@@ -181,6 +183,8 @@ export class Tree {
     const livePaths = listLivePaths(this.directory, newState);
     for (const path of this.#failedEditPaths) if (!livePaths.has(path)) removeQuietly(this.fs, path);
     this.#failedEditPaths = [];
+
+    // A reader may still use a file that has left the tree, so such files are retired instead of removed at once.
     const unusedFiles: UnusedFile[] = [];
     for (const { fileNumber } of iterateTableMetas(previousState)) {
       if (livePaths.has(getTablePath(this.directory, fileNumber))) continue;
@@ -191,6 +195,7 @@ export class Tree {
       const remove = (): void => removeQuietly(this.fs, getStatePath(this.directory, oldStateNumber));
       unusedFiles.push({ addedEpoch: this.#takeAddedEpoch(oldStateNumber), remove });
     }
+
     this.#retention.retire(unusedFiles);
     this.#registerFiles(newState);
     this.#retention.deleteUnreferenced();
@@ -203,6 +208,7 @@ export class Tree {
       this.#tableCache.add(meta);
       this.#addedEpochs.set(meta.fileNumber, epoch);
     }
+
     const { checkpoint } = state;
     if (checkpoint !== undefined && !this.#addedEpochs.has(checkpoint.fileNumber)) {
       this.#addedEpochs.set(checkpoint.fileNumber, epoch);
@@ -234,6 +240,7 @@ export class Tree {
     const livePaths = listLivePaths(directory, state);
     const names = fs.list(directory).filter((name) => !name.startsWith('.'));
     const presentPaths = new Set(names.map((name) => `${directory}/${name}`));
+
     const incoming = findIncomingFiles(fs, directory, state);
     const metadataNames = [CURRENT_FILE_NAME, this.#manifest.name, ...incoming.map(({ headerName }) => headerName)];
     const referencedPaths = new Set([
@@ -241,10 +248,12 @@ export class Tree {
       ...metadataNames.map((name) => `${directory}/${name}`),
       ...incoming.flatMap((files) => listIncomingPaths(directory, files)),
     ]);
+
     const foreignName = names.find((name) => !referencedPaths.has(`${directory}/${name}`) && !isTreeFile(name));
     if (foreignName !== undefined) {
       throw new StorageError(`Cannot open tree "${directory}": "${foreignName}" does not belong there; move it away`);
     }
+
     this.#orphans = [...presentPaths].filter((path) => !referencedPaths.has(path));
     return Math.max(state.nextFileNumber, ...incoming.map(({ nextFileNumber }) => nextFileNumber));
   }

@@ -51,12 +51,13 @@ export function findDamage(fs: FileSystem, directory: string): WalDamage | undef
   const last = numbers.at(-1);
   for (const number of numbers) {
     const bytes = readFile(fs, `${directory}/${formatSegmentName(number)}`);
-    if (!search.addSegment(number, bytes, number === last)) return undefined;
+    const isSalvageable = search.addSegment(number, bytes, number === last);
+    if (!isSalvageable) return undefined;
   }
+
   const { truncationPoint, recordsBefore, recordsAfter } = search;
-  return truncationPoint === undefined || recordsAfter.length === 0
-    ? undefined
-    : { truncationPoint, recordsBefore, recordsAfter };
+  if (truncationPoint === undefined || recordsAfter.length === 0) return undefined;
+  return { truncationPoint, recordsBefore, recordsAfter };
 }
 
 interface DamagedLog {
@@ -75,9 +76,11 @@ export function quarantineDamage(fs: FileSystem, log: DamagedLog): void {
   fs.makeDirectory(quarantineDirectory);
   // The new directory is made durable first. Otherwise a power cut could lose it, along with everything moved there.
   fs.syncDirectory(getParentPath(quarantineDirectory));
+
   const name = formatSegmentName(truncationPoint.segment);
   const path = `${directory}/${name}`;
   if (truncationPoint.offset > 0) copyDamagedSegment(fs, log);
+
   // The segments are moved newest first, and each move is made durable before the next, so that a crash leaves no gap.
   const laterSegments = listSegmentNumbers(fs, directory).filter((number) =>
     truncationPoint.offset > 0 ? number > truncationPoint.segment : number >= truncationPoint.segment,
@@ -90,6 +93,7 @@ export function quarantineDamage(fs: FileSystem, log: DamagedLog): void {
   if (truncationPoint.offset > 0) {
     rewriteAndTruncate(fs, path, { from: truncationPoint.offset, to: truncationPoint.offset });
   }
+
   for (const oldest of fs.list(quarantineDirectory).slice(0, -QUARANTINED_FILES_MAX)) {
     fs.remove(`${quarantineDirectory}/${oldest}`);
   }
@@ -101,6 +105,7 @@ function copyDamagedSegment(fs: FileSystem, log: DamagedLog): void {
   const name = formatSegmentName(log.truncationPoint.segment);
   const bytes = readFile(fs, `${log.directory}/${name}`);
   if (bytes.length <= log.truncationPoint.offset) return;
+
   try {
     replaceFile(fs, log.quarantineDirectory, name, [bytes]);
   } catch (error) {
@@ -124,6 +129,7 @@ class DamageSearch {
     const header = decodeSegmentHeader(bytes, number);
     const previous = this.#previousSegment;
     this.#previousSegment = { number, bytes: bytes.length };
+
     if ('reason' in header) {
       if (!header.isDamaged) return false;
       // A segment whose creation was not completed never had a record.
@@ -136,20 +142,23 @@ class DamageSearch {
       if (previous.bytes > header.previousSegmentBytes && this.truncationPoint === undefined) return false;
       this.#markGap({ segment: previous.number, offset: previous.bytes });
     }
+
     return this.#addRecords(number, bytes, isLast);
   }
 
   #addRecords(number: number, bytes: Uint8Array, isLast: boolean): boolean {
     for (let start: number | undefined = SEGMENT_HEADER_BYTES; start !== undefined;) {
       const { records, end } = scanSegment(bytes, number, start);
-      for (const record of records) {
-        (this.truncationPoint === undefined ? this.recordsBefore : this.recordsAfter).push(record);
-      }
+      const foundRecords = this.truncationPoint === undefined ? this.recordsBefore : this.recordsAfter;
+      for (const record of records) foundRecords.push(record);
       if (findContentEnd(bytes, end) === end) {
         this.#previousSegment = { number, bytes: end };
         return true;
       }
-      const verdict = this.truncationPoint !== undefined || !isLast ? undefined : classifyTail(bytes, number, end);
+
+      // Invalid bytes can be a torn write only if they are the first ones, and lie in the last segment.
+      const mayBeTorn = this.truncationPoint === undefined && isLast;
+      const verdict = mayBeTorn ? classifyTail(bytes, number, end) : undefined;
       if (verdict === 'torn' || verdict?.isProven === false) return false;
       this.#markGap({ segment: number, offset: end });
       start = findRecord(bytes, { segment: number, offset: end + 1, syncedOffsetMin: 0 }, this.#budget);

@@ -94,13 +94,16 @@ export function decodeRecord(bytes: Uint8Array, location: RecordLocation): Decod
   if (length > RECORD_PAYLOAD_BYTES_MAX || length > bytesLeft - RECORD_HEADER_BYTES) {
     return `length ${length} is more than the ${bytesLeft - RECORD_HEADER_BYTES} bytes left`;
   }
+
   const totalBytes = RECORD_HEADER_BYTES + length;
   const expected = view.getUint32(4, true);
   const actual = computeChecksum(location, length, bytes, offset, offset + totalBytes);
   if (actual !== expected) return `checksum is ${formatHex32(actual)}, expected ${formatHex32(expected)}`;
+
   const type = view.getUint8(8);
   const syncedOffset = view.getUint32(9, true);
   if (type === 0 || syncedOffset > offset) return 'its fields are out of range';
+
   const payload = bytes.subarray(offset + RECORD_HEADER_BYTES, offset + totalBytes);
   return { type, syncedOffset, payload, bytes: totalBytes };
 }

@@ -35,6 +35,7 @@ export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
   // Directory entries that were created or removed just before a crash may not be durable yet.
   fs.syncDirectory(directory);
   const numbers = listSegmentNumbers(fs, directory);
+
   const segments: SegmentFile[] = [];
   const records: WalRecord[] = [];
   let truncation: WalTruncation | undefined;
@@ -45,12 +46,15 @@ export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
     const segment = readSegment(bytes, number, { previous: segments.at(-1), isLast });
     const [problem] = segment.problems;
     if (problem !== undefined) throw createProblemError(directory, problem);
+
     if (segment.isTorn) truncation = { segment: number, offset: segment.end, bytes: segment.bytes - segment.end };
     if (segment.end === 0) {
+      // Even the header is torn, so the crash interrupted the creation of this segment.
       fs.remove(path);
       fs.syncDirectory(directory);
       break;
     }
+
     if (isLast) rewriteAndTruncate(fs, path, { from: segment.durableOffset, to: segment.end });
     for (const record of segment.records) records.push(record);
     segments.push({ number, bytes: segment.end });
@@ -71,6 +75,7 @@ export function rewriteAndTruncate(
 ): void {
   withFile(fs, path, 'readWrite', (file) => {
     if (to > from) file.write(file.read(from, to - from), from);
+
     // A failed sync may also have lost an earlier truncation, and the removed bytes would then reappear after new
     // records. So the truncation must be repeated. Truncating to the current size would do nothing, so the file first
     // grows by one byte.
@@ -99,6 +104,7 @@ export function listSegmentNumbers(fs: FileSystem, directory: string): readonly 
     }
     numbers.push(number);
   }
+
   numbers.sort((a, b) => a - b);
   for (let i = 1; i < numbers.length; i++) {
     const expected = at(numbers, i - 1) + 1;

@@ -81,6 +81,7 @@ export function decodeSegmentHeader(
   if (bytes.length < SEGMENT_HEADER_BYTES) {
     return { reason: `its header is truncated to ${bytes.length} bytes`, isDamaged: true };
   }
+
   const view = new DataView(bytes.buffer, bytes.byteOffset, SEGMENT_HEADER_BYTES);
   const actual = crc32(bytes, 0, 20);
   const expected = view.getUint32(20, true);
@@ -90,6 +91,8 @@ export function decodeSegmentHeader(
       isDamaged: true,
     };
   }
+
+  // The header is intact, so whatever else is wrong with it is not damage by the disk.
   if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', isDamaged: false };
   const format = view.getUint32(8, true);
   if (format > SEGMENT_FORMAT) {
@@ -98,6 +101,7 @@ export function decodeSegmentHeader(
   if (format < SEGMENT_FORMAT) {
     return { reason: `its format is ${format}, expected ${SEGMENT_FORMAT}`, isDamaged: false };
   }
+
   const storedNumber = view.getUint32(12, true);
   if (storedNumber !== number) return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
   return { previousSegmentBytes: view.getUint32(16, true) };
@@ -176,6 +180,7 @@ export function readSegment(
   const addProblem = (segment: number, offset: number, reason: string, isNewerFormat = false): void => {
     problems.push({ segment, offset, reason, isNewerFormat });
   };
+
   const header = decodeSegmentHeader(bytes, number);
   if ('reason' in header) {
     // A header is durable before the first record is written, so only a segment without records can have a torn header.
@@ -185,14 +190,18 @@ export function readSegment(
     if (!isTorn) addProblem(number, 0, header.reason, header.isNewerFormat);
     return { records: [], end: 0, durableOffset: 0, bytes: bytes.length, isTorn, problems };
   }
+
   const { previousSegmentBytes } = header;
   if (previous !== undefined && previous.bytes !== previousSegmentBytes) {
     const reason = `its size is ${previous.bytes} bytes, expected ${previousSegmentBytes}`;
     addProblem(previous.number, Math.min(previous.bytes, previousSegmentBytes), reason);
   }
+
   const { records, end, durableOffset, invalidReason } = scanSegment(bytes, number);
   const contentEnd = findContentEnd(bytes, end);
   if (contentEnd === end) return { records, end, durableOffset, bytes: end, isTorn: false, problems };
+
+  // Invalid bytes follow the records. They may be cut off only if they were never durable, and so never acknowledged.
   const verdict = isLast ? classifyTail(bytes, number, end) : { reason: 'more segments follow' };
   if (verdict === 'torn') return { records, end, durableOffset, bytes: contentEnd, isTorn: true, problems };
   addProblem(number, end, `${invalidReason}; ${verdict.reason}`);
@@ -219,6 +228,7 @@ export function classifyTail(
     { segment: number, offset: invalidOffset + 1, syncedOffsetMin: invalidOffset + 1 },
     budget,
   );
+
   if (proofOffset !== undefined) {
     return { isProven: true, reason: `the record at offset ${proofOffset} shows that it was durable` };
   }
@@ -242,13 +252,10 @@ export function findRecord(
   const { segment, syncedOffsetMin } = from;
   for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
     const { length, syncedOffset } = peekRecord(view, offset);
-    if (
-      syncedOffset < syncedOffsetMin ||
-      syncedOffset > offset ||
-      length > bytes.length - offset - RECORD_HEADER_BYTES
-    ) {
-      continue;
-    }
+    // These cheap checks rule out nearly every offset, so that few checksums must be computed.
+    if (syncedOffset < syncedOffsetMin || syncedOffset > offset) continue;
+    if (length > bytes.length - offset - RECORD_HEADER_BYTES) continue;
+
     budget.bytesLeft -= length;
     if (budget.bytesLeft < 0) return undefined;
     if (typeof decodeRecord(bytes, { segment, offset }) !== 'string') return offset;

@@ -94,15 +94,18 @@ export class Wal {
   static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
     const { segments, records, truncation } = recoverLog(fs, directory);
+
     const last = segments.at(-1);
     const file =
       last === undefined
         ? createSegment(fs, directory, 1, 0)
         : fs.open(`${directory}/${formatSegmentName(last.number)}`, 'readWrite');
     const current = last ?? { number: 1, bytes: SEGMENT_HEADER_BYTES };
+
     const newestRecord = records.at(-1);
     const hasRecord = newestRecord?.segment === current.number;
     const lastRecordOffset = hasRecord ? current.bytes - newestRecord.payload.length - RECORD_HEADER_BYTES : 0;
+
     const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecordOffset }, file);
     return { wal, records, truncation };
   }
@@ -172,9 +175,12 @@ export class Wal {
   append(type: number, parts: readonly Uint8Array[]): void {
     this.#runGuarded('append to', () => {
       this.#undoInterruptedWrite();
+
       const fields = { segment: this.currentSegment, offset: this.#endOffset, type, syncedOffset: this.#syncedOffset };
       const record = this.#encoder.encode(fields, parts);
       assert(this.#endOffset + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
+
+      // A full disk may take only a part of the record. The flag stays set until that part is removed again.
       this.#hasPartialRecord = true;
       runRetryable(
         () => {
@@ -184,6 +190,7 @@ export class Wal {
         () => this.#undoInterruptedWrite(),
       );
       this.#hasPartialRecord = false;
+
       this.#lastRecordOffset = this.#endOffset;
       this.#endOffset += record.length;
     });
@@ -205,12 +212,15 @@ export class Wal {
     this.#runGuarded('roll', () => {
       this.#undoInterruptedWrite();
       this.#finishFile();
+
+      // The old segment is durable before the new one exists, so only the last segment can have a torn tail.
       this.#hasLeftoverSegment = true;
       const nextFile = runRetryable(
         () => createSegment(this.#fs, this.#directory, this.currentSegment + 1, this.#endOffset),
         () => this.#undoInterruptedWrite(),
       );
       this.#hasLeftoverSegment = false;
+
       this.#file.close();
       this.#finishedSegments = [...this.#finishedSegments, { number: this.currentSegment, bytes: this.#endOffset }];
       this.currentSegment += 1;
@@ -229,17 +239,14 @@ export class Wal {
    */
   removeBefore(segment: number, countMax: number = Infinity): void {
     assert(segment <= this.currentSegment, 'The current segment cannot be removed');
-    let removedCount = 0;
     this.#runGuarded('remove segments of', () => {
       assert(!this.isDirty || this.firstSegment >= segment, 'The log must be synced before segments are removed');
+
       // The directory is synced after each removal. A power cut may undo any of the removals since the last sync, and a
       // gap between segments counts as corruption.
-      for (
-        let first = this.#finishedSegments[0];
-        first !== undefined && first.number < segment && removedCount < countMax;
-        first = this.#finishedSegments[0]
-      ) {
-        removedCount += 1;
+      for (let removedCount = 0; removedCount < countMax; removedCount++) {
+        const first = this.#finishedSegments[0];
+        if (first === undefined || first.number >= segment) break;
         this.#removeSegment(first.number);
         this.#finishedSegments = this.#finishedSegments.slice(1);
       }
@@ -250,6 +257,7 @@ export class Wal {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+
     try {
       if (this.#failure === undefined) this.#finishFile();
     } catch (error) {
@@ -265,6 +273,7 @@ export class Wal {
   /** Extends the file in advance if it is shorter than `end`. */
   #preallocate(end: number): void {
     if (end <= this.#fileBytes) return;
+
     // The file doubles in size, but grows by no more than PREALLOCATE_BYTES_MAX beyond `end`.
     this.#fileBytes = Math.min(end * 2, end + PREALLOCATE_BYTES_MAX);
     try {
@@ -322,14 +331,10 @@ export class Wal {
   #runGuarded(action: string, call: () => void): void {
     assert(!this.#isClosed, 'The log is closed');
     if (this.#failure !== undefined) {
-      const originalMessage = getErrorMessage(this.#failure);
-      throw new StorageError(
-        `Cannot ${action} log "${this.#directory}": it failed before and is not trusted: ${originalMessage}`,
-        {
-          cause: this.#failure,
-        },
-      );
+      const reason = `it failed before and is not trusted: ${getErrorMessage(this.#failure)}`;
+      throw new StorageError(`Cannot ${action} log "${this.#directory}": ${reason}`, { cause: this.#failure });
     }
+
     try {
       call();
     } catch (error) {
