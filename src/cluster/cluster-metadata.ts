@@ -76,16 +76,18 @@ export class ClusterMetadata {
   ): ClusterMetadata {
     fs.makeDirectory(dataDir);
     const path = `${dataDir}/${FILE_NAME}`;
+    const prefix = `Cannot open "${dataDir}"`;
+
     if (!fs.exists(path)) {
       if (isNodeDirectory(fs, dataDir)) {
-        throw new StorageError(
-          `Cannot open "${dataDir}": it is the directory of a single node, not of a cluster; start it with "oxide-kv node"`,
-        );
+        const problem = 'it is the directory of a single node, not of a cluster';
+        throw new StorageError(`${prefix}: ${problem}; start it with "oxide-kv node"`);
       }
       const nodeDirectory = fs.list(dataDir).find((entry) => isNodeDirectory(fs, `${dataDir}/${entry}`));
       if (nodeDirectory !== undefined) {
-        throw new CorruptionError(`Cannot open "${dataDir}": it contains ${nodeDirectory} but no ${FILE_NAME}`);
+        throw new CorruptionError(`${prefix}: it contains ${nodeDirectory} but no ${FILE_NAME}`);
       }
+
       const nodes = nodeCount ?? NODES_DEFAULT;
       const record: ClusterRecord = {
         cluster: name,
@@ -99,19 +101,22 @@ export class ClusterMetadata {
       metadata.#write(record);
       return metadata;
     }
+
     const record = parseRecord(readTextFile(fs, path), dataDir);
     const existing = new ClusterMetadata(fs, dataDir, record, false);
+
+    // The initial number of nodes is accepted too, so that the same command still works after a membership change.
     const currentCount = existing.nodeIds.length;
     if (nodeCount !== undefined && nodeCount !== record.nodes && nodeCount !== currentCount) {
       const initialCountText = currentCount === record.nodes ? '' : `, which began with ${record.nodes}`;
-      throw new StorageError(
-        `Cannot open "${dataDir}": it holds a cluster of ${currentCount} ${currentCount === 1 ? 'node' : 'nodes'}${initialCountText}, not ${nodeCount}; omit the number of nodes, or choose another directory`,
-      );
+      const countText = `${currentCount} ${currentCount === 1 ? 'node' : 'nodes'}${initialCountText}`;
+      const remedy = 'omit the number of nodes, or choose another directory';
+      throw new StorageError(`${prefix}: it holds a cluster of ${countText}, not ${nodeCount}; ${remedy}`);
     }
+
     if (engine !== undefined && engine !== record.engine) {
-      throw new StorageError(
-        `Cannot open "${dataDir}": its data were written by the engine "${record.engine}", not "${engine}"; omit the engine option, or choose another directory`,
-      );
+      const problem = `its data were written by the engine "${record.engine}", not "${engine}"`;
+      throw new StorageError(`${prefix}: ${problem}; omit the engine option, or choose another directory`);
     }
     return existing;
   }
@@ -176,6 +181,8 @@ export class ClusterMetadata {
       this.#write({ ...this.#record, nextId: nextId + 1 });
       return nextId;
     }
+
+    // All ids have been used. One may be used again only if its data are gone, or the new node would start with them.
     const id = removed.find((each) => !this.#fs.exists(this.getNodeDirectory(each)));
     if (id === undefined) {
       throw new OxideError(
@@ -258,6 +265,7 @@ function parseRecord(json: string, dataDir: string): ClusterRecord {
   if (typeof format === 'number' && format !== JSON_FILE_FORMAT) {
     throw new OtherFormatError(`${dataDir}/${FILE_NAME}`, format, JSON_FILE_FORMAT);
   }
+
   const contents = format === JSON_FILE_FORMAT ? tryValidate(validateRecord, fields) : undefined;
   if (contents === undefined || contents.nextId <= contents.nodes) {
     throw new CorruptionError(`Cannot read "${dataDir}/${FILE_NAME}": it does not describe a cluster`);

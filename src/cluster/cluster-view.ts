@@ -12,23 +12,27 @@ export function buildClusterView(
   { atMs, links }: Pick<ClusterView, 'atMs' | 'links'>,
 ): ClusterView {
   const leader = findLeader(nodes);
+  const leaderTerm = nodes.find(({ id }) => id === leader)?.status?.raft.term;
+  const highestTerm = Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0));
+
   const config = findMostCommittedStatus(nodes)?.local.committedConfig;
-  // Until the first status arrives, every node counts as a voter.
-  const findMemberRole = (id: number): NodeView['memberRole'] =>
-    config === undefined ? 'voter' : listMembers(config).includes(id) ? getMemberRole(config, id) : 'none';
+  const findMemberRole = (id: number): NodeView['memberRole'] => {
+    // Until the first status arrives, every node counts as a voter.
+    if (config === undefined) return 'voter';
+    return listMembers(config).includes(id) ? getMemberRole(config, id) : 'none';
+  };
   const views = nodes.map((node): NodeView => ({
     ...node,
     status: dropLostState(node),
     memberRole: findMemberRole(node.id),
   }));
+
   return {
     atMs,
     nodes: views,
     links,
     leader,
-    term:
-      nodes.find(({ id }) => id === leader)?.status?.raft.term ??
-      Math.max(0, ...nodes.map(({ status }) => status?.raft.term ?? 0)),
+    term: leaderTerm ?? highestTerm,
     isJoint: views.some(({ memberRole }) => memberRole === 'joining' || memberRole === 'leaving'),
     quorum: majority(views.filter(({ memberRole }) => VOTING_ROLES.has(memberRole)).length),
     runningCount: views.filter(({ state, memberRole }) => state === 'running' && memberRole !== 'none').length,

@@ -110,6 +110,7 @@ export class Cluster implements ClusterHandle {
     if (typeof dataDir !== 'string') {
       throw new OxideError('bad_request', 'Do not call new Cluster(): use await Cluster.start(options)');
     }
+
     this.dataDir = dataDir;
     this.#options = options;
     this.#entryPoint = entryPoint;
@@ -144,6 +145,7 @@ export class Cluster implements ClusterHandle {
     const options = checkClusterOptions(rawOptions);
     const { dataDir } = options;
     void removeAbandonedDirectories();
+
     const path = dataDir === undefined ? makeTemporaryDirectory() : absolute(dataDir);
     const cluster = new Cluster(path, options, entryPoint);
     try {
@@ -287,6 +289,7 @@ export class Cluster implements ClusterHandle {
     this.#checkRunning();
     const options = checkOptions('client()', rawOptions, CLIENT_VALIDATORS);
     if (options.node !== undefined) this.node(options.node);
+
     const transport = new PortTransport(options.node, () => describeSlowDisk(this.view()));
     const client: StoreClient = new StoreClient(transport, {
       ...options,
@@ -295,6 +298,7 @@ export class Cluster implements ClusterHandle {
       watchesKeepProcessAlive: false,
       onClose: () => this.#clients.delete(client),
     });
+
     this.#clients.set(client, transport);
     for (const node of this.#nodes) if (node.isUp) this.#attachClient(transport, node);
     transport.setLeader(this.#leaderId);
@@ -353,7 +357,8 @@ export class Cluster implements ClusterHandle {
     this.#lock = await DirectoryLock.take(this.dataDir);
     const warning = checkDirectorySync(this.dataDir);
     if (warning !== undefined) this.#addEvent(1, 0, 'disk', warning);
-    // The ports are reserved before `clusterName.json` is written. Otherwise, a start that fails on a taken port would
+
+    // The ports are reserved before `cluster.json` is written. Otherwise, a start that fails on a taken port would
     // leave that file behind, and the number of nodes could no longer be changed.
     if (clientPorts !== undefined && clientPorts !== false) {
       const highestId = ClusterMetadata.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
@@ -362,6 +367,7 @@ export class Cluster implements ClusterHandle {
     this.#metadata = ClusterMetadata.open(fs, this.dataDir, nodes, engine);
     const portNotice = this.#clientPorts?.notice ?? '';
     if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
+
     const { initialMembers, nodeIds } = this.#metadata;
     this.#nodes = nodeIds.map((id) => this.#createNode(this.#createWorkerSettings(id, initialMembers)));
     // All locks are taken before the first thread starts, so that no node starts if any directory is in use.
@@ -369,6 +375,7 @@ export class Cluster implements ClusterHandle {
     await settleAllOrThrow(this.#nodes.map((node) => node.start()));
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
+
     this.#refreshTimer = setInterval(() => {
       this.#events.checkStalls(this.#nodes);
       this.#refresh();
@@ -400,6 +407,7 @@ export class Cluster implements ClusterHandle {
   #createNode(workerConfig: BaseWorkerConfig): SupervisedNode {
     const { id } = workerConfig;
     this.#network.add(id);
+
     const node: SupervisedNode = new SupervisedNode({
       workerConfig,
       autoRestart: this.#options.autoRestart ?? false,
@@ -431,6 +439,7 @@ export class Cluster implements ClusterHandle {
     const id = defined(this.#metadata, 'metadata of a started cluster').allocateId(LINK_NODE_ID_MAX);
     const portNotice = await this.#clientPorts?.add(id);
     if (portNotice !== undefined) this.#addEvent(0, id, 'ports', portNotice);
+
     const node = this.#createNode(this.#createWorkerSettings(id, []));
     this.#nodes = [...this.#nodes, node].toSorted((a, b) => a.id - b.id);
     try {
@@ -447,10 +456,12 @@ export class Cluster implements ClusterHandle {
   async #discardNode(id: number, keepData: boolean): Promise<void> {
     const node = this.#nodes.find((each) => each.id === id);
     if (node === undefined) return;
+
     // The node is marked as removed first, so that it is not started again even if the process crashes now.
     this.#metadata?.markRemoved(id);
     await node.stop();
     if (!keepData) removePath(node.directory);
+
     this.#nodes = this.#nodes.filter((each) => each !== node);
     for (const transport of this.#clients.values()) transport.remove(id);
     this.#network.remove(id);
@@ -495,11 +506,13 @@ export class Cluster implements ClusterHandle {
   #refresh(): void {
     // No view is published while the cluster starts, because the first view must contain all nodes.
     if (this.#refreshTimer === undefined) return;
+
     const leader = findLeader(this.#nodes);
     if (leader !== this.#leaderId) {
       this.#leaderId = leader;
       for (const transport of this.#clients.values()) transport.setLeader(leader);
     }
+
     this.#emitEvents();
     if (this.#viewListeners.size > 0) this.#viewListeners.notify(this.view());
   }
@@ -526,16 +539,19 @@ export class Cluster implements ClusterHandle {
 
   async #stop(): Promise<void> {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
+
     const leaderId = findLeader(this.#nodes);
     const others = this.#nodes.filter(({ id }) => id !== leaderId);
     // On shutdown, the leader appends a checkpoint of the leases' remaining time. The leader stops first, so that the
     // other nodes still receive that entry.
     await this.#nodes.find(({ id }) => id === leaderId)?.stop();
     await Promise.all(others.map((node) => node.stop()));
+
     this.#clientPorts?.close();
     clearInterval(this.#refreshTimer);
     this.#refresh();
     this.#events.end();
+
     this.#lock?.release();
     if (this.#options.dataDir === undefined) removeTemporaryDirectory(this.dataDir);
     assert(this.#clients.size === 0, 'A client is still open after its cluster has stopped');

@@ -39,12 +39,12 @@ export class ReachabilityMonitor {
       peers.some(({ id }) => id === node),
     );
     if (!hasLeader) return [...reconnectEvents, ...this.#reportNoMajority(unreachable, nowMs)];
+
     this.#leaderlessSinceMs = undefined;
     this.#noMajorityReportedMs = -Infinity;
-    const lostPeers = unreachable.filter(
-      ({ id }) =>
-        !this.#reportedPeers.has(id) && nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS,
-    );
+
+    const isLost = (id: number): boolean => nowMs - (this.#unreachableSinceMs.get(id) ?? nowMs) >= REPORT_AFTER_MS;
+    const lostPeers = unreachable.filter(({ id }) => !this.#reportedPeers.has(id) && isLost(id));
     for (const { id } of lostPeers) this.#reportedPeers.add(id);
     return [
       ...reconnectEvents,
@@ -74,6 +74,7 @@ export class ReachabilityMonitor {
       nowMs - this.#leaderlessSinceMs < ELECTION_DURATION_MS_MAX ||
       nowMs - this.#noMajorityReportedMs < NO_MAJORITY_REPORT_INTERVAL_MS;
     if (isTooEarly || unreachable.length === 0) return [];
+
     this.#noMajorityReportedMs = nowMs;
     for (const { id } of unreachable) this.#reportedPeers.add(id);
     const reasons = unreachable.map(({ id, address, failureReason }) => `n${id} at ${address}: ${failureReason}`);

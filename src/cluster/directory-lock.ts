@@ -202,6 +202,7 @@ async function contendInDirectory(directory: string, deadlineMs: number): Promis
   let claim: Claim | undefined;
   try {
     for (;;) {
+      // Each contender makes its claim before it looks for others, so at least one of any two sees the other.
       claim ??= await makeClaim(directory, mountId);
       const ownName = claim?.name ?? '';
       const contenders = await findContenders(directory, mountId, ownName);
@@ -210,10 +211,13 @@ async function contendInDirectory(directory: string, deadlineMs: number): Promis
         removeTemporarySockets(directory);
         return claim;
       }
+
       const holder = contenders.find(({ probeResult }) => probeResult !== 'unconfirmed');
       if (holder !== undefined || performance.now() > deadlineMs) {
         throw createInUseError(directory, holder ?? firstContender);
       }
+
+      // The lowest name keeps its claim and the others withdraw, so that contenders do not block each other forever.
       if (claim !== undefined && firstContender !== undefined && firstContender.name < ownName) {
         withdrawClaim(directory, claim);
         claim = undefined;
@@ -236,6 +240,7 @@ async function makeClaim(directory: string, socketMountId: string): Promise<Clai
     `${LOCK_PREFIX}${process.pid}.${mountId}.${token}.${getOwnHost()}`;
   const temporaryName = `${LOCK_PREFIX}${token}${TEMPORARY_SUFFIX}`;
   const state = { isHeld: false };
+
   let server: Server;
   try {
     server = await withShortPath(directory, temporaryName.length + 1, (path) =>
@@ -248,10 +253,14 @@ async function makeClaim(directory: string, socketMountId: string): Promise<Clai
       const reason = getErrorMessage(error).replace(/^listen (E[A-Z0-9]+: [^/]+) \/.*$/s, '$1');
       throw new StorageError(`Cannot lock data directory "${directory}": ${reason}`, { cause: error });
     }
+
+    // The file system has no sockets, so a plain file is the claim.
     const name = formatLockName(NO_SOCKET_MOUNT_ID);
     fs.open(`${directory}/${name}`, 'create').close();
     return { name, server: undefined, state };
   }
+
+  // The socket gets its lock name only once it listens. Until then, a contender would take it for a dead process's.
   try {
     const name = formatLockName(socketMountId);
     fs.rename(`${directory}/${temporaryName}`, `${directory}/${name}`);
@@ -315,10 +324,10 @@ function removeTemporarySockets(directory: string): void {
 async function contendForPipe(directory: string, deadlineMs: number): Promise<Claim> {
   const path = realpathSync.native(directory);
   if (path.startsWith('\\\\')) {
-    throw new StorageError(
-      `Cannot lock data directory "${directory}": it is on a network share, where other machines could use it unnoticed; choose a directory on a local disk`,
-    );
+    const problem = 'it is on a network share, where other machines could use it unnoticed';
+    throw new StorageError(`Cannot lock data directory "${directory}": ${problem}; choose a directory on a local disk`);
   }
+
   const state = { isHeld: false };
   const pipe = `\\\\.\\pipe\\oxide-kv-${crc32(encodeUtf8(path.toLowerCase())).toString(16)}`;
   for (;;) {
@@ -338,6 +347,7 @@ function createInUseError(directory: string, contender: Contender | undefined): 
   if (contender === undefined) {
     return new StorageError(`${prefix}it is in use by another process; stop that process first`);
   }
+
   const { probeResult } = contender;
   const holderText = formatHolder(contender);
   if (probeResult === 'held' || probeResult === 'unconfirmed') {
@@ -345,9 +355,10 @@ function createInUseError(directory: string, contender: Contender | undefined): 
       `${prefix}it is in use by ${holderText}; stop that process first, or choose another directory`,
     );
   }
-  return new StorageError(
-    `${prefix}it was in use by ${holderText}, and this machine cannot tell whether that process is still running; if you are sure that it is not, remove its locks: find "${directory}" -name "LOCK.*" -delete`,
-  );
+
+  const doubt = 'this machine cannot tell whether that process is still running';
+  const remedy = `if you are sure that it is not, remove its locks: find "${directory}" -name "LOCK.*" -delete`;
+  return new StorageError(`${prefix}it was in use by ${holderText}, and ${doubt}; ${remedy}`);
 }
 
 /** Describes a process for messages. The host is named only if it is another machine. */

@@ -110,6 +110,7 @@ export class EventStream {
       for (const [key, { nodes }] of this.#repetitions) if (nodes.has(node)) this.#repetitions.delete(key);
     }
     if (!REPEATING_KINDS.has(kind)) return event;
+
     // The nodes of a minority partition take turns reporting `noQuorum`, so the event is attributed to the whole
     // cluster (node 0) and has a single count.
     const attributedEvent = kind === 'noQuorum' ? { ...event, node: 0 } : event;
@@ -120,6 +121,7 @@ export class EventStream {
       this.#repetitions.set(key, { count: 1, nodes: new Set([node]) });
       return attributedEvent;
     }
+
     repetition.count += 1;
     repetition.nodes.add(node);
     return { ...attributedEvent, times: repetition.count };

@@ -55,6 +55,7 @@ export async function listenAt(path: string, isHeld: () => boolean): Promise<Ser
     socket.on('error', () => undefined);
     socket.unref().end(isHeld() ? '1' : '');
   });
+
   await new Promise<void>((resolveListening, reject) => {
     server.once('error', reject);
     // Without `exclusive`, the primary process of node:cluster would listen on behalf of its worker, and outlive it.
@@ -70,6 +71,7 @@ export async function probe(path: string): Promise<ProbeResult> {
       let result: ProbeResult = 'unconfirmed';
       const socket = connect(address);
       const timer = setTimeout(() => socket.destroy(), PROBE_TIMEOUT_MS);
+
       socket.on('data', () => {
         result = 'held';
         socket.destroy();
@@ -82,6 +84,7 @@ export async function probe(path: string): Promise<ProbeResult> {
         resolveProbe(result);
       });
     });
+
   return await withShortPath(path, 0, tryConnect);
 }
 
@@ -96,6 +99,7 @@ export async function withShortPath<T>(
 ): Promise<T> {
   const isShort = (path: string): boolean => Buffer.byteLength(path) + suffixBytes <= PATH_BYTES_MAX;
   if (isShort(target)) return await run(target);
+
   const isTmpdirUsable = existsSync(tmpdir()) && isShort(resolve(tmpdir(), `${TEMPORARY_PREFIX}XXXXXX/to`));
   const linkDirectory = makeTemporaryDirectory(isTmpdirUsable ? tmpdir() : SHORT_DIRECTORY);
   try {

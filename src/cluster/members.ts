@@ -79,22 +79,29 @@ export class MembershipManager {
     return this.#enqueue(timeoutMs, async (change) => {
       const id = await this.#startNode();
       this.#host.logAction(id, { kind: 'replace', old: oldId }, `will replace n${oldId}`);
+
       try {
+        // The new node catches up as a learner, so that it does not hold up commits once it votes (thesis §4.2.1).
         await change.commit(
           [{ kind: 'addLearner', node: id, address: '' }],
           (status) => findMemberRole(status, id) !== undefined,
         );
         await change.awaitCatchUp(id);
         await change.transferLeaderAwayFrom(oldId);
+
+        // One change both promotes and removes, so the cluster never has fewer voters than before.
         const isMember = findMemberRole(await change.fetchStatus(), oldId) !== undefined;
+        const changes: MemberChange[] = [{ kind: 'promote', node: id }];
+        if (isMember) changes.push({ kind: 'remove', node: oldId });
         await change.commit(
-          [{ kind: 'promote', node: id }, ...(isMember ? [{ kind: 'remove', node: oldId } as const] : [])],
+          changes,
           (status) => findMemberRole(status, id) === 'voter' && findMemberRole(status, oldId) === undefined,
         );
       } catch (error) {
         await this.#undoAdd(id);
         throw error;
       }
+
       await this.#host.discardNode(oldId, keepData);
       return id;
     });
@@ -138,6 +145,7 @@ export class MembershipManager {
     } finally {
       await client.close();
     }
+
     await this.#host.discardNode(id, false);
   }
 
@@ -150,6 +158,7 @@ export class MembershipManager {
       try {
         const change = new MembershipChange(client, timeoutMs ?? TIMEOUT_MS, this.#host.clock);
         const result = await run(change);
+
         // The view that the caller reads next must show the change.
         const { configIndex } = (await change.fetchStatus()).raft;
         const isShown = (): boolean => this.#host.getViewCommitIndex() >= configIndex;
@@ -161,6 +170,7 @@ export class MembershipManager {
         await client.close();
       }
     })();
+
     this.#lastChange = thisChange;
     return thisChange;
   }
@@ -251,9 +261,12 @@ class MembershipChange {
         if (!(error instanceof OxideError) || !['change_pending', 'unknown'].includes(error.code)) throw error;
         isOutcomeUnknown ||= error.code === 'unknown';
       }
+
       const { raft } = await this.fetchStatus();
       // A transfer that timed out may have succeeded late.
-      if (to === 0 ? isOutcomeUnknown && raft.id !== raftBefore.id : raft.id === to) return raft.id;
+      const hasSucceeded = to === 0 ? isOutcomeUnknown && raft.id !== raftBefore.id : raft.id === to;
+      if (hasSucceeded) return raft.id;
+
       if (isOutcomeUnknown) this.#checkDeadline('leadership was transferred, which may still happen', 'unknown');
       else this.#checkDeadline('leadership was transferred');
       await sleepFor(this.#clock, POLL_INTERVAL_MS);

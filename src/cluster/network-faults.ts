@@ -63,6 +63,7 @@ export class NetworkFaults {
     if (!Array.isArray(groups) || !groups.every((group) => Array.isArray(group))) {
       throw new OxideError('bad_request', 'partition() takes groups of nodes: [[1, 2], [3]]');
     }
+
     const groupByNode = new Map<number, number>();
     for (const [group, ids] of groups.entries()) {
       for (const id of ids) {
@@ -71,6 +72,7 @@ export class NetworkFaults {
         groupByNode.set(id, group);
       }
     }
+
     this.#groupByNode = groupByNode;
     this.#groupCount = groups.length;
     this.#applyFaults();
@@ -134,6 +136,7 @@ export class NetworkFaults {
           this.#isolatedIds.has(from) ||
           this.#isolatedIds.has(to);
         const faults = { blocked: isSeparated || blocked, loss, delayMs };
+
         this.#table?.set(from, to, { ...faults, delayMs: this.#baseDelayMs + delayMs });
         if (faults.blocked || loss > 0 || delayMs > 0) faultyLinks.push({ from, to, ...faults });
       }

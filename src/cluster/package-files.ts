@@ -18,13 +18,12 @@ export function resolvePackageFile(name: string): URL {
   } catch (error) {
     if (getErrorCode(error) !== 'MODULE_NOT_FOUND') throw error;
   }
+
   // This code was bundled into another package, so the file is looked up in the installed oxide-kv package.
   try {
     return pathToFileURL(createRequire(ownRequire.resolve('oxide-kv/package.json')).resolve(name));
   } catch (cause) {
-    throw new Error(
-      'This bundle lacks the files that run a cluster: install the package oxide-kv where the bundle runs, or use only connect()',
-      { cause },
-    );
+    const remedy = 'install the package oxide-kv where the bundle runs, or use only connect()';
+    throw new Error(`This bundle lacks the files that run a cluster: ${remedy}`, { cause });
   }
 }

@@ -34,6 +34,7 @@ export class PeerNetwork {
         return getOpenTransport()?.traffic;
       },
     };
+
     this.#config = config;
     this.#faultyTransport = addLinkFaults(config, innerTransport);
     this.transport = this.#faultyTransport ?? innerTransport;
@@ -60,10 +61,12 @@ export class PeerNetwork {
       if (this.#faultyTransport?.canReceive(from) !== false) node.receive(from, envelopes);
     };
     const onDisconnected = (peer: number): void => node.onDisconnected(peer);
+
     if (network.kind === 'channels') {
       this.#channels = new ChannelTransport({ onReceive, onDisconnected });
       return undefined;
     }
+
     const { SocketTransport: SocketTransportClass } = await import('../net/socket.ts');
     this.#sockets = await SocketTransportClass.listen({
       self: id,

@@ -47,12 +47,15 @@ export class ClientPorts {
     if (basePort + nodeCount - 1 > PORT_MAX) {
       throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
     }
+
     for (let rangeIndex = 0; ; rangeIndex++) {
+      // After the last range, port 0 leaves the choice to the operating system.
       const lastPort = basePort + (rangeIndex + 1) * nodeCount - 1;
       const firstPort = rangeIndex < PORT_RANGES_MAX && lastPort <= PORT_MAX ? lastPort - nodeCount + 1 : 0;
       const choice = firstPort === 0 ? 'any free ports' : `${firstPort}–${lastPort}`;
       const notice = rangeIndex === 0 ? '' : `port ${basePort} or one after it is taken: using ${choice}`;
       const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
+
       let failure: ListenError | undefined;
       // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first
       // port therefore gets the others too.
@@ -60,9 +63,11 @@ export class ClientPorts {
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
       }
       if (failure === undefined) return ports;
+
       ports.close();
       const needsPrivileges = failure.code === 'EACCES' && firstPort < UNPRIVILEGED_PORT_MIN;
-      if (strict || firstPort === 0 || needsPrivileges || !(await canListenOn(host))) {
+      const mayTryNextRange = !strict && firstPort !== 0 && !needsPrivileges && (await canListenOn(host));
+      if (!mayTryNextRange) {
         throw new OxideError('unavailable', failure.message);
       }
     }
@@ -117,9 +122,11 @@ export class ClientPorts {
       throw error;
     }
     this.#reservations.set(id, reservation);
+
     const { port } = reservation;
     const clientAddress = formatAddress({ host, port });
     const settings = { host, port, forward, portWaitMs: PORT_HANDOVER_TIMEOUT_MS, clientAddress };
+
     // The `probes` option is the address at which node 1 serves health checks and metrics. The other nodes use the next
     // ports.
     const firstProbeAddress = tryParseAddress(this.#options.probes ?? '');

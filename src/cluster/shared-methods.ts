@@ -24,6 +24,7 @@ export async function awaitLeader(
 ): Promise<ClusterNode> {
   const { timeoutMs = LEADER_TIMEOUT_MS } = checkOptions('leader()', options, TIMEOUT_VALIDATORS);
   const deadlineMs = clock.nowMs() + timeoutMs;
+
   for (;;) {
     const leaderId = findLeaderId();
     if (leaderId !== 0) return cluster.node(leaderId);
@@ -50,6 +51,7 @@ export async function resetCluster(
 ): Promise<void> {
   if (cluster.view().links.length > 0) cluster.heal();
   for (const node of cluster.nodes) if (node.state === 'frozen') node.thaw();
+
   const diskFaultIds = new Set<number>();
   for (const { id, hardware, status } of cluster.view().nodes) {
     if (hardware.disk !== 'healthy') cluster.node(id).setDisk('healthy');
@@ -58,6 +60,7 @@ export async function resetCluster(
     // restarted, whatever its status says.
     if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed') diskFaultIds.add(id);
   }
+
   // Wiped nodes are replaced. If all nodes were wiped, they are restarted instead, and form a new cluster.
   const wipedNodes = cluster.nodes.filter(({ isWiped }) => isWiped);
   const nodesToReplace = wipedNodes.length < cluster.nodes.length ? wipedNodes : [];
@@ -70,6 +73,7 @@ export async function resetCluster(
     await cluster.removeNode(id, { keepData: false });
     await cluster.addNode({ learner: memberRole === 'learner' });
   }
+
   // `clear()` would keep the keys that mark a cluster as a shard, so this calls `deleteRange()` instead.
   await Promise.all([client.deleteRange(ALL_KEYS, { keepsReservedKeys: false }), client.revokeAllLeases()]);
 }

@@ -76,6 +76,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
   let resolveExited: ((reason: string) => void) | undefined;
   const exited = new Promise<string>((resolve) => (resolveExited = resolve));
   const reportReachability = createReachabilityReporter(options.id, events);
+
   const node = new SupervisedNode({
     workerConfig: createWorkerConfig(options),
     autoRestart: false,
@@ -90,16 +91,20 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     // The `config` event of this node is raised to level 1 (important). The leader also reports membership changes, but
     // its events are not visible in this process.
     onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
-    onDown: (willRestart) => (willRestart ? undefined : resolveExited?.(node.getView(performance.now()).reason)),
+    onDown: (willRestart) => {
+      if (!willRestart) resolveExited?.(node.getView(performance.now()).reason);
+    },
     compact: () =>
       Promise.reject(new OxideError('unavailable', 'Send the compaction request to the client port of the node')),
   });
+
   events.add(options.id, {
     epochMs: startedMs,
     level: 1,
     kind: 'version',
     text: `runs Oxide-KV ${VERSION}`,
   });
+
   try {
     await node.lockDirectory();
     const warning = checkDirectorySync(options.dataDir);
@@ -109,6 +114,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     await node.stop();
     throw toStartError(error);
   }
+
   return {
     async stop() {
       await node.stop();
@@ -125,6 +131,7 @@ function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
   const settings = createNodeSettings(options, 'server');
   const isInitialMember = options.join !== true || options.wasInitialMember === true;
   const initialMembers = [...(isInitialMember ? [{ id, addr }] : []), ...peers].toSorted((a, b) => a.id - b.id);
+
   return {
     id,
     voters: options.join === true ? [] : initialMembers.map((member) => member.id),

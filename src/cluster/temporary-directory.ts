@@ -22,9 +22,10 @@ export function makeTemporaryDirectory(parentPath: string = tmpdir()): string {
   try {
     path = mkdtempSync(join(parent, TEMPORARY_PREFIX));
   } catch (error) {
-    const message = `Cannot create a temporary directory in "${parent}": ${getErrorMessage(error)}; set TMPDIR, or choose a data directory`;
-    throw new StorageError(message, { cause: error });
+    const problem = `Cannot create a temporary directory in "${parent}": ${getErrorMessage(error)}`;
+    throw new StorageError(`${problem}; set TMPDIR, or choose a data directory`, { cause: error });
   }
+
   if (directories.size === 0) {
     process.on('exit', removeAll);
     for (const signal of SIGNALS) process.on(signal, handleSignal);

@@ -58,6 +58,7 @@ export class WorkerHandle {
       reportPort: reportChannel.port2,
       freezeFlag,
     };
+
     const isDebug = process.env['OXIDE_KV_DEBUG'] === '1';
     this.#worker = new Worker(resolvePackageFile('#workers/node'), {
       workerData: config,
@@ -72,6 +73,7 @@ export class WorkerHandle {
       stderr: true,
     });
     this.threadId = this.#worker.threadId;
+
     this.#worker.on('error', (error) => {
       const trace = isDebug && error instanceof Error ? error.stack : undefined;
       this.#exitReason = trace?.replaceAll(/\n\s*/g, ' ') ?? getErrorMessage(error);
@@ -79,11 +81,18 @@ export class WorkerHandle {
     this.exited = new Promise<string>((resolve) => {
       this.#worker.once('exit', (code) => {
         this.#hasExited = true;
+
         // The thread's last message may still be unread, and may contain the reason.
-        let received: { readonly message: StartMessage | WorkerReport } | undefined;
-        while ((received = receiveMessageOnPort(reportChannel.port1)) !== undefined) this.#onMessage(received.message);
+        for (;;) {
+          const received: { readonly message: StartMessage | WorkerReport } | undefined = receiveMessageOnPort(
+            reportChannel.port1,
+          );
+          if (received === undefined) break;
+          this.#onMessage(received.message);
+        }
         controlChannel.port1.close();
         reportChannel.port1.close();
+
         const stderrTail = String(this.#worker.stderr.read() ?? '').slice(-STDERR_CHARACTERS_MAX);
         const reason =
           this.#exitReason !== '' ? this.#exitReason : `thread ended with code ${code} ${stderrTail}`.trim();
@@ -93,6 +102,7 @@ export class WorkerHandle {
         }
       });
     });
+
     this.#ports = [controlChannel.port1, reportChannel.port1];
     this.#control = comlink.wrap<WorkerControl>(controlChannel.port1);
     this.started = this.#listenForStart(reportChannel.port1, listener);
@@ -134,6 +144,7 @@ export class WorkerHandle {
     timeoutMs: number = CALL_TIMEOUT_MS,
   ): Promise<T> {
     if (this.#hasExited) throw new OxideError('closed', 'Node has stopped');
+
     return await new Promise<T>((resolve, reject) => {
       const result = run(this.#control);
       const cleanUp = (): void => {
@@ -144,6 +155,7 @@ export class WorkerHandle {
         cleanUp();
         reject(error);
       };
+
       const timer = setTimeout(
         () => fail(new OxideError('unavailable', `Node did not answer for ${timeoutMs} ms`)),
         timeoutMs,
@@ -184,6 +196,7 @@ export class WorkerHandle {
       };
       port.on('message', this.#onMessage);
     });
+
     const exitRejection = this.exited.then((reason) => {
       throw new StartError('exit', reason);
     });
