@@ -77,12 +77,14 @@ export class Backups {
   #findRejection(): ErrorReply | undefined {
     const { raft, machine, catchUp } = this.#node;
     if (this.#closeError !== undefined) return this.#closeError;
+
     // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A
     // node that has lost data rejects the backup, because its state is incomplete.
     const reason = findExclusionReason(this.#node) ?? raft.abstainReason;
     if (reason !== undefined) return createErrorReply('unavailable', reason);
     const isReplaying = !catchUp.isDone && machine.appliedIndex < raft.log.commit;
     if (isReplaying) return createErrorReply('unavailable', 'This node is still replaying its log: try again');
+
     if (this.#openBackups.size < BACKUPS_MAX) return undefined;
     return createErrorReply('overloaded', `${BACKUPS_MAX} backups are already in progress`);
   }
@@ -152,6 +154,7 @@ function* generateBackup(node: BackupContext): Generator<BoltPart | undefined, v
   const meta = buildMetaKeyValues(node);
   const capturedLeases = [...machine.leases.values()];
   const history = yield* checkpoints.engine.collectHistory(compactedRevision);
+
   try {
     if (history.keyCount !== keyCount) throw new OxideError('unavailable', SNAPSHOT_INSTALLED_MESSAGE);
     // The first step only captures the state, and must yield no part, even if the store is empty.
@@ -178,6 +181,7 @@ function* collectLeases(
     etcdLeases.push({ id, ttlSeconds: Math.ceil(lease.ttlMs / 1000), remainingSeconds });
     if (etcdLeases.length % LEASES_PER_STEP === 0) yield undefined;
   }
+
   const sortedLeases = yield* sortInSteps(etcdLeases, compareLeases);
   // Duplicate ids are dropped. They can occur because a key with its own time to live gets a generated lease id in the
   // backup, and a client may have chosen the same id.
@@ -205,8 +209,20 @@ function buildBuckets(
     lease: () => mapIterable(leases, encodeLeaseRow),
     meta: () => meta,
   };
-  const names = ['alarm', 'auth', 'authRoles', 'authUsers', 'cluster', 'key', 'lease', 'members'];
-  return [...names, 'members_removed', 'meta'].map((name) => ({
+
+  const names = [
+    'alarm',
+    'auth',
+    'authRoles',
+    'authUsers',
+    'cluster',
+    'key',
+    'lease',
+    'members',
+    'members_removed',
+    'meta',
+  ];
+  return names.map((name) => ({
     name,
     keyValues: contentsByBucket[name] ?? (() => []),
   }));

@@ -94,11 +94,17 @@ export class ProxySession {
   #sendWaiting(): void {
     // This guards against re-entry: a write may be rejected at once, and its callback then calls this method again.
     if (this.#isSending) return;
+
     this.#isSending = true;
     while (this.#waitingWrites.length > 0) {
-      const session = this.#session ?? this.#openSession();
-      const seq = session?.allocateSeq();
-      if (session === undefined || seq === undefined) break;
+      const session = this.#session;
+      if (session === undefined) {
+        this.#openSession();
+        break;
+      }
+
+      const seq = session.allocateSeq();
+      if (seq === undefined) break;
       this.#send(defined(this.#waitingWrites.shift(), 'waiting write'), session, seq);
     }
     this.#isSending = false;
@@ -121,14 +127,18 @@ export class ProxySession {
   }
 
   /** Opens a session, unless one is being opened. */
-  #openSession(): undefined {
+  #openSession(): void {
     if (this.#isOpening) return;
+
     this.#isOpening = true;
     this.#submitToNode(this.#openRequest, { forward: true }, (reply) => {
       this.#isOpening = false;
-      if (reply.kind === 'session') this.#session = new Session(reply.id);
-      // If the session was opened and the reply was lost, no harm is done, because no write was sent in that session.
-      else this.failWaiting(reply.kind === 'error' && reply.code !== 'unknown' ? reply : TIMED_OUT);
+      if (reply.kind === 'session') {
+        this.#session = new Session(reply.id);
+      } else {
+        // If the session was opened and the reply was lost, no harm is done, because no write was sent in that session.
+        this.failWaiting(reply.kind === 'error' && reply.code !== 'unknown' ? reply : TIMED_OUT);
+      }
       this.#sendWaiting();
     });
   }

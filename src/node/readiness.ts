@@ -36,6 +36,7 @@ interface ReadyCheckContext extends ReadinessContext {
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
   const notReadyReason = findNotReadyReason(node);
   if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
+
   // The check is as patient as the longest election timeout, so that a delay which the cluster tolerates does not fail
   // it.
   const timeoutMs = computeResendMs(node.options.raft);
@@ -43,9 +44,8 @@ export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => v
     const lagMessage = reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
     const reason = findNotReadyReason(node) ?? lagMessage;
-    onReply(
-      reason === undefined ? { kind: 'ok', index: node.machine.appliedIndex } : createErrorReply('unavailable', reason),
-    );
+    if (reason === undefined) onReply({ kind: 'ok', index: node.machine.appliedIndex });
+    else onReply(createErrorReply('unavailable', reason));
   });
 }
 

@@ -38,7 +38,9 @@ interface StatusContext {
 
 export function buildStatus(node: StatusContext): NodeStatus {
   const { raft, machine, peers, quota, memoryQuota, logStore, checkpoints, options } = node;
+  // The status reports whichever quota is closer to its limit.
   const { usedBytes, limitBytes } = memoryQuota.usage.ratio > quota.usage.ratio ? memoryQuota.usage : quota.usage;
+
   return {
     version: VERSION,
     cluster: options.cluster,
@@ -106,6 +108,7 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
     const skipReason = node.machine.skippedEntries.get(index);
     return skipReason === undefined ? summary : { ...summary, skipReason };
   });
+
   logSummaryCache.set(node, summaries);
   return summaries;
 }
@@ -116,6 +119,7 @@ function listProblems({ raft, logWriter, quota, memoryQuota, peers, env }: Statu
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =
     abstainReason === undefined ? [] : [`It does not fully take part in elections: ${abstainReason}`];
+
   return [
     ...failureProblems,
     ...quotaProblems,
