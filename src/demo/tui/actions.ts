@@ -190,6 +190,7 @@ function createLinkFault(fault: string, amount: string): KeyAction['toCommands']
 function splitOffMinority({ node, nodes }: ActionContext): readonly string[] {
   const others = nodes.filter(({ id }) => id !== node.id);
   if (others.length === 0) return [];
+
   const voterCount = nodes.filter(isVoter).length;
   // The leader stays with the majority, unless it is the selected node.
   const minorityPeers = others
@@ -197,6 +198,7 @@ function splitOffMinority({ node, nodes }: ActionContext): readonly string[] {
     .slice(0, Math.max(0, Math.ceil(voterCount / 2) - 2));
   const majority = others.filter((other) => !minorityPeers.includes(other));
   const minority = nodes.filter((each) => !majority.includes(each));
+
   const sides = [minority, majority].map((side) => side.map(({ id }) => `n${id}`).join(' '));
   return [`partition ${sides.join(' | ')}`];
 }

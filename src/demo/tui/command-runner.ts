@@ -49,6 +49,7 @@ export class CommandRunner {
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
     const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
+
     if (parsedAction.kind === 'tour') {
       return { action: parsedAction, response: this.tour.open() ? '' : 'The tour is already open' };
     }
@@ -58,6 +59,7 @@ export class CommandRunner {
       }
       onWait();
     }
+
     this.#pendingCount += 1;
     const stopWatching = this.#watchRead(parsedAction, onWait);
     try {
@@ -65,11 +67,13 @@ export class CommandRunner {
       const view = cluster.view();
       const reason = explainNoEffect(resolveLeader(parsedAction, view.leader), view, workload.rate);
       if (reason !== undefined) return refuse(reason);
+
       const result = this.executor.perform(parsedAction);
       // A time command takes effect at once, so the views are compared before anything else can change the cluster.
       const timeReason = parsedAction.kind === 'time' ? TIME_NO_EFFECT_REASONS[parsedAction.action] : undefined;
       const isUnchanged = timeReason !== undefined && isDeepStrictEqual(view, cluster.view());
       const { text, confirmedBy = 'none' } = await result;
+
       if (isUnchanged) return refuse(timeReason);
       if (parsedAction.kind === 'reset' && isPristine(view)) return refuse('there are no keys and no faults');
       return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
@@ -93,6 +97,7 @@ export class CommandRunner {
     // A node keeps a read for a while after its client has given up, so earlier reads of the same key may still be
     // waiting.
     const earlierIds = new Set(startView.nodes.flatMap((node) => listWaitingReads(node, request.key)));
+
     let lastReason: string | undefined;
     return cluster.onView(({ nodes, atMs }) => {
       if (atMs - startView.atMs < READ_WAIT_MS_MIN) return;

@@ -35,6 +35,7 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
   const { source, stopped, hasLoad } = options;
   const session = new DashboardSession(source, () => app.unmount());
   if (hasLoad) void session.run(`load ${LOAD_RATES[0]}`);
+
   const app = render(<Dashboard session={session} />, {
     stdin: createInkInput(process.stdin),
     stdout: createInkOutput(),
@@ -46,6 +47,7 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
     // prevents that.
     onRender: () => process.stdout.write(CURSOR_HOME),
   });
+
   try {
     await Promise.race([app.waitUntilExit(), stopped]);
     return { exitMessage: session.exitMessage };
@@ -60,23 +62,27 @@ function Dashboard({ session }: { readonly session: DashboardSession }): ReactNo
   const terminal = useTerminalSize();
   const keyRowCount = countKeyspaceRows({ dashboard, terminal });
   useEffect(() => session.setKeyspaceRowCount(keyRowCount), [session, keyRowCount]);
+
   const [decodeKeys] = useState(createKeyDecoder);
   useInput((input, key) => {
     const keys = decodeKeys(input, key, session.getState().uiState.input !== undefined);
     // Nobody would see the effect of a hotkey in a terminal that is too small.
     session.handleKeys(isTooSmall(terminal) ? keys.filter((each) => each === 'q' || each === 'ctrl+c') : keys);
   });
+
   return <Screen dashboard={dashboard} terminal={terminal} />;
 }
 
 function useTerminalSize(): Size {
   const { stdout, write } = useStdout();
   const [size, setSize] = useState(readTerminalSize);
+
   useEffect(() => {
     const onResize = (): void => setSize(readTerminalSize());
     stdout.on('resize', onResize);
     return () => void stdout.off('resize', onResize);
   }, [stdout]);
+
   // A terminal rewraps its lines when it is resized, so the screen is erased. Using Ink's `write` for this makes Ink
   // redraw every line.
   useEffect(() => {

@@ -36,6 +36,7 @@ const REJECTION_TEXTS: Readonly<Record<VoteRejection, string>> = {
 export function describeEvent(event: ClusterEvent): EventText | undefined {
   const { detail, level, text } = event;
   if (!shouldPrintEvent(event)) return undefined;
+
   switch (detail.kind) {
     case 'role':
       return describeRoleChange(detail);

@@ -44,17 +44,20 @@ export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTypi
   let isPasting = false;
   let partialMark = '';
   return (input, key, isTyping) => {
+    // A terminal puts marks around pasted text, and a mark may be split over several chunks of input.
     const mark = isPasting ? PASTE_END : PASTE_START;
     const text = partialMark + input;
     const hasMark = text.startsWith(mark) || input === mark;
     partialMark = !hasMark && mark.startsWith(text) ? text : '';
     if (hasMark) isPasting = !isPasting;
+
     const rest = hasMark ? text.slice(text.indexOf(mark) + mark.length) : input;
     if (isPasting && key.ctrl !== true) return partialMark === '' ? [PASTED + (hasMark ? rest : text)] : [];
     // Some terminals send no marks, but nobody presses hotkeys so fast that several words arrive at once.
     if (!isTyping && /^[^:/]*\w \w/.test(rest)) return [PASTED + rest];
     // Ink passes on the control sequences that it does not know, such as a terminal's reports.
-    return /^\[(?:[0-?]+[@-~]|[0-?]{2,}|[IO])$/.test(rest) ? [] : splitKeys(rest, key);
+    const isControlSequence = /^\[(?:[0-?]+[@-~]|[0-?]{2,}|[IO])$/.test(rest);
+    return isControlSequence ? [] : splitKeys(rest, key);
   };
 }
 
@@ -67,12 +70,11 @@ export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTypi
  */
 export function splitKeys(input: string, key: Partial<InkKey>): readonly string[] {
   // Most terminals send DEL for the backspace key, which Ink calls `delete`.
-  const name =
-    key.delete === true
-      ? 'backspace'
-      : Object.entries(key).find(([flag, isSet]) => isSet === true && !MODIFIERS.has(flag))?.[0];
+  if (key.delete === true) return ['backspace'];
+  const name = Object.entries(key).find(([flag, isSet]) => isSet === true && !MODIFIERS.has(flag))?.[0];
   if (name !== undefined) return [name];
   if (key.ctrl === true) return [`ctrl+${input}`];
+
   const keys = Array.from(input.replaceAll('\r\n', '\r'), (character) => CONTROL_CHARACTERS[character] ?? character);
   // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, the
   // cluster is left alone: no fault is injected, and the demo does not quit, which would delete its data.
@@ -88,6 +90,7 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   if (key === 'ctrl+c') return { shouldQuit: true };
   // Ctrl-Z is handled in terminal.ts, which suspends the process.
   if (key === 'ctrl+z') return {};
+
   if (uiState.input !== undefined) return editInput(key, uiState.input);
   if (key.startsWith(PASTED)) {
     return createWarningResult('Pasted text is ignored here. Press : first to paste a command.');
@@ -95,6 +98,8 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   if (dashboard.controls.unavailableKeys.includes(key === 'return' ? 'Enter' : key)) {
     return createWarningResult('This key does nothing here. Press ? for the list of keys.');
   }
+
+  // An open page gets its own keys before the hotkeys do.
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
   const eventStep = uiState.page === 'events' ? EVENT_STEPS[key] : undefined;
@@ -108,6 +113,7 @@ export function editInput(key: string, { kind, text }: NonNullable<UiState['inpu
     input: { kind, text: newText },
     ...(kind === 'filter' ? { filter: newText, scrollOffset: 0 } : {}),
   });
+
   switch (key) {
     case 'return':
       return { input: undefined, ...(kind === 'command' ? submitCommand(text.trim()) : {}) };
@@ -133,6 +139,7 @@ function submitCommand(command: string): KeyResult {
 function handleHotkey(key: string, context: ActionContext): KeyResult | undefined {
   const hotkey = HOTKEYS.find((each) => each.key === key);
   if (hotkey !== undefined) return startAction(hotkey, context);
+
   const timeKey = TIME_KEYS.find((each) => each.key === key);
   if (timeKey === undefined) return undefined;
   if (context.summary.time === undefined) {
@@ -165,16 +172,17 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
   const { node, nodes, keyspace, uiState, tour } = context;
   const page = PAGE_KEYS[key];
   if (page !== undefined) return { page: uiState.page === page ? undefined : page, bottomEvent: undefined };
-  const select = (id: number | undefined): KeyResult =>
-    id === uiState.chosenNodeId
-      ? createWarningResult(
-          id === undefined ? 'The selection already follows the leader.' : `n${id} is already selected.`,
-        )
-      : { chosenNodeId: id };
-  const moveSelection = (step: number): KeyResult =>
-    nodes.length === 1
-      ? createWarningResult('There is no other node.')
-      : select(nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id);
+
+  const select = (id: number | undefined): KeyResult => {
+    if (id !== uiState.chosenNodeId) return { chosenNodeId: id };
+    if (id === undefined) return createWarningResult('The selection already follows the leader.');
+    return createWarningResult(`n${id} is already selected.`);
+  };
+  const moveSelection = (step: number): KeyResult => {
+    if (nodes.length === 1) return createWarningResult('There is no other node.');
+    return select(nodes.at((nodes.indexOf(node) + step) % nodes.length)?.id);
+  };
+
   const pageSize = Math.max(1, keyspace.rows.length);
   const scrollTo = (position: number): KeyResult => {
     if (uiState.page !== undefined) return createWarningResult('This page does not scroll. Esc closes it.');
@@ -183,6 +191,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       ? createWarningResult('There are no more keys in this direction.')
       : { scrollOffset };
   };
+
   switch (key) {
     case 'rightArrow':
     case 'downArrow':

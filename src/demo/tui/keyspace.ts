@@ -108,6 +108,7 @@ export class KeyspaceWindowReader {
       isRunning: node.state === 'running',
       isKeepingUp: isKeepingUp(node, view),
     }));
+
     const cacheKey = JSON.stringify([window, replicas, view.term]);
     if (this.#isReading || cacheKey === this.#cacheKey) return;
     this.#cacheKey = cacheKey;
@@ -119,14 +120,18 @@ export class KeyspaceWindowReader {
     const newestFirst = replicas.toSorted((a, b) => b.revision - a.revision);
     await this.#updateListing(newestFirst, textToLatin1(window.filter));
     await this.#updatePinnedKey(newestFirst);
+
     const { keys: matchingKeys, isTruncated } = this.#listing;
     const offset = Math.max(0, Math.min(window.offset, matchingKeys.length - window.count));
     const windowKeys = matchingKeys.slice(offset, offset + window.count);
     const pinnedKey = this.#pinnedKey;
     const keys = pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
+
     const readings = await Promise.all(replicas.map((replica) => this.#readValues(replica, keys)));
     const rows = keys.flatMap((key) => buildRow(key, readings, key === pinnedKey) ?? []);
-    const pinnedRow = keys !== windowKeys && rows.at(-1)?.isPinned === true ? rows.pop() : undefined;
+    // A pinned key outside the window was appended to `keys`, and gets a row of its own above the window.
+    const hasPinnedRow = keys !== windowKeys && rows.at(-1)?.isPinned === true;
+    const pinnedRow = hasPinnedRow ? rows.pop() : undefined;
     this.current = { rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated };
   }
 
@@ -173,10 +178,15 @@ export class KeyspaceWindowReader {
       this.#cacheKey = '';
       return;
     }
+
     const keys = new Set<string>();
-    let [bytes, listedRevision, hasMorePages] = [0, 0, false];
+    let bytes = 0;
+    let listedRevision = 0;
+    let hasMorePages = false;
     for (const replica of newestFirst) {
+      // After the first replica, only those that are left behind are listed, since they may still have deleted keys.
       if (listedRevision > 0 && (replica.isKeepingUp || replica.revision === listedRevision)) continue;
+
       let start: string | undefined = '';
       while (start !== undefined && bytes < LISTING_BYTES_MAX) {
         const page = await this.#readReplica(replica, { keys: [], list: { start, filter } });
@@ -186,6 +196,7 @@ export class KeyspaceWindowReader {
           }
           break;
         }
+
         for (const key of page.keys) {
           if (!keys.has(key)) bytes += key.length + KEY_OVERHEAD_BYTES;
           keys.add(key);
@@ -195,7 +206,11 @@ export class KeyspaceWindowReader {
         hasMorePages ||= start !== undefined;
       }
     }
-    const loadKeys = LOAD_KEYS.filter((key) => keys.delete(key));
+
+    // The keys of the write load go last, so that they do not push the user's keys off the screen.
+    const loadKeys = LOAD_KEYS.filter((key) => keys.has(key));
+    for (const key of loadKeys) keys.delete(key);
+
     const cachedUntilMs = hasMorePages ? startedMs + LISTING_CACHE_TIME_FACTOR * (performance.now() - startedMs) : 0;
     this.#listing = {
       filter,
@@ -226,6 +241,7 @@ function buildRow(key: string, readings: readonly (Replica & ReplicaValues)[], i
   const knownReadings = readings.filter(({ values }) => values.has(key));
   const [newest] = knownReadings.toSorted((a, b) => b.revision - a.revision);
   if (newest === undefined || knownReadings.every(({ values }) => values.get(key) === undefined)) return undefined;
+
   const newestValue = newest.values.get(key);
   return {
     key: makePrintable(decodeUtf8Lossy(fromLatin1(key.slice(0, KEY_BYTES_SHOWN_MAX)))),
@@ -248,6 +264,7 @@ function isKeepingUp({ id, state, status }: NodeView, view: ClusterView): boolea
   const leader = findNode(view, view.leader)?.status?.raft;
   if (state !== 'running' || status?.storage !== 'ok' || leader === undefined) return false;
   if (id === leader.id) return true;
+
   const link = view.links.find(({ from, to }) => from === leader.id && to === id);
   // A delay that is short compared to the election timeout is ordinary latency.
   const hasLinkFault =

@@ -45,6 +45,7 @@ export function planLayout({ width, height }: Size, nodeCount: number): Layout {
   const hasCards =
     width >= Math.max(100, nodeCount * CARD_WIDTH_MIN - 1) &&
     rowsBelowLogs - CARD_ROWS >= LOWER_PANEL_ROWS_PREFERRED - 2;
+
   const spareRows = rowsBelowLogs - (hasCards ? CARD_ROWS : 0);
   const logGap = spareRows - (nodeCount - 1) >= LOWER_PANEL_ROWS_PREFERRED + CHART_ROWS - 1 ? 1 : 0;
   const lowerPanelHeight = spareRows - logGap * (nodeCount - 1);

@@ -22,6 +22,7 @@ export const TIME_NO_EFFECT_REASONS: Readonly<Partial<Record<TimeAction, string>
 export function explainNoEffect(action: Action, view: ClusterView, loadRate: number): string | undefined {
   const node = 'node' in action ? findNode(view, action.node) : undefined;
   const { nodes, links } = view;
+
   if (action.kind === 'crash' && node?.state === 'crashed') {
     return `n${node.id} is already down. Restart it, or choose another node`;
   }
@@ -29,26 +30,31 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   if (action.kind === 'wipe' && node?.state === 'crashed' && node.status === undefined) {
     return `n${node.id} has no data`;
   }
+
   if (action.kind === 'isolate' && node?.isIsolated === true) return `n${node.id} is already isolated`;
   if (action.kind === 'rejoin' && node?.isIsolated === false) {
     return `n${node.id} is not isolated. "heal" ends other link faults`;
   }
+
   if (action.kind === 'disk' && node?.hardware.disk === action.disk) {
     return node.status?.storage === 'failed'
       ? `n${node.id} has stopped after a failed write. Restart it`
       : `the disk is already ${action.disk}`;
   }
   if (action.kind === 'clock' && node?.hardware.clock === action.clock) return `the clock is already ${action.clock}`;
+
   if (action.kind === 'change' && action.change.kind === 'transfer' && action.change.node === view.leader) {
     return `n${view.leader} is already the leader`;
   }
   if (action.kind === 'restartAll' && nodes.every(({ state }) => state !== 'crashed')) return 'no node is down';
   const stopsAllNodes = action.kind === 'cutPower' || action.kind === 'crashAll';
   if (stopsAllNodes && nodes.every(({ state }) => state === 'crashed')) return 'every node is down';
+
   if (action.kind === 'heal' && links.length === 0 && !nodes.some(({ isIsolated }) => isIsolated)) {
     return 'no link has a fault';
   }
   if (action.kind === 'partition' && isPartitionInPlace(action, view)) return 'the nodes are already grouped like this';
+
   if (action.kind === 'workload' && (action.isOn ? action.rate : 0) === loadRate) {
     return `the load is already ${loadRate} writes/s`;
   }

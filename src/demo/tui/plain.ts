@@ -50,14 +50,20 @@ export function createLinePrinter(out: LineOutput, json = false): (line: string)
     if (isBlocked) out.once('drain', drain);
     return !isBlocked;
   };
+
   const drain = (): void => {
     isBlocked = false;
-    for (let line = queuedLines.shift(); line !== undefined; line = queuedLines.shift()) if (!writeLine(line)) return;
+    for (let line = queuedLines.shift(); line !== undefined; line = queuedLines.shift()) {
+      const canWriteMore = writeLine(line);
+      if (!canWriteMore) return;
+    }
+
     if (droppedCount === 0) return;
     const count = droppedCount;
     droppedCount = 0;
     writeLine(json ? JSON.stringify({ dropped: count }) : `${count} events dropped: the reader was too slow`);
   };
+
   return (line) => {
     if (!isBlocked) writeLine(line);
     else if (queuedLines.length < QUEUED_LINES_MAX) queuedLines.push(line);

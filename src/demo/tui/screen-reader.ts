@@ -50,6 +50,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     if (page !== lastPage) printLine(page ?? 'The tour has ended.');
     lastPage = page;
   };
+
   const runCommand = async (command: string): Promise<void> => {
     const outcome = await commandRunner.run(command, (reason) => {
       if (reason !== undefined) {
@@ -70,6 +71,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   const kind = cluster.time === undefined ? 'real' : 'simulated';
   const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
   printLine(`A ${kind} cluster of ${size} is ready. Type tour, status, help or quit.`);
+
   const unsubscribeFromViews = cluster.onView(printPageIfChanged);
   const outcomes = new Outcomes(executor, ({ text }) => {
     // The tour explains outcomes itself.
@@ -82,6 +84,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
       printSentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
     }
   });
+
   const inputEnded = readLines(input, printLine, (line) => {
     if (line === 'tour') lastPage = undefined;
     if (line === '') tour.turnPage();
@@ -92,6 +95,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     printPageIfChanged();
   });
   await Promise.race([inputEnded, stopped]);
+
   isClosed = true;
   input.pause();
   unsubscribeFromViews();
@@ -107,6 +111,7 @@ function readLines(input: Readable, printLine: (text: string) => void, onLine: (
     // With `oxide-kv replay -`, stdin contained the run to replay, so it has already been read to its end.
     if (input.readableEnded) resolve();
     input.on('end', resolve).on('error', () => resolve());
+
     input.on('data', (bytes: Uint8Array) => {
       lines.push(bytes);
       for (let line = lines.next(); line !== undefined; line = lines.next()) {
@@ -114,6 +119,7 @@ function readLines(input: Readable, printLine: (text: string) => void, onLine: (
         if (text === 'quit' || text === 'q') return resolve();
         onLine(text);
       }
+
       if (!lines.hasOverflowed) return undefined;
       printLine(`The input has a line of more than ${LINE_BYTES_MAX} bytes, so the demo ends.`);
       return resolve();
@@ -138,6 +144,7 @@ function describeStatus(executor: Executor): readonly string[] {
     const client = findNode(view, id)?.client ?? '';
     return `n${id} is ${details.join(', ')}${client && `, client port ${client}`}`;
   });
+
   return [
     ...(time === undefined ? [] : [`Simulated time is ${time.isRunning ? 'running' : 'paused'}`]),
     leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,

@@ -58,6 +58,7 @@ export class DashboardSession {
         this.#uiState.input === undefined ? this.#buildState() : { ...this.#dashboard, uiState: this.#uiState };
       const { commands, tourAction, shouldQuit, ...changes } = handleKey(key, dashboard);
       this.#uiState = { ...this.#uiState, notice: undefined, ...changes };
+
       if (changes.notice !== undefined) this.#showNotice(changes.notice.text, changes.notice.tone);
       if (shouldQuit === true) return this.#onQuit();
       if (tourAction !== undefined) this.#source.tour?.[tourAction]();
@@ -79,6 +80,7 @@ export class DashboardSession {
     if (this.#uiState.notice?.text === makePrintable(`${command} …`)) {
       this.#uiState = { ...this.#uiState, notice: undefined };
     }
+
     if ('failure' in outcome) {
       // The notice does not last, but what became of a request must remain readable.
       if (hasWaited) this.#addEvent(outcome.failure, 'bad');
@@ -86,12 +88,7 @@ export class DashboardSession {
     } else if (outcome.action.kind === 'share') {
       this.exitMessage = `To replay this run:\noxide-kv replay "${outcome.response}"`;
       this.#showNotice('The command that replays the run up to now is printed when you quit.', 'good');
-    } else if (
-      (outcome.response !== '' && outcome.action.kind !== 'undo') ||
-      EVENTLESS_ACTION_KINDS.has(outcome.action.kind)
-    ) {
-      // The cluster emits its own events for faults and membership changes. Only responses and the other actions are
-      // added here.
+    } else if (needsOwnEvent(outcome.action.kind, outcome.response)) {
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#addEvent(text, 'action');
       if (outcome.response !== '') this.#showNotice(text, 'good');
@@ -172,6 +169,7 @@ export class DashboardSession {
   #buildState(): DashboardState {
     const { atMs, summary, nodes, keyspace } = this.#source.read();
     const { controls, timeline, tour } = this.#source;
+
     const { leader, faults } = this.#noticeSituation;
     // A failure often arrives just before the view that lacks the leader, so only the end of the election counts as a
     // change.
@@ -179,6 +177,7 @@ export class DashboardSession {
     const hasChanged = faults !== formatFaults(nodes) || (summary.leader !== 0 && summary.leader !== leader);
     const tone = this.#uiState.notice?.tone;
     if (hasChanged && (tone === 'bad' || tone === 'warning')) this.#uiState = { ...this.#uiState, notice: undefined };
+
     const uiState = this.#uiState;
     const selectedNodeId =
       [uiState.chosenNodeId, summary.leader].find((preferredId) => nodes.some(({ id }) => id === preferredId)) ??
@@ -201,4 +200,9 @@ export class DashboardSession {
 /** Lists the faults of all nodes. The lack of contact is left out, because it only follows from who leads. */
 function formatFaults(nodes: DashboardState['nodes']): string {
   return nodes.map(({ id, faults }) => `n${id} ${faults.filter((fault) => fault !== 'no contact').join()}`).join();
+}
+
+/** The cluster emits its own events for faults and membership changes. Responses and the other actions need one. */
+function needsOwnEvent(kind: string, response: string): boolean {
+  return (response !== '' && kind !== 'undo') || EVENTLESS_ACTION_KINDS.has(kind);
 }

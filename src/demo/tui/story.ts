@@ -45,7 +45,9 @@ export class Story {
 
   constructor(cluster: InteractiveCluster, printLine: (text: string) => void) {
     this.#cluster = cluster;
-    this.#printLine = (text) => (this.#isStopped ? undefined : printLine(text));
+    this.#printLine = (text) => {
+      if (!this.#isStopped) printLine(text);
+    };
     this.#runner = new CommandRunner(cluster);
     this.#outcomes = new Outcomes(this.#runner.executor, (outcome) => {
       const { atMs } = this.#cluster.view();
@@ -69,22 +71,28 @@ export class Story {
     const { executor } = this.#runner;
     const isHealthy = (view = this.#cluster.view()): boolean =>
       view.links.length === 0 && view.nodes.every((node) => isFollowingLeader(view, node));
-    if (await this.#waitFor('a leader', isHealthy)) await this.#runner.run('load 20', () => undefined);
+    const hasLeader = await this.#waitFor('a leader', isHealthy);
+    if (hasLeader) await this.#runner.run('load 20', () => undefined);
     await this.#waitFor('the first writes', () => executor.summary.acknowledgedCount >= 10);
+
     for (const [inject, repair] of FAULTS) {
-      if (!(await this.#waitFor('all nodes to follow a leader', isHealthy))) break;
+      const isReady = await this.#waitFor('all nodes to follow a leader', isHealthy);
+      if (!isReady) break;
+
       const { leader, nodes, quorum } = this.#cluster.view();
       const names = [...new Set([leader, ...nodes.map(({ id }) => id)])].map((id) => `n${id}`);
       this.#printLines('');
       await this.#playStep(inject(names, quorum), ['stalled', 'final']);
       await this.#playStep([repair], ['final']);
     }
+
     const { acknowledgedCount, verdict } = executor.summary;
     const lossText = this.#hasLostWrites ? ', and some were LOST' : '';
     let ending = `${acknowledgedCount} writes were acknowledged${lossText}. The history is ${VERDICTS[verdict]}.`;
     if (this.#endReason !== undefined) {
       const isRepaired = await this.#poll(isHealthy);
-      ending = `The demo injects no more faults: ${this.#endReason}. ${isRepaired ? 'Everything is repaired' : 'Not all nodes follow a leader'}.`;
+      const stateText = isRepaired ? 'Everything is repaired' : 'Not all nodes follow a leader';
+      ending = `The demo injects no more faults: ${this.#endReason}. ${stateText}.`;
     }
     const address = this.#cluster.view().nodes[0]?.client;
     this.#printLines('', ending, `The cluster keeps running at ${address} until you press Ctrl-C.`);
@@ -95,16 +103,19 @@ export class Story {
     if (this.#isStopped) return;
     this.#stepStartMs = this.#cluster.view().atMs;
     this.#printLines(`${(this.#stepStartMs / 1000).toFixed(3)} $ ${commands.join('; ')}`);
+
     this.#stepOutcome = undefined;
     const results = commands.map(async (command) => {
       const result = await this.#runner.run(command, () => undefined);
       if ('failure' in result) this.#endReason ??= result.failure;
     });
     await waitAtMost(WAIT_MS_MAX, Promise.all(results));
+
     // On a busy machine, the first of several crashes may get an outcome of its own, which does not end the step.
     const isOver = (): boolean =>
       endStages.includes(this.#stepOutcome?.stage ?? 'waiting') && this.#outcomes.current?.stage !== 'waiting';
-    if (await this.#waitFor('an outcome', isOver)) await sleepFor(this.#runner.executor.clock, PAUSE_MS);
+    const hasOutcome = await this.#waitFor('an outcome', isOver);
+    if (hasOutcome) await sleepFor(this.#runner.executor.clock, PAUSE_MS);
   }
 
   /** Waits until the condition holds or the story must end. Resolves with whether the story goes on. */

@@ -81,11 +81,13 @@ export function createInkInput(stdin: NodeJS.ReadStream): NodeJS.ReadStream {
   const read = (size?: number): string | null => {
     const chunk: unknown = stdin.read(size);
     if (typeof chunk !== 'string') return null;
+
     const text = unfinishedReply + chunk;
     const [reply = '', cutEnd] = [...text.matchAll(replyPattern)].at(-1) ?? [];
     unfinishedReply = cutEnd === undefined ? '' : reply.slice(0, 3) + cutEnd;
     return text.replaceAll(replyPattern, '');
   };
+
   return new Proxy(stdin, { get: (_, name): unknown => (name === 'read' ? read : Reflect.get(stdin, name)) });
 }
 
@@ -124,6 +126,7 @@ class AlternateScreen {
     stdin.on('error', () => undefined);
     this.#listen(process, 'exit', () => this.#restoreAndMuteOutput());
     this.#listen(process, 'uncaughtException', (error: unknown) => this.#exitWithError(error));
+
     // Windows has no job control.
     if (process.platform !== 'win32') {
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
@@ -135,6 +138,7 @@ class AlternateScreen {
       for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) {
         this.#listen(process, signal, () => this.#cancelSuspension());
       }
+
       // While stdin is paused, it emits `data` only for input that Ink reads, so the listener below takes no input away
       // from Ink.
       stdin.pause();
@@ -144,7 +148,9 @@ class AlternateScreen {
         if (String(keys).endsWith(CTRL_Z)) this.#suspend(0);
       });
     }
+
     stdout.write(ENTER_SEQUENCE);
+
     // Warnings and other stray output would garble the frame and vanish with it, so they are printed after `close`.
     const original = { write: stderr.write.bind(stderr), console };
     globalThis.console = new Console(stderr);
@@ -196,12 +202,16 @@ class AlternateScreen {
    */
   #suspend(pid: number): void {
     const { stdin, stdout } = process;
-    const suspension = (this.#suspension ??= { wasRaw: stdin.isRaw, write: stdout.write.bind(stdout) });
+    this.#suspension ??= { wasRaw: stdin.isRaw, write: stdout.write.bind(stdout) };
+    const suspension = this.#suspension;
     this.#restoreTerminal();
     stdout.write = (): boolean => true;
+
+    // Without a listener, the signal has its default effect: the process stops here until the shell continues it.
     process.off('SIGTSTP', this.#onStopSignal);
     process.kill(pid, 'SIGTSTP');
     process.on('SIGTSTP', this.#onStopSignal);
+
     const resume = (): void => {
       this.#suspension = undefined;
       stdout.write = suspension.write;
@@ -210,6 +220,7 @@ class AlternateScreen {
     // `kill %1` continues the job in the background, where taking the terminal would stop it before it has handled
     // SIGTERM.
     if (!isInBackground()) return resume();
+
     const suspendOrResume = (): void => {
       if (this.#suspendTimer === undefined) return;
       if (isInBackground()) this.#suspend(pid);

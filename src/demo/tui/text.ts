@@ -71,6 +71,7 @@ export function measureWidth(text: string): number {
 /** Cuts a text to `width` cells. An ellipsis in the last cell shows that something is missing. */
 export function clip(text: string, width: number): string {
   if (measureWidth(text) <= width) return text;
+
   let keptText = '';
   let usedCells = 0;
   for (const character of text) {

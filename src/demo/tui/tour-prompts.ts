@@ -66,6 +66,8 @@ export function findFaultPrompt(
       hotkeys: 'h',
     };
   }
+
+  // A wiped node comes last, because replacing it needs a working majority of the others.
   const wipedNode = executor.cluster.nodes.find(
     ({ id, isWiped }) => isWiped && findNode(view, id)?.memberRole === 'voter',
   );
@@ -79,6 +81,7 @@ export function findFaultPrompt(
         command: `clock n${id} normal`,
       };
     }
+
     if (state === 'frozen') return createNodePrompt(`n${id} is frozen. Thaw it to go on.`, `thaw n${id}`, id, 'z');
     if (state === 'running' && status?.storage === 'failed') {
       return createNodePrompt(`n${id} has stopped after a failed write. Restart it.`, `restart n${id}`, id, 'r');
@@ -87,12 +90,9 @@ export function findFaultPrompt(
       return createNodePrompt(`n${id} is down. Restart it to go on.`, `restart n${id}`, id, 'r');
     }
   }
-  return (
-    wipedNode && {
-      text: `n${wipedNode.id} has lost its data. Replace it.`,
-      command: `replace n${wipedNode.id}`,
-    }
-  );
+
+  if (wipedNode === undefined) return undefined;
+  return { text: `n${wipedNode.id} has lost its data. Replace it.`, command: `replace n${wipedNode.id}` };
 }
 
 /**
@@ -109,6 +109,7 @@ export function findUnhealthyClusterPrompt(
   if (faultPrompt !== undefined) return faultPrompt;
   const leader = findLeader(view)?.raft;
   if (leader === undefined) return { text: 'Waiting for the nodes to elect a leader.' };
+
   const voters = listVoters(view);
   const isGrowing = view.nodes.some(({ memberRole }) => memberRole === 'none' || memberRole === 'promoting');
   if (view.isJoint || (voters.length < 3 && isGrowing)) return { text: 'Waiting for a membership change to finish.' };
@@ -118,6 +119,7 @@ export function findUnhealthyClusterPrompt(
       command: 'add',
     };
   }
+
   const laggingVoters = voters.filter(
     ({ state, status }) =>
       state === 'starting' ||

@@ -110,6 +110,7 @@ function explainLeader({ view }: TourInput): StepProgress {
     voterCount % 2 === 0
       ? ` An even number of nodes does not help: ${voterCount - 1} nodes tolerate the same number of failures.`
       : '';
+
   return {
     pages: [
       `n${id} is the leader: it orders all writes. The other nodes are followers. Raft divides time into numbered terms; ` +
@@ -132,11 +133,13 @@ function checkWrite(previousView: ClusterViewWithTime, { view }: TourInput): Ste
   const oldLeader = findLeader(previousView)?.raft;
   const leader = findLeader(view);
   if (oldLeader === undefined || leader?.raft.term !== oldLeader.term) return undefined;
+
   const entry = leader.local.log.find(({ index, summary }) => index > oldLeader.last.index && summary.startsWith('x='));
   if (entry === undefined) return undefined;
   const { index, term } = entry;
   const { id, applied } = leader.raft;
   if (applied < index) return { text: `Entry ${index} is uncommitted. Waiting for a majority to store it.` };
+
   return {
     pages: [
       `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as the entry at ` +
@@ -165,6 +168,7 @@ function checkElection(previousView: ClusterViewWithTime, input: TourInput): Ste
   if (preconditionPrompt !== undefined) {
     return { ...preconditionPrompt, text: `n${oldLeader.id} sends no more heartbeats. ${preconditionPrompt.text}` };
   }
+
   const { id, term } = defined(findLeader(input.view), 'the leader of a healthy cluster').raft;
   const skippedTermText =
     term > previousView.term + 1 ? ` Term ${previousView.term + 1} had no leader, or lost it again.` : '';
@@ -192,11 +196,13 @@ function checkRestart(previousView: ClusterViewWithTime, input: TourInput): Step
       'r',
     );
   }
+
   const preconditionPrompt = findUnhealthyClusterPrompt(input);
-  const [raftBeforeCrash, raft] = [status?.raft, node?.status?.raft];
-  if (preconditionPrompt !== undefined || raftBeforeCrash === undefined || raft === undefined) {
-    return preconditionPrompt ?? { text: `n${id} is gone.` };
-  }
+  if (preconditionPrompt !== undefined) return preconditionPrompt;
+  const raftBeforeCrash = status?.raft;
+  const raft = node?.status?.raft;
+  if (raftBeforeCrash === undefined || raft === undefined) return { text: `n${id} is gone.` };
+
   return {
     pages: [
       `n${id} started as a follower, and read its persistent state from disk: its term, its vote and its log (Figure 2). It had crashed in ` +
@@ -214,6 +220,7 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
     const text = 'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
     return { text, command: 'load 20', hotkeys: 'w until the load is 20 writes a second' };
   }
+
   const names = listFollowers(view).map(({ id }) => `n${id}`);
   const minorityPeers = names.splice(0, listVoters(view).length - view.quorum - 1);
   const command = `partition ${[`n${view.leader}`, ...minorityPeers].join(' ')} | ${names.join(' ')}`;
@@ -224,13 +231,16 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
 function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput): StepProgress | undefined {
   const oldLeader = findNode(view, previousView.leader);
   if (oldLeader?.status === undefined || !isInMinority(view, oldLeader)) return undefined;
+
   // A leader also loses its role when it restarts or sees a later term. This step explains check-quorum, so it ignores
   // those cases.
   const { role, term, commit, last } = oldLeader.status.raft;
   const hasKeptRunning =
     oldLeader.state === 'running' && oldLeader.stateMs + CLOCK_SLACK_MS >= view.atMs - previousView.atMs;
   if (!hasKeptRunning || term !== previousView.term) return undefined;
-  if (listRunningVoters(view).filter((node) => !isInMinority(view, node)).length < view.quorum) {
+
+  const majoritySide = listRunningVoters(view).filter((node) => !isInMinority(view, node));
+  if (majoritySide.length < view.quorum) {
     return {
       text: `No side has a majority of ${view.quorum} nodes. Heal the network to try again.`,
       command: 'heal',
@@ -241,6 +251,7 @@ function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput):
   if (role === 'leader' || leader === undefined) {
     return { text: `Waiting for n${oldLeader.id} to step down, and for the others to elect a leader.` };
   }
+
   const entriesText =
     last.index > commit
       ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has not acknowledged those writes. ` +
@@ -263,6 +274,7 @@ function checkHeal(previousView: ClusterViewWithTime, input: TourInput): StepPro
   }
   const preconditionPrompt = findUnhealthyClusterPrompt(input);
   if (preconditionPrompt !== undefined) return preconditionPrompt;
+
   const rejoinedNodes = listRunningVoters(previousView).filter((node) => isInMinority(previousView, node));
   const overwriteTexts = rejoinedNodes.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
   return {
@@ -286,12 +298,12 @@ function checkHeal(previousView: ClusterViewWithTime, input: TourInput): StepPro
 function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefined): string | undefined {
   if (nodeBefore.status === undefined || nodeAfter?.status === undefined) return undefined;
   const { commit, last } = nodeBefore.status.raft;
-  for (
-    let index = Math.max(commit + 1, nodeAfter.status.raft.first);
-    index <= Math.min(last.index, nodeAfter.status.raft.last.index);
-    index++
-  ) {
-    const [oldTerm, term] = [nodeBefore.status, nodeAfter.status].map(({ local }) => findTerm(local.terms, index));
+  const firstIndex = Math.max(commit + 1, nodeAfter.status.raft.first);
+  const lastIndex = Math.min(last.index, nodeAfter.status.raft.last.index);
+
+  for (let index = firstIndex; index <= lastIndex; index++) {
+    const oldTerm = findTerm(nodeBefore.status.local.terms, index);
+    const term = findTerm(nodeAfter.status.local.terms, index);
     if (oldTerm === undefined || term === undefined || oldTerm === term) continue;
     return (
       `At index ${index}, n${nodeBefore.id} had an entry of term ${oldTerm}, and the leader one of term ${term}. ` +
@@ -308,6 +320,7 @@ function checkIsolatedRead(previousView: ClusterViewWithTime, { view }: TourInpu
   if (listWaitingReads(node, 'x').length === 0) {
     return { text: `n${id} is cut off, but it still has the data. Ask it for x.`, command: `get x via n${id}` };
   }
+
   const roleText = node.status?.raft.role === 'leader' ? 'It still believes that it leads' : 'It has stepped down';
   return {
     pages: [
@@ -326,6 +339,7 @@ function promptToLeaveFollowerBehind(input: TourInput): Prompt | undefined {
   const [follower] = listCrashed(view);
   const preconditionPrompt = findUnhealthyClusterPrompt(input, follower?.status === undefined ? [] : [follower]);
   if (preconditionPrompt !== undefined) return preconditionPrompt;
+
   if (follower?.status === undefined) {
     // For a minute, a leader keeps the entries that a follower needs after installing a snapshot, so prefer another
     // follower.
@@ -333,6 +347,7 @@ function promptToLeaveFollowerBehind(input: TourInput): Prompt | undefined {
     const { id } = followers.find(({ status }) => status?.raft.first === 1) ?? at(followers, 0);
     return createNodePrompt(`Crash a follower, n${id}, so that it falls behind.`, `crash n${id}`, id, 'c');
   }
+
   const { id, first, applied } = defined(findLeader(view), 'the leader of a healthy cluster').raft;
   const nextIndex = follower.status.raft.last.index + 1;
   if (applied < nextIndex) return { text: `Write something that n${follower.id} misses.`, command: 'set y 2' };
@@ -349,6 +364,7 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
   const { id, status: statusBefore } = at(listCrashed(previousView), 0);
   const node = findNode(input.view, id);
   if (statusBefore === undefined || (node?.state !== 'starting' && node?.state !== 'running')) return undefined;
+
   const lastIndex = statusBefore.raft.last.index;
   // The follower may have stored a few more entries after its last report, so a longer log alone does not mean it has
   // caught up.
@@ -356,10 +372,12 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
   if (node.status === undefined || node.status.raft.last.index < compactedIndex) {
     return findFaultPrompt(input) ?? { text: `Waiting for n${id} to catch up.` };
   }
+
   // Another node may have become the leader and sent the entries from its own log. They would then be in the follower's
   // log.
   const { first } = node.status.raft;
   if (first <= lastIndex + 1) return findUnhealthyClusterPrompt(input);
+
   return {
     pages: [
       'A log cannot grow forever. Each node saves its state machine as a snapshot from time to time, and discards the entries that the ' +
@@ -390,6 +408,7 @@ function checkOutage(_: ClusterViewWithTime, input: TourInput): StepProgress | u
   const faultPrompt = findFaultPrompt(input, view.nodes);
   if (faultPrompt !== undefined) return faultPrompt;
   if (view.leader !== 0) return { text: `Waiting for n${view.leader} to notice that it has lost its majority.` };
+
   return {
     pages: [
       `${describeRunningNodes(view)} Without a majority no leader can be elected and no entry committed, so writes wait or fail: the cluster ` +
@@ -411,11 +430,13 @@ function checkRecovery(previousView: ClusterViewWithTime, input: TourInput): Ste
       'r',
     );
   }
+
   const index = findCommitIndex(previousView);
   const leader = findLeader(view)?.raft;
   if (leader === undefined || leader.commit < index) {
     return findFaultPrompt(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
   }
+
   return {
     pages: [
       `A majority is back, and n${leader.id} became leader in term ${leader.term}. The log was committed up to index ${index} before the outage, and ` +

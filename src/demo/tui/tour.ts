@@ -62,11 +62,13 @@ export class Tour {
   observe(): TourPage | undefined {
     if (this.#stepIndex === undefined) return undefined;
     const view = this.#executor.cluster.view();
+
     // A simulated run can be rewound to before the action, or to before the fault that this step repairs.
     if (this.#pages.length === 0 && view.atMs < (this.#viewBeforeAction?.atMs ?? 0)) {
       if (isRecoveryStep(this.#stepIndex)) this.#stepIndex -= 1;
       this.#viewBeforeAction = undefined;
     }
+
     const title = `Tour ${this.#stepIndex + 1}/${STEPS.length}: ${at(STEPS, this.#stepIndex).title}`;
     const progress = this.#pages.length > 0 ? { pages: this.#pages } : this.#advance(this.#stepIndex, view);
     if ('pages' in progress) {
@@ -74,9 +76,10 @@ export class Tour {
       const isLast = this.#stepIndex === STEPS.length - 1 && this.#pages.length === 1;
       return { title, text: at(this.#pages, 0), nextAction: isLast ? 'finish' : 'next' };
     }
-    if (progress.command !== undefined || view.time?.isRunning !== false) {
-      return { ...progress, title, nextAction: 'skip' };
-    }
+
+    // While time is paused, a step that only waits would wait forever.
+    const isStuck = progress.command === undefined && view.time?.isRunning === false;
+    if (!isStuck) return { ...progress, title, nextAction: 'skip' };
     return {
       title,
       text: `${progress.text} Time is paused.`,
@@ -90,6 +93,7 @@ export class Tour {
     const step = at(STEPS, index);
     const input = { view, executor: this.#executor };
     if ('checkRepair' in step) return step.checkRepair(this.#viewBeforeAction ?? view, input);
+
     const progress = this.#viewBeforeAction && step.checkEffect(this.#viewBeforeAction, input);
     if (progress !== undefined) {
       // The recovery step that follows compares the cluster with this view, even if the user repairs the fault while
@@ -97,6 +101,7 @@ export class Tour {
       if ('pages' in progress) this.#viewBeforeAction = view;
       return progress;
     }
+
     const preconditionPrompt = (step.checkPreconditions ?? findUnhealthyClusterPrompt)(input);
     this.#viewBeforeAction = preconditionPrompt === undefined ? view : undefined;
     return preconditionPrompt ?? step.introduce(input);

@@ -25,16 +25,19 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
   const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
     .filter(Boolean)
     .join(' · ');
+
   // Every peer refuses a node for the same reason, which is shown only once.
   const problems = new Map(status?.problems.map((text) => [text.replace(/^It is refused by n\d+/, ''), text]));
   const warnings = [reason, ...Array.from(problems.values(), adaptRemedy)]
     .flatMap((text) => (text === '' ? [] : wrap(text.split(' ').map(makePrintable).join(' '), size.width - 4, 5)))
     .slice(0, Math.floor(size.height / 2));
+
   const lists = status === undefined ? [] : arrangeColumns(status, isUp(inspectedNode), size.width);
   const listSize = {
     width: Math.floor((size.width - 4) / lists.length),
     height: size.height - 2 - warnings.length,
   };
+
   return (
     <Panel title={title} note={<Muted>Esc close</Muted>} tone="action" {...size}>
       <Lines lines={warnings} tone="warning" />
@@ -80,12 +83,14 @@ function listRaftState({ raft, local }: Status, isNodeUp: boolean): readonly Row
     ['log[]', last.index < first ? 'empty' : `${first}–${last.index}`],
   ];
   if (!isNodeUp) return ['Persistent state, last seen', ...persistentRows];
+
   const volatileRows: Row[] = ['Volatile state', ['commitIndex', commit], ['lastApplied', applied]];
   const commonRows = ['Persistent state', ...persistentRows, ...volatileRows];
   if (role !== 'leader') {
     const timeout = `${Math.round(local.timerTotalMs)} ms`;
     return [...commonRows, ['leader', formatNode(leader)], ['timeout', timeout]];
   }
+
   const progressRows = peers.map(({ id, next, match, mode }): Row => [
     `n${id}`,
     `${alignLeft(next, 10)}${match}${mode === 'replicate' ? '' : ` ${mode}`}`,
@@ -105,6 +110,7 @@ function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine 
 
 function listEngineStats(engine: EngineStats): readonly Row[] {
   if (engine.kind === 'memory') return [['in memory', `${engine.versions} versions, ${formatBytes(engine.bytes)}`]];
+
   const { memtableBytes, memtableBytesMax, pressurePercent } = engine;
   const levels = engine.levels.slice(0, engine.levels.findLastIndex(({ tables }) => tables > 0) + 1);
   const totalBytes = levels.reduce((sum, { bytes }) => sum + bytes, 0);

@@ -14,10 +14,12 @@ export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const { events, uiState } = dashboard;
   const isPage = uiState.page === 'events';
   const count = isPage ? countEventsToBottom(dashboard) : events.length;
+  // The page shows every event. The small panel shows a routine event only while it is the newest.
   const latestEvents = events
     .filter(({ isRoutine }, i) => (isPage ? i < count : isRoutine !== true || i === count - 1))
     .slice(-rowCount);
   const note = isPage ? `${count} of ${events.length} · PgUp PgDn · Esc close` : 'e all';
+
   const timeWidth = Math.max(4, ...latestEvents.map(({ atMs }) => formatSeconds(atMs).length));
   const sourceWidth = latestEvents.some(({ node }) => node > 9) ? 6 : 5;
   const lines = latestEvents.flatMap(({ atMs, node, text, tone }) => {
@@ -26,6 +28,7 @@ export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
       row === 0 ? { time: formatSeconds(atMs), source, line, tone } : { time: '', source: '', line, tone },
     );
   });
+
   return (
     <Panel title="Events" note={<Muted>{note}</Muted>} {...size}>
       {lines.slice(-rowCount).map(({ time, source, line, tone }, row) => (

@@ -37,16 +37,20 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
   const { time } = summary;
   const isWide = width >= 100;
   const gap = isWide ? '    ' : '  ';
+
   // While the menu is open, its items take the keys that they share with other actions.
-  const isAvailable = ({ key }: Hint): boolean =>
-    !controls.unavailableKeys.includes(key) && !(uiState.page === 'menu' && MENU.some((item) => item.key === key));
+  const isTakenByMenu = (key: string): boolean => uiState.page === 'menu' && MENU.some((item) => item.key === key);
+  const isAvailable = ({ key }: Hint): boolean => !controls.unavailableKeys.includes(key) && !isTakenByMenu(key);
+
   const navigationKeys = NAVIGATION_KEYS.filter(isAvailable);
   const context = createContext(dashboard);
   const hotkeys = HOTKEYS.filter(isAvailable).map((each) => ({ ...each, label: describeAction(each, context) }));
-  const hotkeyGap = hotkeys.filter(({ label }) => label.includes(' ')).length > 1 ? gap.slice(gap.length / 2) : gap;
+  const hasLongLabels = hotkeys.filter(({ label }) => label.includes(' ')).length > 1;
+  const hotkeyGap = hasLongLabels ? gap.slice(gap.length / 2) : gap;
   const timeKeys = TIME_KEYS.map((hint) =>
     hint.key === ' ' ? { key: 'Space', label: time?.isRunning === true ? 'pause' : 'run  ' } : hint,
   );
+
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
       <Lines lines={wrapAlert(dashboard, width)} tone="bad" bold />
@@ -94,9 +98,11 @@ function drawHints(hints: readonly Hint[], gap: string): ReactNode {
 function drawPrompt({ kind, text }: NonNullable<UiState['input']>, commandHint: string, width: number): ReactNode {
   const help = `Enter ${kind === 'command' ? 'run' : 'keep'} · Esc cancel`;
   const example = kind === 'command' ? commandHint : 'a part of a key';
+
   // A long line scrolls, so that its end stays visible.
   let visibleText = makePrintable(text.slice(-width));
   while (measureWidth(visibleText) > width - help.length - 4) visibleText = visibleText.replace(/^.\p{M}*/su, '');
+
   return (
     <SpaceBetween>
       <Span>

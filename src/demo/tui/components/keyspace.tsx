@@ -24,6 +24,8 @@ export function getKeyspaceMinWidth({ nodes }: DashboardState): number {
 export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNode {
   const { keyspace, nodes, uiState } = dashboard;
   const rows = [keyspace.pinnedRow ?? [], keyspace.rows].flat().slice(0, height - PANEL_CHROME_ROWS);
+
+  // The columns of the replicas are sized first. The key and the value share the rest.
   const widthPerReplica = Math.floor((width - 4 - KEY_AND_VALUE_WIDTH_PREFERRED) / nodes.length);
   const headings = nodes.map(({ id }) =>
     ` ${widthPerReplica >= 2 ? 'n' : ''}${id}`.padStart(widthPerReplica >= WIDE_REPLICA_WIDTH ? WIDE_REPLICA_WIDTH : 0),
@@ -34,8 +36,10 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
     Math.max(8, ...rows.map(({ key }) => measureWidth(key) + 3)),
   );
   const valueWidth = availableWidth - keyWidth;
+
   const filter = clip(makePrintable(uiState.filter), 10);
   const emptyText = filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.';
+
   return (
     <Panel
       title={filter === '' ? 'Keyspace' : `Keys /${filter}`}

@@ -40,6 +40,7 @@ export function LogRow({ node, logs: logLayout }: { readonly node: NodeSummary; 
   // If the commitIndex is hidden in a gap, the bar follows that gap.
   const firstUncommitted = columns.findIndex((column) => column !== 'gap' && column > node.commitIndex);
   const barPosition = columns.includes(node.commitIndex) ? columns.indexOf(node.commitIndex) : firstUncommitted - 1;
+
   return (
     <Span>
       {columns.map((column, position) => (

@@ -29,11 +29,13 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
   const isSelected = node.id === dashboard.selectedNodeId;
   const applied = node.lastApplied ?? node.appliedCount ?? 0;
   const { symbol, name, tone } = ROLE_STYLES[node.role];
+  const borderTone = tone === 'plain' ? 'muted' : tone;
+
   return (
     <Panel
       title={formatNode(node.id)}
       note={<Span tone={pickStateTone(node)}>{formatFaults(node.faults, width - 10)}</Span>}
-      tone={isSelected ? 'action' : tone === 'plain' ? 'muted' : tone}
+      tone={isSelected ? 'action' : borderTone}
       borderStyle={isSelected ? 'bold' : 'round'}
       width={width}
       flexGrow={width < CARD_WIDTH_MAX ? 1 : 0}
@@ -86,10 +88,14 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
   const hasTimers = !layout.hasCards && (dashboard.summary.baseDelayMs ?? 0) > 0;
-  const stateHeadings = `role       term commit${hasThreads ? ' thr' : ''} ${alignLeft('state', stateWidth)} ${hasTimers ? TIMER_HEADING : ''}`;
+
+  const threadHeading = hasThreads ? ' thr' : '';
+  const timerHeading = hasTimers ? TIMER_HEADING : '';
+  const stateHeadings = `role       term commit${threadHeading} ${alignLeft('state', stateWidth)} ${timerHeading}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = dashboard.summary.hasProgress && (layout.hasCards || width >= 115);
   const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
+
   return (
     <Panel
       title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
