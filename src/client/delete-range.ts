@@ -23,6 +23,8 @@ export async function deleteInBatches(
   } catch (error) {
     if (!(error instanceof OxideError) || error.code !== 'too_large') throw error;
   }
+
+  // The range is too large for one entry of the log, so it is deleted page by page, which is not atomic.
   let deletedCount = 0;
   try {
     for (let remainingRange = range; ;) {
@@ -30,13 +32,16 @@ export async function deleteInBatches(
       if (page.kind !== 'page') throw createRejectionError(page);
       const lastKeyValue = page.keyValues.at(-1);
       if (!page.more || lastKeyValue === undefined) return deletedCount + (await deleteBatch(remainingRange));
+
       const nextStart = `${lastKeyValue.key}\0`;
       deletedCount += await deleteBatch({ start: remainingRange.start, end: nextStart });
       remainingRange = { start: nextStart, end: range.end };
     }
   } catch (error) {
     if (deletedCount === 0 || !(error instanceof OxideError) || !hadNoEffect(error)) throw error;
-    const message = `Only the first ${deletedCount} keys were deleted; repeat the call to delete the rest: ${error.message}`;
+    // The last batch had no effect, but the call as a whole had one, so the error's own code would mislead.
+    const progress = `Only the first ${deletedCount} keys were deleted`;
+    const message = `${progress}; repeat the call to delete the rest: ${error.message}`;
     throw new OxideError('unknown', message, { cause: error });
   }
 }

@@ -30,6 +30,7 @@ export function fenceWrites(
         (response) => {
           if (response.result.kind !== 'txn') return parseResponse(response);
           if (!response.result.succeeded) throw markLockLost();
+
           const [result] = response.result.responses;
           if (result === undefined || result.kind === 'range') throw new OxideError('unknown', 'The response is empty');
           return parseResponse({ ...response, result });

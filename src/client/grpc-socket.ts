@@ -65,6 +65,7 @@ export class GrpcSocket {
     this.#responseTimeoutMs = responseTimeoutMs;
     this.#hangUpMessage = certificates?.cert === undefined ? NO_RESPONSE_MESSAGE : CERTIFICATE_REJECTED_MESSAGE;
     this.#listener = listener;
+
     const onReady = (): void => {
       this.stopTimeout();
       this.#isReady = true;
@@ -75,6 +76,7 @@ export class GrpcSocket {
       const wasResetByServer = this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
       this.close(wasResetByServer ? new Error(this.#hangUpMessage, { cause: error }) : error);
     };
+
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
     this.#socket = dial(address, certificates, onReady, onError);
     this.#socket.once('close', () => this.handleHangUp());

@@ -73,8 +73,11 @@ async function* interleave<T>(
     };
     resultPromise.then(onSettled, onSettled);
   };
+
   const sources = await sourcesPromise.catch(rethrow);
   for (const source of sources) pull(source);
+
+  // Each source has one call of `next()` open, so a slow consumer slows all sources down and nothing piles up.
   for (let openCount = sources.length; openCount > 0;) {
     if (readyResults.length === 0) await new Promise<void>((resolve) => (wake = resolve));
     const { resultPromise, source } = at(readyResults.splice(0, 1), 0);

@@ -55,7 +55,9 @@ export class PortTransport implements ClientTransport {
       for (const { id } of attempts) this.#listener?.onAttemptEnded(id, { kind: 'unsent', cause });
       return;
     }
+
     if (this.#pinnedNode !== 0 || this.#nodePorts.has(this.#leader)) return nodePort.multiplexer.send(attempts);
+
     // A write that waits at a follower reaches the next leader twice, because the follower forwards it and `setLeader`
     // resends it. So writes wait in the client. One request still goes out, which wakes a quiesced node, or learns why
     // the node cannot serve.

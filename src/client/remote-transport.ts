@@ -128,25 +128,25 @@ export class RemoteTransport implements ClientTransport {
    */
   async open(waitMs: number): Promise<void> {
     if (this.#refreshTimer !== undefined) return;
+
     const deadlineMs = SYSTEM_CLOCK.nowMs() + waitMs;
     for (;;) {
       const probes = await this.#probeAll(this.#initialEndpoints);
       const failures = probes.flatMap((each) => ('failure' in each ? [each.failure] : []));
       const mismatch = failures.find((failure) => getErrorCode(failure) === 'other_cluster');
       if (mismatch !== undefined) throw mismatch;
+
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
       const areAllFailuresPermanent = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
       const leaderProbe = probes.find(knowsLeader) ?? (await this.#probeOtherMembers());
       const isLastAttempt = areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
       const chosenProbe = leaderProbe ?? (isLastAttempt ? probes.find(isNodeReachable) : undefined);
       if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe);
-      const cause = failures.at(-1);
+
       if (isLastAttempt) {
-        throw new OxideError(
-          'unavailable',
-          `Cannot reach ${this.#initialEndpoints.join(', ')}: ${describeConnectFailure(cause) ?? getErrorMessage(cause)}`,
-          { cause },
-        );
+        const cause = failures.at(-1);
+        const reason = describeConnectFailure(cause) ?? getErrorMessage(cause);
+        throw new OxideError('unavailable', `Cannot reach ${this.#initialEndpoints.join(', ')}: ${reason}`, { cause });
       }
       await sleepFor(SYSTEM_CLOCK, OPEN_RETRY_DELAY_MS);
     }
@@ -192,12 +192,14 @@ export class RemoteTransport implements ClientTransport {
         resolve(endpoints.flatMap((endpoint) => probes.get(endpoint) ?? []));
       };
       const limitTimer = limitMs === undefined ? undefined : setTimeout(finish, limitMs);
+
       this.#onProbe = (endpoint, outcome) => {
         const probe = this.#interpretProbe(endpoint, outcome);
         probes.set(endpoint, probe);
         if (endpoints.every((each) => probes.has(each))) finish();
         else if (endpoints.includes(endpoint) && knowsLeader(probe)) timer ??= setTimeout(finish, PROBE_GRACE_MS);
       };
+
       for (const endpoint of endpoints) this.#requestStatus(endpoint);
     });
   }
@@ -323,6 +325,7 @@ export class RemoteTransport implements ClientTransport {
     if (response.kind !== 'document') return;
     const { document } = response;
     this.#cluster ??= { endpoint, name: getClusterName(document) };
+
     const members = parseStatusMembers(document)
       .filter(({ client }) => tryParseAddress(client) !== undefined)
       .map(({ client }) => resolveReportedAddress(endpoint, client));
@@ -332,6 +335,7 @@ export class RemoteTransport implements ClientTransport {
     if (members.length > 0 && !this.#isPinned) {
       this.#endpoints = [...new Set([...members, ...keptEndpoints, ...this.#initialEndpoints])];
     }
+
     // Until `open` has chosen a node, it evaluates the statuses itself.
     if (this.#refreshTimer === undefined) return;
     // A watch stays at its node when the target changes, and gets no more events there once that node is cut off.
@@ -347,6 +351,7 @@ export class RemoteTransport implements ClientTransport {
       else if (this.#onProbe === undefined) this.#switchTarget(endpoint, outcome);
       return this.#onProbe?.(endpoint, outcome);
     }
+
     this.#waitingIds.delete(id);
     const isSuccess = outcome.kind === 'responded' && outcome.response.kind !== 'error';
     // Any node reports its status, so only other responses show that the target serves requests.
@@ -357,6 +362,7 @@ export class RemoteTransport implements ClientTransport {
       this.#stallCount = 0;
       this.#stallTimer?.refresh();
     }
+
     const shouldRetryNow = !isSuccess && this.#switchTarget(endpoint, outcome);
     this.#listener?.onAttemptEnded(id, outcome);
     if (shouldRetryNow) this.#listener?.retryNow();
@@ -383,6 +389,7 @@ export class RemoteTransport implements ClientTransport {
   #getConnection(endpoint: string): NodeConnection {
     const existingConnection = this.#connections.get(endpoint);
     if (existingConnection !== undefined) return existingConnection;
+
     // The limit does not apply during the initial probes, when every initial endpoint needs a connection.
     if (this.#onProbe === undefined && this.#connections.size >= CONNECTIONS_MAX) this.#closeOldest();
     const connection = this.#openConnection({

@@ -52,8 +52,11 @@ export async function* readPages(
     } as const;
     const result = await runQuery(pageQuery);
     if (result.kind !== 'page') throw createRejectionError(result);
+
+    // All later pages are read at the revision of the first, so that they form one snapshot.
     if (revision === 0) revision = result.revision;
     yield { revision, keyValues: result.keyValues };
+
     remainingCount -= result.keyValues.length;
     const last = result.keyValues.at(-1);
     if (!result.more || last === undefined || remainingCount <= 0) return;

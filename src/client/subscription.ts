@@ -47,6 +47,7 @@ export class Subscription {
   async next(): Promise<Changes | undefined> {
     this.#watch?.requestMore();
     let hasWatchStarted = this.#watch !== undefined;
+
     while (!this.#isEnded) {
       const event = await this.#nextEvent();
       if (event?.kind === 'rejected') throw createRejectionError(event, 'watch');
@@ -55,6 +56,7 @@ export class Subscription {
         this.#request = { ...this.#request, after, skip };
         return event;
       }
+
       if (event?.kind === 'error') {
         const error = new OxideError(event.code, event.message);
         if (!isTransientError(error)) throw error;

@@ -88,9 +88,10 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
     const result = await connection.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
     if (result.kind === 'rejected' && result.reason === 'compacted') throw new ConflictError();
     if (result.kind !== 'range') throw createRejectionError(result);
-    if (revision === 0) ({ revision } = result);
+    if (revision === 0) revision = result.revision;
     return { ...result, revision };
   };
+
   return {
     get isRevisionPinned() {
       return firstRead !== undefined;
@@ -103,6 +104,7 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
     },
     commit: async ({ reads, prefixes, writes }) => {
       if (writes.size === 0) return revision;
+
       const compares: Compare[] = Array.from(reads, ([key, readRevision]) =>
         createModRevisionCompare(key, readRevision),
       );
@@ -111,11 +113,14 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
       for (const [prefix, readRevision] of prefixes) {
         compares.push(createUnchangedSinceCompare(createPrefixRange(prefix), readRevision));
       }
+
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
-        const message = `The transaction reads ${compares.length} keys and writes ${success.length}, but may read and write at most ${TXN_OPERATIONS_MAX} of each`;
+        const size = `reads ${compares.length} keys and writes ${success.length}`;
+        const message = `The transaction ${size}, but may read and write at most ${TXN_OPERATIONS_MAX} of each`;
         throw new OxideError('too_large', message);
       }
+
       const result = await connection.executeOperation({ kind: 'txn', compares, success, failure: [] });
       if (result.kind !== 'txn') throw createRejectionError(result, 'end the transaction');
       if (!result.succeeded) throw new ConflictError();
@@ -431,6 +436,7 @@ export async function runTransaction<T>(
   { clock, queues, attemptsMax = ATTEMPTS_MAX }: TransactOptions,
 ): Promise<CommitResult<T>> {
   checkFunction('transaction()', run);
+
   let releaseQueues: (() => void) | undefined;
   try {
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
@@ -438,23 +444,28 @@ export async function runTransaction<T>(
       const enclosingAttempts = ENCLOSING_ATTEMPTS.getStore() ?? [];
       // The function may have caused the conflict itself, by writing directly through the client. To detect that,
       // retries run in the context of `ENCLOSING_ATTEMPTS`.
-      const runFunction = () =>
-        attempt === 1
-          ? run(transaction)
-          : ENCLOSING_ATTEMPTS.run([...enclosingAttempts, transaction], () => run(transaction));
+      const runFunction = () => {
+        if (attempt === 1) return run(transaction);
+        return ENCLOSING_ATTEMPTS.run([...enclosingAttempts, transaction], () => run(transaction));
+      };
       try {
         return await runAttempt(transaction, runFunction);
       } catch (error) {
         if (!(error instanceof ConflictError)) throw error;
       }
-      if (releaseQueues === undefined) releaseQueues = await queues.acquire(transaction.keys, clock);
-      // The transaction has waited in this client's queues already, so the conflict is with another client. A random
-      // delay keeps the two clients from colliding again.
-      else await sleepFor(clock, Math.ceil(Math.random() * Math.min(BACKOFF_MS_MAX, 2 ** attempt)));
+
+      if (releaseQueues === undefined) {
+        releaseQueues = await queues.acquire(transaction.keys, clock);
+      } else {
+        // The transaction has waited in this client's queues already, so the conflict is with another client. A random
+        // delay keeps the two clients from colliding again.
+        await sleepFor(clock, Math.ceil(Math.random() * Math.min(BACKOFF_MS_MAX, 2 ** attempt)));
+      }
     }
   } finally {
     releaseQueues?.();
   }
+
   throw new OxideError('overloaded', `The transaction had a conflict with other writes ${attemptsMax} times in a row`);
 }
 

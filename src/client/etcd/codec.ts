@@ -322,6 +322,7 @@ function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision
     response_delete_range: deleteResponse,
     response_txn: txnResponse,
   } = response;
+
   if (rangeResponse !== undefined) {
     return {
       kind: 'range',
@@ -342,6 +343,7 @@ function decodeStepResult(step: TxnStep, response: m.ResponseOpMessage, revision
       previous: deleteResponse.prev_kvs.map(decodeKeyValue),
     };
   }
+
   if (txnResponse === undefined) return throwMalformed();
   if (step.kind === 'txn') return decodeTxnResult(step, txnResponse, revision);
   // A conditional put was sent as a nested transaction.

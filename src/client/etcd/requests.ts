@@ -36,9 +36,8 @@ export class EtcdRequests {
   async execute(request: Request): Promise<AttemptOutcome> {
     switch (request.kind) {
       case 'query':
-        return request.query.kind === 'page'
-          ? await this.#readPage(request)
-          : toAttemptOutcome(await this.#calls.invoke(buildReadCall(request)), 'read');
+        if (request.query.kind === 'page') return await this.#readPage(request);
+        return toAttemptOutcome(await this.#calls.invoke(buildReadCall(request)), 'read');
       case 'write':
         return await this.#write(request);
       case 'status':

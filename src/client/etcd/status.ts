@@ -11,6 +11,7 @@ export function convertEtcdStatus(
   { members }: TypeOf<typeof MembersResponse>,
   status: TypeOf<typeof StatusResponse>,
 ): StatusDocument {
+  // etcd's member ids have 64 bits, so the members are numbered from 1 in the order of those ids.
   const ids = members.map(({ ID }) => ID).toSorted((a, b) => (a < b ? -1 : 1));
   const toNodeId = (id = 0n): number => ids.indexOf(id) + 1;
   const memberEntries = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({
@@ -19,8 +20,10 @@ export function convertEtcdStatus(
     address: getFirstAddress(peerURLs),
     client: getFirstAddress(clientURLs),
   }));
+
   const { header, leader, raftTerm: term, raftIndex: commit, raftAppliedIndex: applied } = status;
-  const [id, leaderId] = [toNodeId(header?.member_id), toNodeId(leader)];
+  const id = toNodeId(header?.member_id);
+  const leaderId = toNodeId(leader);
   const leaderEntry = memberEntries.find((member) => member.id === leaderId);
   return {
     version: `etcd ${status.version}`,

@@ -120,6 +120,7 @@ export class EtcdWatches {
     if (this.#stream !== undefined) return this.#stream;
     const calls = this.#getCalls();
     if (calls === undefined) return undefined;
+
     const splitter = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
       this.#handleResponse(m.WatchResponse.decode(bytes)),
     );
@@ -141,6 +142,7 @@ export class EtcdWatches {
         }
       },
     });
+
     this.#token = calls.token;
     if (!stream.isClosed) this.#stream = stream;
     else this.endAll(createErrorReply('unavailable', 'etcd accepts no more calls on this connection'));
@@ -179,18 +181,25 @@ export class EtcdWatches {
     const watch = this.#watchesById.get(response.watch_id);
     if (watch === undefined) return;
     const revision = response.header?.revision ?? 0;
+
     if (response.canceled) {
       this.#watchesById.delete(watch.id);
       watch.id = 0;
       const cancelEvent = toCancelEvent(response, revision);
       if (this.#token !== '' && response.cancel_reason.includes(PERMISSION_DENIED_TEXT)) {
-        return void this.#handlePermissionDenied(watch, cancelEvent);
+        void this.#handlePermissionDenied(watch, cancelEvent);
+        return;
       }
       this.#watches.delete(watch);
       return watch.onEvent(cancelEvent);
     }
+
     if (!response.created) return this.#bufferChanges(watch, response, revision);
-    if (watch.resumePosition === undefined) watch.resumePosition = watch.streamPosition = { after: revision, skip: 0 };
+
+    if (watch.resumePosition === undefined) {
+      watch.streamPosition = { after: revision, skip: 0 };
+      watch.resumePosition = watch.streamPosition;
+    }
     if (watch.hasStarted) return;
     watch.hasStarted = true;
     watch.onEvent({ kind: 'started', revision });
@@ -212,6 +221,7 @@ export class EtcdWatches {
     for (const { kv, prev_kv: previous } of events) {
       if (kv === undefined) continue;
       watch.streamPosition = advancePosition(watch.streamPosition, kv.mod_revision);
+      // A reopened stream begins with a whole revision, and so may repeat changes that were already buffered.
       if (!isBefore(watch.resumePosition, watch.streamPosition)) continue;
       watch.resumePosition = watch.streamPosition;
       watch.bufferedChanges.push(
@@ -219,11 +229,13 @@ export class EtcdWatches {
       );
       watch.bufferedBytes += kv.key.length + kv.value.length + (previous?.value.length ?? 0);
     }
+
     // Unless the response is a fragment, it completes the revision of its last event. A response without events is a
     // progress notification, and only then does the revision in the header say how far the watch has come.
     const { after } = watch.streamPosition;
     if (!fragment) watch.streamPosition = { after: events.length > 0 ? after + 1 : Math.max(after, revision), skip: 0 };
     if (isBefore(watch.resumePosition, watch.streamPosition)) watch.resumePosition = watch.streamPosition;
+
     watch.hasProgress = true;
     this.#deliver(watch);
     if (watch.bufferedBytes > BUFFER_BYTES_MAX) this.#close(watch);

@@ -149,6 +149,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
       if (!hasTtl) return [createPut(key, value, 0n)];
       const leaseHolder = leaseHolders.find((keyValue) => keyValue.key === LEASE_HOLDER_PREFIX + key);
       if (leaseHolder === undefined) return [createDelete(key)];
+
       // The lease may expire before this transaction arrives.
       const putIfUnexpired = createTxn(
         [createModRevisionCompare(leaseHolder.key, leaseHolder.modRevision)],

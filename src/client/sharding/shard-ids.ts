@@ -56,12 +56,14 @@ export async function discoverShards<T extends ShardConnection>(
   const markers = results.map((markerOrError) => (markerOrError instanceof OxideError ? undefined : markerOrError));
   const failures = results.filter((markerOrError) => markerOrError instanceof OxideError);
   if (failures.length > 0) return inferShardsFromMarkers(clusters, markers, failures);
+
   const numbers = await Promise.all(
     clusters.map(async (cluster, i) => markers[i]?.number ?? (await assignShardNumber(cluster, i))),
   );
   if (new Set(numbers).size < numbers.length) throwShardMismatch('the same cluster is listed twice');
   const sortedNumbers = numbers.toSorted((a, b) => a - b);
   const shards = new Map(sortedNumbers.map((number) => [number, at(clusters, numbers.indexOf(number))]));
+
   const twoPhaseCommit = new TwoPhaseCommit(shards, { findShard: parseShardNumber, clock });
   try {
     await twoPhaseCommit.transact((tx) => agreeOnShards(tx, numbers, sortedNumbers.join(' ')));

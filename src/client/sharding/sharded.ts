@@ -304,6 +304,7 @@ class ShardedKeyClient implements FencedClient {
     }
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
     this.#shards.twoPhaseCommit.checkNoSelfConflict(deletion);
+
     const shards = await this.#shards.open();
     const deletedCounts = shards.listShards(range).map((shard) =>
       deleteInBatches(
@@ -353,7 +354,9 @@ class ShardedKeyClient implements FencedClient {
     const startShardWatches = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
       checkWatchOptions(options);
       const parsedPrefix = parseData(prefix, 'prefix');
-      const [start, range] = [fromLatin1(parsedPrefix), excludeReservedKeys(createPrefixRange(parsedPrefix))];
+      const start = fromLatin1(parsedPrefix);
+      const range = excludeReservedKeys(createPrefixRange(parsedPrefix));
+
       const shardNumbers = (await this.#shards.open(range)).listShards(range);
       if (shardNumbers.length > 1 && (options.after ?? 0) !== 0) {
         throwBadRequest(
@@ -362,6 +365,7 @@ class ShardedKeyClient implements FencedClient {
       }
       return shardNumbers.map((shard) => this.#shards.getClient(shard).watch(start, options)[Symbol.asyncIterator]());
     };
+
     // Changes to reserved keys, which begin with a zero byte, are filtered out.
     const changes = mergeByArrival(startShardWatches(), ({ key }) => key[0] !== 0);
     const applyingIterator: AsyncIterableIterator<KeyChange> = {

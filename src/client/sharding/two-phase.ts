@@ -215,12 +215,15 @@ export class TwoPhaseCommit {
       const { revision } = await this.#write({ ...part, writes: [...writes, ...leaseHolders] });
       locks.push(...writes.map(({ key, value }) => parseLock(part.shard, key, value, revision)));
     };
+
     // The first attempt locks all shards in parallel. Retries lock the shards one by one in a fixed order, so that two
     // conflicting transactions cannot keep blocking each other.
-    for (const group of attempt === 1 ? [parts] : parts.map((part) => [part])) {
+    const groups = attempt === 1 ? [parts] : parts.map((part) => [part]);
+    for (const group of groups) {
       const votes = await Promise.allSettled(group.map(lockPart));
       const rejectedVote = votes.find((vote) => vote.status === 'rejected');
       if (rejectedVote === undefined) continue;
+
       // The coordinator's next transaction gets a new number, so that a delayed lock of this transaction is not
       // mistaken for a lock of the next.
       this.#idleCoordinators.push(id);
@@ -235,6 +238,7 @@ export class TwoPhaseCommit {
     const recordKey = COORDINATOR_RECORD_PREFIX + id.coordinator;
     const compares = [createModRevisionCompare(recordKey, id.recordRevision), ...homePart.compares];
     const writes = [...homePart.writes, createPut(recordKey, `${id.number} committed`)];
+
     try {
       const { revision: recordRevision } = await this.#write({ ...homePart, compares, writes }, [
         createSingleKeyRange(recordKey),
@@ -249,6 +253,7 @@ export class TwoPhaseCommit {
         // bound.
         return id.recordRevision;
       }
+
       await this.#rollBack(locks);
       // Another client may have written "aborted" to the record, or deleted the record in a sweep. The coordinator is
       // reused only if its record still exists.
@@ -324,12 +329,14 @@ export class TwoPhaseCommit {
    */
   async #validateReads(parts: readonly ShardPart[], { reads }: ReadWriteSet, attempt: number): Promise<boolean> {
     if (reads.size === 1) return true;
+
     const checkUnchanged = async ({ shard, ranges }: ShardPart): Promise<void> => {
       const { keyValues } = await this.#readCommitted(shard, ranges);
       const keys = [...ranges.map(({ start }) => start), ...keyValues.map(({ key }) => key)];
       const isUnchanged = keys.every((key) => (reads.get(key) ?? 0) === findModRevision(keyValues, key));
       if (!isUnchanged) throw new ConflictError();
     };
+
     // All keys are read a second time. A key that still has the same revision did not change between the two reads.
     // That does not hold for an absent key, which may have been created and deleted in between. So the absent keys are
     // reread first, in a single request, whose revision serves as the time of the snapshot. This works only if all
@@ -437,6 +444,7 @@ export class TwoPhaseCommit {
       parts.set(shard, part);
       return part;
     };
+
     for (const key of new Set([...reads.keys(), ...writes.keys()])) {
       const part = addToPart(createSingleKeyRange(key));
       const revision = reads.get(key);
@@ -444,10 +452,11 @@ export class TwoPhaseCommit {
       if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
     for (const [prefix, revision] of prefixes) {
-      addToPart(createPrefixRange(prefix)).compares.push(
-        createUnchangedSinceCompare(createPrefixRange(prefix), revision),
-      );
+      const range = createPrefixRange(prefix);
+      const part = addToPart(range);
+      part.compares.push(createUnchangedSinceCompare(range, revision));
     }
+
     if (prefixes.size > 0 && parts.size > 1) {
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     }
@@ -458,6 +467,7 @@ export class TwoPhaseCommit {
         `A transaction has ${maxKeyCount} keys on one shard, but the limit is ${KEYS_PER_SHARD_MAX}`,
       );
     }
+
     return Array.from(parts, ([shard, part]) => ({ shard, ...part })).toSorted((a, b) => b.shard - a.shard);
   }
 
@@ -485,15 +495,17 @@ export class TwoPhaseCommit {
       });
       return (await Promise.all(shardReads)).flat();
     };
+
+    // A lock needs its coordinator's record to be resolved, so all locks are released before any record is deleted.
     const records = await readFromAllShards(COORDINATOR_RECORD_PREFIX);
     const locks = await readFromAllShards(LOCK_PREFIX);
     const lockReleases = locks.map(async ({ key, shard }) => {
-      await this.#waitForLocks({
-        shard,
-        keyValues: (await this.#read(shard, [createSingleKeyRange(key)])).keyValues,
-      });
+      const { keyValues } = await this.#read(shard, [createSingleKeyRange(key)]);
+      await this.#waitForLocks({ shard, keyValues });
     });
     await Promise.all(lockReleases);
+
+    // A record counts as unused if it has not changed since the previous sweep.
     const previousRevisions = this.#revisionsAtLastSweep;
     this.#revisionsAtLastSweep = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
     const unusedRecords = records.filter(({ key, modRevision }) => previousRevisions.get(key) === modRevision);
