@@ -29,6 +29,7 @@ function createChecksum(polynomial: number): Checksum {
         getWord(t1, getByte(bytes, i + 6)) ^
         getWord(t0, getByte(bytes, i + 7));
     }
+
     for (; i < end; i++) crc = (crc >>> 8) ^ getWord(t0, (crc ^ getByte(bytes, i)) & 0xff);
     return ~crc >>> 0;
   };

@@ -72,12 +72,14 @@ export function checkOptions(
       `${callName} takes its options as an object, and got ${describeValue(options)}`,
     );
   }
+
   const knownNames = Object.keys(validators);
   const checkedOptions: Record<string, unknown> = {};
   // Inherited properties are checked too, because the options may be an instance of a class.
   for (const name of new Set([...Object.keys(options), ...knownNames])) {
     const value: unknown = Reflect.get(options, name);
     if (value === undefined) continue;
+
     const validator = Object.hasOwn(validators, name) ? validators[name] : undefined;
     if (validator === undefined) {
       const nearestName = findNearestWord(name, knownNames);

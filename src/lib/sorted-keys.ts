@@ -79,6 +79,7 @@ export class SortedKeys {
     let chunkIndex = this.#findChunk(start);
     let i = lowerBound(this.#chunks[chunkIndex] ?? [], start);
     let changeCount = this.#changeCount;
+
     for (;;) {
       const chunk = this.#chunks[chunkIndex];
       if (chunk === undefined) return;
@@ -88,9 +89,12 @@ export class SortedKeys {
         i = 0;
         continue;
       }
+
       yield key;
       i += 1;
       if (changeCount === this.#changeCount) continue;
+
+      // The keys changed while the generator was suspended, so the position after `key` must be found again.
       changeCount = this.#changeCount;
       chunkIndex = this.#findChunk(key);
       const currentChunk = this.#chunks[chunkIndex] ?? [];

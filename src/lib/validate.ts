@@ -112,6 +112,7 @@ export function expectFields(fields: Fields): Validator<object> {
     const isOptional = typeof field !== 'function';
     return { name, isOptional, validator: isOptional ? field.optional : field };
   });
+
   return (value, objectName) => {
     const object = expectObject(value, objectName);
     const result: Record<string, unknown> = {};
@@ -122,6 +123,8 @@ export function expectFields(fields: Fields): Validator<object> {
       result[name] = validator(fieldValue, name);
       validatedCount += 1;
     }
+
+    // Counting spares the usual case a search for unknown fields.
     const names = Object.keys(object);
     if (names.length === validatedCount) return result;
     const unknownField = names.find((name) => !Object.hasOwn(fields, name));

@@ -139,10 +139,13 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
     }
     if (isOptional) nextPresenceBit *= 2;
   }
+
   const optionalFields = valueFields.filter(({ presenceBit }) => presenceBit > 0);
   const presenceMask = nextPresenceBit - 1;
   const bitFieldMask = 2 ** bitFieldNames.length - 1;
   const flagByteCount = Math.min(1, presenceMask) + Math.min(1, bitFieldMask);
+
+  // A struct is a byte of presence bits, the present fields, and a byte of bit fields. An unused byte is left out.
   return {
     bytesMin: valueFields.reduce(
       (sum, { encoding: { bytesMin }, presenceBit }) => sum + (presenceBit === 0 ? bytesMin : 0),
@@ -154,9 +157,11 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
         for (const { name, presenceBit } of optionalFields) if (value[name] !== undefined) presentBits |= presenceBit;
         writer.byte(presentBits);
       }
+
       for (const { name, encoding, presenceBit } of valueFields) {
         if ((presentBits & presenceBit) === presenceBit) encoding.write(writer, value[name]);
       }
+
       if (bitFieldMask === 0) return;
       let setBits = 0;
       for (let i = 0; i < bitFieldNames.length; i++) if (value[at(bitFieldNames, i)] === true) setBits |= 1 << i;
@@ -165,11 +170,13 @@ function createStructEncoding({ fields, customDecoder, variant }: SchemaNodeOfKi
     read(reader) {
       const presentBits = presenceMask === 0 ? 0 : reader.flags(presenceMask);
       if (customDecoder !== undefined) return customDecoder(readers, reader, presentBits);
+
       const value: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
       for (const { name, encoding, presenceBit, alwaysHasKey } of valueFields) {
         if ((presentBits & presenceBit) === presenceBit) value[name] = encoding.read(reader);
         else if (alwaysHasKey) value[name] = undefined;
       }
+
       if (bitFieldMask === 0) return value;
       const setBits = reader.flags(bitFieldMask);
       for (let i = 0; i < bitFieldNames.length; i++) value[at(bitFieldNames, i)] = (setBits & (1 << i)) !== 0;
@@ -188,6 +195,7 @@ function createUnionEncoding({ inner }: SchemaNodeOfKind<'variants'>): AnyBinary
     byCode[code] = encoding;
     byKind[kind] = { code, encoding };
   }
+
   return {
     // `byCode` has holes at unused codes, which would make the minimum NaN.
     bytesMin: 1 + Math.min(...Object.values(byKind).map(({ encoding }) => encoding.bytesMin)),

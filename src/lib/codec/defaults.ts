@@ -28,6 +28,7 @@ export function describeFields({ fields, variant }: SchemaNodeOfKind<'struct'>):
     const isOptional = field.kind === 'optional';
     const defaultValue = isOptional ? undefined : getDefaultValue(field);
     if (field.kind !== 'optional' || field.missingAs === 'undefined') emptyValue[name] = defaultValue;
+
     return {
       name,
       number: field.number ?? position + 1,

@@ -148,6 +148,7 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>): Encoding {
     camelCaseName: property.name.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()),
     encoding: compile(property.valueSchema),
   }));
+
   return {
     toJson(value: Readonly<Record<string, unknown>>) {
       const json: Record<string, unknown> = {};

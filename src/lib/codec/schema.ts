@@ -262,6 +262,7 @@ export function createCustomCodec<T>(messageName: string, encoding: BinaryEncodi
     reader.expectEnd();
     return value;
   };
+
   return {
     encode(value) {
       const writer = idleWriter ?? new BinaryWriter();

@@ -157,6 +157,7 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>, code: number |
     canBeAbsent: field.kind === 'optional' && field.missingAs === 'absent',
   }));
   const length = start + fields.length;
+
   return {
     write(record: Readonly<Record<string, unknown>>) {
       const tuple: unknown[] = code === undefined ? [] : [code];
@@ -166,6 +167,7 @@ function createStructEncoding(schema: SchemaNodeOfKind<'struct'>, code: number |
     read(tuple, depth) {
       const items = readArray(tuple);
       if (items.length !== length) reject(`${length} items`);
+
       const record: Record<string, unknown> = variant === undefined ? {} : { kind: variant };
       for (const { name, index, encoding, canBeAbsent } of fields) {
         const value = encoding.read(items[index], depth);
