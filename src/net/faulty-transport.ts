@@ -74,6 +74,7 @@ export class FaultyTransport implements Transport {
       peer.droppedCount += 1;
       return;
     }
+
     // Encoding copies the envelopes, which the caller may change after the call.
     const frame = ENVELOPES_CODEC.encode(envelopes);
     const { connectionCount } = peer;

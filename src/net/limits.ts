@@ -29,6 +29,7 @@ function findExceededLimit(request: Request): string | undefined {
     case 'write': {
       const sizeProblem = checkCommandSize(request.command);
       if (sizeProblem !== undefined) return sizeProblem;
+
       const command = decodeCommand(request.command, 0, request.command.length, LIMITS.messageItemsMax);
       if (command.kind === 'openSession') return undefined;
       if (command.budget !== undefined) {

@@ -67,6 +67,7 @@ export async function reservePort(address: Address): Promise<PortReservation> {
     const server = createServer((socket) => socket.destroy()).unref();
     return { port: await listenOn(server, address, { exclusive: true }), release: () => void server.close() };
   }
+
   const { port } = address;
   let release: (() => void) | undefined;
   try {

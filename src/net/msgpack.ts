@@ -81,18 +81,24 @@ function isPlainMessagePack(bytes: Uint8Array): boolean {
   for (let valuesLeft = 1; valuesLeft > 0; valuesLeft--) {
     const type = bytes[offset++];
     if (type === undefined) return false;
+
     const isFixInt = type < 0x80 || type >= 0xe0;
     if (isFixInt) continue;
-    if (type >= 0x90 && type <= 0x9f) {
+    const isFixArray = type >= 0x90 && type <= 0x9f;
+    if (isFixArray) {
       valuesLeft += type - 0x90;
       continue;
     }
+
     const size = OPERAND_BYTES_BY_TYPE[type];
     if (size === undefined) return false;
     let length = 0;
     for (const end = offset + size; offset < end; offset++) length = length * 256 + (bytes[offset] ?? 0);
-    if (type === 0xdc || type === 0xdd) valuesLeft += length;
-    else if (type >= 0xc4 && type <= 0xc6) offset += length;
+
+    const isArray = type === 0xdc || type === 0xdd;
+    const isBinary = type >= 0xc4 && type <= 0xc6;
+    if (isArray) valuesLeft += length;
+    else if (isBinary) offset += length;
   }
   return offset === bytes.length;
 }

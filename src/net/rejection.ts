@@ -31,14 +31,20 @@ export function createRejectionError(result: QueryResult | OperationResult, acti
 
 function describeRejection({ reason, revision, compactedRevision }: OperationRejection): string {
   switch (reason) {
-    case 'compacted':
-      return `history before revision ${compactedRevision} was compacted, or the store was restored; to keep more history, start the nodes with a larger --history-revisions`;
-    case 'futureRevision':
-      return `the newest revision is ${revision}, and a later one was requested: this is a different store, or it has been restored from a backup`;
+    case 'compacted': {
+      const remedy = 'to keep more history, start the nodes with a larger --history-revisions';
+      return `history before revision ${compactedRevision} was compacted, or the store was restored; ${remedy}`;
+    }
+    case 'futureRevision': {
+      const cause = 'this is a different store, or it has been restored from a backup';
+      return `the newest revision is ${revision}, and a later one was requested: ${cause}`;
+    }
     case 'tooManyLeases':
       return 'the store has reached the maximum number of leases (keys with a TTL use leases too)';
-    case 'rangeTooLarge':
-      return `the response would be larger than resultBytesMax, which is ${LIMITS.resultBytesMax}, or than the heap allows; request less at a time`;
+    case 'rangeTooLarge': {
+      const limit = `resultBytesMax, which is ${LIMITS.resultBytesMax}`;
+      return `the response would be larger than ${limit}, or than the heap allows; request less at a time`;
+    }
     case 'tooManyVisits':
     case 'tooManyChanges':
     case 'leaseFull':

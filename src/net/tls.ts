@@ -118,6 +118,7 @@ export function dial(
     certificates === undefined
       ? tcpSocket.once('connect', onReady)
       : connectTls({ ...certificates, ...sniOptions, host, socket: tcpSocket, ALPNProtocols: ['h2'] }, onReady);
+
   for (const layer of new Set([tcpSocket, socket])) {
     layer.unref();
     layer.on('error', (error) => onError(explainTlsError(error, certificates)));

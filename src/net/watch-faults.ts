@@ -41,10 +41,10 @@ export class WatchFaults {
       testControls: service.testControls,
       openBackup: service.openBackup?.bind(service),
       submit,
-      watch: (request, options, onEvent) =>
-        options.isInternal === true
-          ? service.watch(request, options, onEvent)
-          : this.#openWatch(request.after, onEvent, (listener) => service.watch(request, options, listener)),
+      watch: (request, options, onEvent) => {
+        if (options.isInternal === true) return service.watch(request, options, onEvent);
+        return this.#openWatch(request.after, onEvent, (listener) => service.watch(request, options, listener));
+      },
     };
   }
 
@@ -72,11 +72,13 @@ export class WatchFaults {
     const heldAfterRevision = this.#isHolding ? after : undefined;
     const watch: OpenWatch = { source: ENDED_WATCH, onEvent, heldAfterRevision, heldEvent: undefined };
     this.#openWatches.add(watch);
+
     watch.source = openSource((event) => {
       if (this.#isHolding && event.kind === 'started') watch.heldAfterRevision = after ?? event.revision;
       if (this.#isHolding && (event.kind === 'changes' || event.kind === 'rejected')) watch.heldEvent = event;
       else this.#deliver(watch, event);
     });
+
     return {
       get revision() {
         return watch.heldAfterRevision ?? watch.source.revision;
@@ -90,6 +92,7 @@ export class WatchFaults {
     const { heldAfterRevision = Infinity, heldEvent, source } = watch;
     watch.heldAfterRevision = undefined;
     watch.heldEvent = undefined;
+
     // The compaction error is raised here rather than by the node. After a compaction, the node can still serve as many
     // recent changes as fit in memory. If the node did the check, the outcome would therefore depend on the size of the
     // changes.

@@ -96,12 +96,15 @@ export class Http2Connection {
     };
     this.#host = { role, writer, removeStream };
     this.#state = role === 'server' ? 'preface' : 'settings';
+
     socket.on('data', (chunk: Buffer) => this.#handleChunk(chunk));
     socket.on('end', () => socket.end());
     // Every error is followed by a `close` event, which does the cleanup.
     socket.on('error', () => undefined);
     socket.on('close', () => this.#closeStreams(0));
+
     if (role === 'client') socket.write(PREFACE);
+    // Each setting is written as one integer of six bytes: two for its name, and four for its value.
     const settings = [
       [Setting.maxConcurrentStreams, role === 'server' ? STREAMS_MAX : 0],
       [Setting.initialWindowSize, STREAM_WINDOW_BYTES],
@@ -155,6 +158,7 @@ export class Http2Connection {
 
   #handleChunk(chunk: Buffer): void {
     if (this.#state === 'closed') return;
+
     try {
       checkProtocol(
         this.#writer.unsentBytes <= UNREAD_BYTES_MAX,
@@ -188,13 +192,17 @@ export class Http2Connection {
       if (offset < PREFACE.length) return 0;
       this.#state = 'settings';
     }
+
     while (bytes.length - offset >= 9 && this.#state !== 'closed') {
       const start = offset + 9;
       const end = start + bytes.readUIntBE(offset, 3);
       checkProtocol(end - start <= FRAME_BYTES_MAX, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
       if (end > bytes.length) break;
+
+      const type = bytes[offset + 3] ?? 0;
+      const flags = bytes[offset + 4] ?? 0;
       const id = bytes.readUInt32BE(offset + 5) & UINT31_MAX;
-      this.#handleFrame(bytes[offset + 3] ?? 0, bytes[offset + 4] ?? 0, id, bytes.subarray(start, end));
+      this.#handleFrame(type, flags, id, bytes.subarray(start, end));
       if (this.#partialBlock === undefined) this.#frameCount += 1;
       offset = end;
     }
@@ -211,9 +219,11 @@ export class Http2Connection {
       'Frame before SETTINGS, or broken CONTINUATION sequence',
     );
     checkProtocol(type !== FrameType.pushPromise, Http2Code.protocol, 'PUSH_PROMISE is not supported');
+
     const content = unwrapPayload(type, flags, id, payload);
     this.#spendFloodBudget(FRAME_COSTS[type] ?? 1);
     const isAck = (flags & Flag.ack) !== 0;
+
     // PRIORITY frames and frames of unknown types are ignored.
     if (type === FrameType.data) this.#handleData(id, flags, content, payload.length);
     else if (type === FrameType.headers || type === FrameType.continuation) this.#handleHeaders(id, flags, content);
@@ -256,18 +266,16 @@ export class Http2Connection {
       checkProtocol(isValid, Http2Code.protocol, 'Trailers are malformed or lack END_STREAM');
       return this.#getStream(id)?.receive(fields, 0, isLast);
     }
+
     checkProtocol(id % 2 === 1, Http2Code.protocol, 'Client-initiated stream has an even identifier');
     this.#lastStreamId = id;
     const isRefused = this.#state === 'draining' || this.#streams.size >= STREAMS_MAX;
     if (onRequest === undefined || isRefused || !areFieldsValid(fields, true)) {
       this.#spendFloodBudget(1);
-      return this.#writer.writeIntegers(
-        FrameType.resetStream,
-        id,
-        4,
-        isRefused ? Http2Code.refusedStream : Http2Code.protocol,
-      );
+      const code = isRefused ? Http2Code.refusedStream : Http2Code.protocol;
+      return this.#writer.writeIntegers(FrameType.resetStream, id, 4, code);
     }
+
     const stream = new Http2Stream(this.#host, id, this.#peerInitialWindowBytes, isLast);
     this.#streams.set(id >>> 1, stream);
     stream.setListener(onRequest(stream, fields));
@@ -283,17 +291,22 @@ export class Http2Connection {
     checkProtocol(hasValidLength, Http2Code.frameSize, 'SETTINGS frame has an invalid length');
     if (this.#state === 'settings') this.#state = 'open';
     if (isAck) return;
+
     let windowBytes = this.#peerInitialWindowBytes;
     for (let i = 0; i < payload.length; i += 6) {
-      const [name, value] = [payload.readUInt16BE(i), payload.readUInt32BE(i + 2)];
+      const name = payload.readUInt16BE(i);
+      const value = payload.readUInt32BE(i + 2);
       if (name === Setting.headerTableSize) this.#writer.mustShrinkTable ||= value < TABLE_BYTES_MAX;
       if (name === Setting.maxConcurrentStreams) this.#peerStreamsMax = value;
       if (name === Setting.initialWindowSize) windowBytes = value;
+
       const isValidFrameSize = value >= FRAME_BYTES_MAX && value < 2 ** 24;
       const isValid = name === Setting.enablePush ? value <= 1 : name !== Setting.maxFrameSize || isValidFrameSize;
       checkProtocol(isValid, Http2Code.protocol, 'Invalid SETTINGS_ENABLE_PUSH or SETTINGS_MAX_FRAME_SIZE');
     }
     checkProtocol(windowBytes <= UINT31_MAX, Http2Code.flowControl, 'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1');
+
+    // A new initial window also changes the windows of the open streams (RFC 9113 §6.9.2).
     for (const [, stream] of this.#streams) stream.adjustWindow(windowBytes - this.#peerInitialWindowBytes);
     this.#peerInitialWindowBytes = windowBytes;
     this.#writer.writeFrame(FrameType.settings, Flag.ack, 0, payload.subarray(0, 0));

@@ -71,12 +71,14 @@ export class FieldReader {
     this.#block = block;
     this.#offset = 0;
     this.#isCacheable = true;
+
     const fields: HeaderField[] = [];
     let totalBytes = 0;
     while (this.#offset < block.length) {
       // The first bits tell the representation of the field (§6).
       const firstByte = block[this.#offset] ?? 0;
-      if (firstByte >= 0x20 && firstByte < 0x40) {
+      const isTableSizeUpdate = firstByte >= 0x20 && firstByte < 0x40;
+      if (isTableSizeUpdate) {
         checkProtocol(fields.length === 0, COMPRESSION_ERROR, 'Dynamic table size update after a header field');
         this.#isCacheable = false;
         this.#tableBytesMax = this.#readInteger(5);
@@ -88,7 +90,9 @@ export class FieldReader {
         this.#evict();
         continue;
       }
-      const field = firstByte >= 0x80 ? this.#getField(this.#readInteger(7)) : this.#readLiteral(firstByte >= 0x40);
+
+      const isIndexed = firstByte >= 0x80;
+      const field = isIndexed ? this.#getField(this.#readInteger(7)) : this.#readLiteral(firstByte >= 0x40);
       totalBytes += getFieldSize(field);
       checkProtocol(
         totalBytes <= FIELDS_BYTES_MAX,
