@@ -79,6 +79,7 @@ export class ServerMetrics {
         const { counters, durations } = this.requests[request.kind];
         const startMs = performance.now();
         counters.startedCount += 1;
+
         service.submit(request, options, (nodeReply) => {
           const reply = request.kind === 'ready' ? (findOverload() ?? nodeReply) : nodeReply;
           durations.add(performance.now() - startMs);

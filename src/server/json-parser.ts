@@ -55,6 +55,7 @@ class Parser {
   #parseValue(): JsonValue {
     this.#valueCount += 1;
     if (this.#valueCount > this.#valuesMax) this.#fail(`more than ${this.#valuesMax} values`);
+
     this.#skipSpace();
     switch (this.#text.charAt(this.#position)) {
       case '{':

@@ -51,6 +51,7 @@ export class JsonSplitter {
       }
       this.#scanByte(byte);
       if (this.#depth > 0) continue;
+
       this.#bufferPart(chunk.subarray(start, i + 1));
       const text = concatBytes(this.#parts);
       this.#parts = [];
@@ -58,6 +59,7 @@ export class JsonSplitter {
       count += 1;
       this.#onObject(text);
     }
+
     if (this.#depth > 0) this.#bufferPart(chunk.subarray(start));
     return count;
   }

@@ -34,6 +34,7 @@ export function formatMetrics(status: NodeStatus, service: NodeService, server: 
 function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): readonly string[] {
   const memberRole = members.find(({ id }) => id === raft.id)?.role;
   const lags = raft.peers.map(({ id, match }): Sample => [{ To: id }, raft.last.index - match]);
+
   return [
     ...formatGauge('etcd_server_has_leader', 'Whether the node knows a leader', Number(leader !== undefined)),
     ...formatGauge('etcd_server_is_leader', 'Whether the node leads', Number(raft.role === 'leader')),
@@ -80,11 +81,10 @@ function formatNodeMetrics(
   const roundTripSeries = peers.map(({ id }) => [{ To: id }, roundTripTimes.get(id) ?? new Histogram()] as const);
   const collectSamples = (label: 'To' | 'From', name: keyof TrafficCounters): readonly Sample[] =>
     peers.map(({ id }) => [{ [label]: id }, (traffic.get(id) ?? NO_TRAFFIC)[name]]);
-  const [sentSamples, receivedSamples, failureSamples] = [
-    collectSamples('To', 'sentBytes'),
-    collectSamples('From', 'receivedBytes'),
-    collectSamples('To', 'failedSendCount'),
-  ];
+  const sentSamples = collectSamples('To', 'sentBytes');
+  const receivedSamples = collectSamples('From', 'receivedBytes');
+  const failureSamples = collectSamples('To', 'failedSendCount');
+
   return [
     ...formatCounter('etcd_server_leader_changes_seen_total', 'Leader changes seen', leaderChangeCount),
     ...formatHistogram('etcd_disk_wal_fsync_duration_seconds', 'Latency of syncing the log to disk', [
@@ -155,6 +155,7 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
   const receivedSamples = collectPerClient(({ receivedBytes }) => receivedBytes);
   const sentSamples = collectPerClient(({ sentBytes }) => sentBytes);
   const connectionSamples = collectPerClient(({ connectionCount }) => connectionCount);
+
   return [
     ...formatCounter(
       'etcd_network_client_grpc_received_bytes_total',

@@ -111,13 +111,20 @@ export class MuxConnection implements Connection {
 
   #createConnection(protocol: Protocol): Connection {
     const host = this.#host;
-    const serveDecrypted = (tlsSocket: Socket): Connection => (this.#client = new MuxConnection(tlsSocket, host));
+    const serveDecrypted = (tlsSocket: Socket): Connection => {
+      const connection = new MuxConnection(tlsSocket, host);
+      this.#client = connection;
+      return connection;
+    };
     if (protocol === 'tls' && this.#needsTls) return new SecureConnection(this.#socket, host, serveDecrypted);
+
     const socket = new FairSocket(this.#socket, host.scheduler);
     if (protocol !== 'tls' && this.#needsTls) return new PlainTextRejection(socket, host, protocol);
+
     const context = new Context(host.service, host.forward, this.#socket, host.metrics);
     context.onLogin = host.onLogin;
     this.#client = context;
+
     switch (protocol) {
       case 'tls':
       case 'json':

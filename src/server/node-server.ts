@@ -77,6 +77,7 @@ export class NodeServer {
     // A test server that is down refuses HTTP/2, but must still receive the script that ends the outage.
     const isDown = (): boolean => options.service.testControls?.isDown() === true;
     const handshaker = tls === undefined ? undefined : new Handshaker(tls, isDown);
+
     const listener = createServer({
       allowHalfOpen: true, // `nc` half-closes first and still expects its responses.
       noDelay: true,
@@ -85,6 +86,7 @@ export class NodeServer {
     });
     const port = await retryWhilePortInUse(portWaitMs, () => listenOn(listener, options, { backlog: BACKLOG }));
     const server = new NodeServer(listener, port, options, handshaker);
+
     try {
       for (const address of [probes].flat()) {
         server.#probePorts.push(await retryWhilePortInUse(portWaitMs, () => ProbePort.listen(address, server.#host)));
@@ -102,6 +104,7 @@ export class NodeServer {
     this.port = port;
     this.#server = server;
     this.#addressCounts = new AddressCounts(limits.connectionsPerAddressMax);
+
     const metrics = new ServerMetrics();
     this.#host = {
       service: metrics.instrument(options.service, () => this.#findOverload()),
@@ -117,8 +120,10 @@ export class NodeServer {
         this.#hasSeenLogin = true;
       },
     };
+
     server.on('connection', (socket) => this.#accept(socket));
     server.once('connection', () => options.onFirstClient?.());
+
     const shortestMs = Math.min(limits.idleMs, limits.partialRequestMs, limits.writeStallMs, limits.lingerMs);
     this.#sweepMs = Math.max(5, Math.min(SWEEP_MS_MAX, shortestMs / 4));
     this.#sweepTimer = setInterval(() => this.#sweep(), this.#sweepMs);

@@ -92,11 +92,13 @@ export class WatchCursor implements Watch {
     const isCollecting = this.#collected.length > 0;
     const changes = isCollecting ? [...this.#collected, ...event.changes] : event.changes;
     this.#collected = [];
+
     // Reading resumes right before the first dropped change. The last delivered position may be long compacted.
     const before = changes[0] === undefined ? after : changes[0].modRevision - 1;
     this.#undeliveredFrom = before === this.#position.after ? this.#position : { after: before };
     // An event without changes is never dropped, because an idle watch would then fall behind a compaction.
     if (changes.length > 0 && this.#listener.accepts?.(isCollecting) === false) return this.#stopWaiting();
+
     const bytes = measureChanges(changes);
     const isCut = skip > 0 && this.#listener.needsWholeRevisions === true;
     if (isCut && before === after) {
@@ -106,9 +108,12 @@ export class WatchCursor implements Watch {
       this.#collected = changes;
       return this.#source.requestMore();
     }
+
     const heapBytes = Math.min(bytes + changes.length * KEY_VALUE_HEAP_BYTES, REVISION_BYTES_MAX);
-    if (bytes > 0 && !this.#admission.admit(heapBytes, this.#part)) return this.#wait(heapBytes);
+    const isAdmitted = bytes === 0 || this.#admission.admit(heapBytes, this.#part);
+    if (!isAdmitted) return this.#wait(heapBytes);
     this.#stopWaiting();
+
     // Only one revision is collected at a time. The whole revisions before it go first, and its beginning is read
     // again.
     this.#position = { after, skip: isCut ? 0 : skip };

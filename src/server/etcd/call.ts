@@ -80,6 +80,7 @@ export function openCall(
   const input = method.open(context, output);
   if (isLongLived(method)) admission.openStream(output);
   if (context.service.testControls?.isDown() === true) output.fail(STOPPED);
+
   const batchRunner = method.isStream ? new BatchRunner(scheduleTask) : undefined;
   let hasRequest = false;
   let permit: Permit | undefined;
@@ -90,9 +91,11 @@ export function openCall(
       output.fail(toClientError(error));
     }
   };
+
   return {
     receive(request) {
       if (batchRunner !== undefined) return batchRunner.run(() => deliver(request));
+
       // A unary call has only one request, so further ones are ignored.
       if (hasRequest) return;
       hasRequest = true;
@@ -101,9 +104,15 @@ export function openCall(
       admission.requests.acquire(permit);
     },
     end() {
-      if (batchRunner !== undefined) batchRunner.run(() => (output.isEnded ? undefined : input.end?.()));
-      else if (hasRequest) input.end?.();
-      else output.fail(NO_REQUEST);
+      if (batchRunner !== undefined) {
+        batchRunner.run(() => {
+          if (!output.isEnded) input.end?.();
+        });
+      } else if (hasRequest) {
+        input.end?.();
+      } else {
+        output.fail(NO_REQUEST);
+      }
     },
     close() {
       if (permit !== undefined) admission.requests.release(permit);

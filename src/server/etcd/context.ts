@@ -216,8 +216,10 @@ export class Context {
         caller.fail(reply.kind === 'error' ? toEtcdError(reply) : UNEXPECTED_REPLY);
       }
     };
-    if (caller.admission === undefined) this.service.submit(createWriteRequest(operation), options, onReply);
-    else caller.admission.submit(this.service, createWriteRequest(operation), options, onReply, operation);
+
+    const request = createWriteRequest(operation);
+    if (caller.admission === undefined) this.service.submit(request, options, onReply);
+    else caller.admission.submit(this.service, request, options, onReply, operation);
   }
 
   /** Runs a linearizable read or, with `isSerializable`, a read from this node's local state. */

@@ -126,6 +126,7 @@ export class QueueWaiter implements Input<JoinRequest> {
       limit: 1,
       keysOnly: true,
     } as const;
+
     const caller = { ...this.#caller, isInternal: true };
     this.#context.read(createTxn([], [ownKeyQuery, predecessorQuery]), false, caller, ({ revision, responses }) => {
       if (this.#output.isEnded) return;
@@ -136,8 +137,10 @@ export class QueueWaiter implements Input<JoinRequest> {
         this.#entry = undefined;
         return this.#output.fail(SESSION_EXPIRED);
       }
+
       if (predecessor === undefined) return this.#finish(entry, hasWaited ? revision : entry.enqueueRevision);
       this.#entry = entry;
+      // The own key is watched too, because its lease may expire during the wait.
       this.#waitForDeletion([entry.key, predecessor.key], revision, () => this.#checkPredecessor(entry, true));
     });
   }
@@ -156,6 +159,7 @@ export class QueueWaiter implements Input<JoinRequest> {
       isEnded = true;
       for (const watch of watches) watch.cancel();
     };
+
     const onEvent = (event: WatchEvent, watch: Watch | undefined): void => {
       if (isEnded || event.kind === 'started') return;
       if (event.kind === 'changes' && event.changes.every(({ version }) => version > 0)) return watch?.requestMore();
@@ -163,11 +167,13 @@ export class QueueWaiter implements Input<JoinRequest> {
       if (event.kind !== 'error') onDeleted();
       else this.#output.fail(event.code === 'overloaded' ? TOO_MANY_REQUESTS : UNHEALTHY);
     };
+
     for (const [i, key] of keys.entries()) {
       const { service, forward } = this.#context;
       const request = { range: createSingleKeyRange(key), prevKv: false, after };
       const watch = service.watch(request, { forward, isInternal: true }, (event) => onEvent(event, watches[i]));
       watches.push(watch);
+      // A watch may deliver its event before `service.watch` returns, when it is not in `watches` yet.
       if (isEnded) return watch.cancel();
     }
   }

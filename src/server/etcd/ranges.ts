@@ -49,6 +49,7 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
     const revision = query.revision > 0 ? query.revision : newestRevision;
     const keyCount = query.limit > 0 ? Math.min(query.limit, count) : count;
     const firstPart = { header: context.createHeader(newestRevision), count, more: keyCount < count };
+
     const readParts = (onPart: (part: DeepPartial<Response>) => void, onDone: () => void): void => {
       const readFrom = (start: string, keysLeft: number): void => {
         const range = { start, end: query.range.end };
@@ -59,18 +60,21 @@ function readInPages(context: Context, query: RangeQuery, isLocal: boolean, outp
           onPart({
             kvs: query.keysOnly ? kvs.map((keyValue) => ({ ...keyValue, value: EMPTY_VALUE })) : kvs,
           });
+
           const lastKey = keyValues.at(-1)?.key;
           const remainingCount = keysLeft - keyValues.length;
-          if (lastKey === undefined || remainingCount === 0) onDone();
+          if (lastKey === undefined || remainingCount === 0) return onDone();
           // This uses `bind`, because a closure would retain the key-values of this page until the client has read
           // them.
-          else output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));
+          output.whenSent(readFrom.bind(undefined, `${lastKey}\0`, remainingCount));
         });
       };
+
       onPart(firstPart);
       if (keyCount === 0) onDone();
       else readFrom(query.range.start, keyCount);
     };
+
     const send = (): void =>
       readParts(
         (part) => output.sendPart(part),

@@ -168,6 +168,7 @@ function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: 
   const key = limitSize(decodeData, ({ length }) => length, 'keyBytesMax');
   const value = limitSize(decodeData, ({ length }) => length, 'requestBytesMax');
   const limit = allowMissing(limitSize(expectNatural(1), (count) => count, 'scanKeysMax'));
+
   return {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl), session, ...commonOptions }), (body) =>
       createParsedWrite(toPut(body), body.session, isBase64),
@@ -223,6 +224,7 @@ function createNamedTxnValidators(key: Validator<Uint8Array>, value: Validator<U
     Put: mapValidator(expectFields({ key, value }), toPut),
     Delete: mapValidator(expectFields({ key }), (fields) => createDelete(toLatin1(fields.key))),
   };
+
   return {
     BeginTx: mapValidator(
       expectFields({
@@ -286,8 +288,11 @@ function createTxnValidator(
   const tokenCompare = mapValidator(expectFields({ key, token: expectNatural(1) }), (fields) =>
     createLockTokenCompare(toLatin1(fields.key), fields.token),
   );
-  const compare: Validator<Compare> = (input, name) =>
-    (isObject(input) && input['token'] !== undefined ? tokenCompare : valueCompare)(input, name);
+  const compare: Validator<Compare> = (input, name) => {
+    const hasToken = isObject(input) && input['token'] !== undefined;
+    return hasToken ? tokenCompare(input, name) : valueCompare(input, name);
+  };
+
   /** Each step has the same fields as the request of the same name. */
   const steps: Readonly<Record<string, Validator<TxnStep>>> = {
     Set: mapValidator(expectFields({ key, value, ttl_ms: allowMissing(ttl) }), toPut),
@@ -295,6 +300,7 @@ function createTxnValidator(
     Delete: mapValidator(expectFields({ key }), (fields) => createDelete(toLatin1(fields.key))),
   };
   const branch = expectList(createTaggedValidator(steps), TXN_OPERATIONS_MAX);
+
   const txn = expectFields({
     if: allowMissing(expectList(compare, TXN_OPERATIONS_MAX)),
     // oxlint-disable-next-line no-thenable -- this `then` is the protocol's field, and the object is never awaited
@@ -356,6 +362,7 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
   const json = decodeUtf8(line);
   if (json === undefined) throw new OxideError('bad_request', 'Cannot read request: it is not UTF-8');
   const { operation, body } = splitTag(parseJson(json));
+
   const { encoding, concurrent } = isObject(body) ? body : {};
   const isBase64 = encoding === 'base64';
   const validator = lookUp(OPERATIONS[isBase64 ? 'base64' : 'text'], operation);
@@ -364,6 +371,7 @@ export function decodeRequest(line: Uint8Array): ParsedRequest | ParsedWatch {
       `unknown operation ${describeValue(operation)}, expected one of ${Object.keys(OPERATIONS.text).join(', ')}`,
     );
   }
+
   try {
     const decoded = validator(body, operation);
     if ('watch' in decoded) return decoded;

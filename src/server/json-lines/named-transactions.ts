@@ -39,13 +39,14 @@ function createDecisionRequest(
     success: [...writes, ...recordWrites],
     failure: [createRangeQuery(createSingleKeyRange(key))],
   } as const;
+
   return createParsedWrite(txn, undefined, false, ({ responses, succeeded, revision }) => {
     const [firstResponse] = responses;
     const keyValue = !succeeded && firstResponse?.kind === 'range' ? firstResponse.keyValues[0] : undefined;
     if (keyValue === undefined) return JSON.stringify(buildResponse(decision, revision));
-    return JSON.stringify(
-      buildResponse(toLatin1(keyValue.value) === 'aborted' ? 'aborted' : 'committed', keyValue.modRevision),
-    );
+
+    const recorded = toLatin1(keyValue.value) === 'aborted' ? 'aborted' : 'committed';
+    return JSON.stringify(buildResponse(recorded, keyValue.modRevision));
   });
 }
 
