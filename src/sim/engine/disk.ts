@@ -350,15 +350,19 @@ export class CrashFileSystem implements FileSystem {
       }
       return kind;
     };
+
     return {
       write: (bytes, offset) => {
         const fault = this.#interceptCall(checkAllowed('write'), path);
         if (fault?.kind === 'error') throw createErrnoError('write', path, fault.errno);
+
         const fittingBytes = this.#countFittingBytes(inode, offset, bytes.length);
         const acceptedBytes = fault?.kind === 'shortWrite' ? Math.min(fault.bytes, bytes.length) : bytes.length;
         // The bytes are copied explicitly, because slice() of a Buffer shares its memory.
         const copy = new Uint8Array(bytes.subarray(0, Math.min(acceptedBytes, fittingBytes)));
         changeFile(inode, { kind: 'write', offset, bytes: copy });
+
+        // These faults come after the change, because a write that fails may have stored some of its bytes.
         if (fault?.kind === 'powerCut') this.#cutPower();
         if (fault !== undefined && 'errno' in fault) throw createErrnoError('write', path, fault.errno);
         if (fittingBytes < bytes.length) throw createErrnoError('write', path, 'ENOSPC');
@@ -378,6 +382,7 @@ export class CrashFileSystem implements FileSystem {
         if (fault?.kind === 'ignoreSync') return;
         if (fault?.kind === 'dropPages') resolvePendingChanges(inode, 'dropped');
         if (fault !== undefined) throw createErrnoError('sync', path, fault.errno);
+
         const changes = resolvePendingChanges(inode, 'durable');
         this.listener?.onFileSynced(inode, changes);
       },

@@ -152,14 +152,15 @@ export class Network {
     const link = this.#getLink(from, to);
     const { random, quality } = link;
     const frameNumber = link.nextFrameNumber++;
-    if (link.cutCount > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.lossChance)) {
-      return { frameNumber, arrivals: [] };
-    }
+    const isLost = link.cutCount > 0 || link.framesInFlight >= quality.framesMax || random.chance(quality.lossChance);
+    if (isLost) return { frameNumber, arrivals: [] };
+
     const arrivals: FrameArrival[] = [{ atMs: planArrivalMs(link, nowMs), bytes }];
     if (quality.duplicateChance > 0 && random.chance(quality.duplicateChance)) {
       const duplicable = extractDuplicableMessages(bytes);
       if (duplicable !== undefined) arrivals.push({ atMs: planArrivalMs(link, nowMs), bytes: duplicable });
     }
+
     if (quality.replayChance > 0) {
       const oldFrame = link.replayFrames[random.int(0, REPLAY_FRAMES_MAX - 1)];
       if (oldFrame !== undefined && random.chance(quality.replayChance)) {
@@ -167,6 +168,7 @@ export class Network {
       }
       if (random.chance(0.1)) rememberForReplay(link, bytes);
     }
+
     link.framesInFlight += arrivals.length;
     return { frameNumber, arrivals };
   }
@@ -257,6 +259,7 @@ export function generatePartition(
   const others = random.toShuffled(nodes.filter((id) => id !== center));
   const order = [center, ...others];
   const allPairs = listPairs(nodes);
+
   switch (kind) {
     case 'halves': {
       const size = random.int(1, Math.max(1, nodes.length - 1));
@@ -286,12 +289,8 @@ export function generatePartition(
       const other = others[0];
       if (other === undefined) return [];
       const isBothWays = random.chance(0.5);
-      return isBothWays
-        ? [
-            [center, other],
-            [other, center],
-          ]
-        : [[center, other]];
+      const outgoing: NodePair = [center, other];
+      return isBothWays ? [outgoing, [other, center]] : [outgoing];
     }
     default:
       return unreachable(kind);

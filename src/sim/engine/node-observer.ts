@@ -57,20 +57,17 @@ export class NodeObserver {
       this.#entries.splice(0, first - this.#firstIndex);
       this.#firstIndex = first;
     }
-    const lastUnchangedIndex = this.#findLastUnchanged(
-      first,
-      last,
-      Math.min(last, this.#firstIndex + this.#entries.length - 1),
-    );
+
+    const lastCommonIndex = Math.min(last, this.#firstIndex + this.#entries.length - 1);
+    const lastUnchangedIndex = this.#findLastUnchanged(first, last, lastCommonIndex);
     if (lastUnchangedIndex === last && last === previousLastIndex) return NO_LOG_CHANGES;
+
     const appended = last > lastUnchangedIndex ? this.#node.getLogTail(last - lastUnchangedIndex) : [];
     this.#entries.length = Math.max(0, lastUnchangedIndex - this.#firstIndex + 1);
     for (const entry of appended) this.#entries.push(entry);
-    return {
-      truncatedAfter:
-        lastUnchangedIndex < previousLastIndex && first <= previousLastIndex + 1 ? lastUnchangedIndex : undefined,
-      appended,
-    };
+
+    const wasTruncated = lastUnchangedIndex < previousLastIndex && first <= previousLastIndex + 1;
+    return { truncatedAfter: wasTruncated ? lastUnchangedIndex : undefined, appended };
   }
 
   /**

@@ -46,6 +46,7 @@ export class RunHash {
 export function hashResult(hash: RunHash, result: HostResult): void {
   if (result.kind === 'done') return hash.addText(result.description);
   if (result.kind === 'status') return;
+
   for (const { to, bytes } of result.sentFrames) {
     hash.addNumber(to);
     hash.addBytes(bytes);
@@ -55,6 +56,7 @@ export function hashResult(hash: RunHash, result: HostResult): void {
     hash.addText(reply.kind);
   }
   if (result.kind === 'down') return hash.addText(result.reason);
+
   const { raft, stateHash } = result.observation;
   hash.addNumber(raft.term);
   hash.addNumber(raft.vote);

@@ -104,6 +104,7 @@ export class Scheduler {
     this.#host = options.host;
     this.#observer = options.observer;
     this.#trace = options.trace;
+
     this.#queue = new EventQueue(options.timing.isInstant === true ? undefined : new Random(`${seed}/ties`));
     this.#random = new Random(`${seed}/clients`);
     this.network = new Network({ nodes, seed, quality });
@@ -111,6 +112,7 @@ export class Scheduler {
       add: (frame) => this.#queue.push(frame.atMs, frame),
       list: () => this.#queue.sortedEvents.filter((event) => event.kind === 'frame'),
     });
+
     for (const id of nodes) this.#nodes.add(id);
   }
 
@@ -230,6 +232,7 @@ export class Scheduler {
     node.bootId += 1;
     node.clock.restart(this.nowMs, node.random.fraction() * 1000);
     this.#observer.onNodeStarted?.(id, node.bootId);
+
     const nowMs = node.clock.read(this.nowMs);
     const result = this.#host.call(id, {
       kind: 'start',
@@ -239,6 +242,7 @@ export class Scheduler {
       clockRate: node.clock.rate,
     });
     this.#trace?.(formatTraceLine(this.nowMs, `n${id}`, `starts with boot id ${node.bootId}`));
+
     if (result.kind === 'up') {
       node.isUp = true;
       node.busyUntilMs = this.nowMs;
@@ -485,21 +489,26 @@ export class Scheduler {
   #finishTurn(node: ScheduledNode, result: HostResult): void {
     assert(result.kind === 'up' || result.kind === 'down', 'Expected the result of a turn or a start');
     this.#recordResult(node, result);
+
+    // Output that follows a slow sync leaves only when that sync has ended.
     for (const batch of groupOutputBatches(result)) {
       node.delayedBatches.add(batch);
       if (batch.afterMs === 0) this.#sendBatch(node, batch);
       else this.schedule(batch.afterMs, () => this.#sendBatch(node, batch));
     }
+
     if (result.kind === 'down') {
       // The node sent these replies before it crashed.
       for (const { id } of result.replies) node.pendingRequestIds.delete(id);
       return this.#handleDown(node, result, true);
     }
+
     node.observation = result.observation;
     node.config = result.observation.raft.config;
     const { turnMs, turnJitterMs } = this.#timing;
     node.busyUntilMs = this.nowMs + turnMs + node.random.fraction() * turnJitterMs + result.diskMs;
     node.timerMs = Math.max(node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MARGIN_MS, this.nowMs + TIMER_MS_MIN);
+
     this.#scheduleTurn(node);
     this.#observer.onTurnFinished(node.id, result);
   }

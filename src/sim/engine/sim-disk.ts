@@ -116,15 +116,18 @@ export class SimDisk {
       this.fs.intercept = undefined;
       return;
     }
+
     // While the process is out of file descriptors, a file can be opened only after another file has been closed.
     const filesMax = this.fs.openFileCount;
     this.fs.intercept = ({ kind }): Fault | undefined => {
       this.#callCount += 1;
       const needsDescriptor = isOutOfDescriptors && DESCRIPTOR_CALLS.has(kind);
       if (needsDescriptor && this.fs.openFileCount >= filesMax) return { kind: 'error', errno: 'EMFILE' };
+
       const isSync = kind === 'sync' || kind === 'syncDirectory';
       if (isSync) this.busyMs += syncMs;
       if (isSync && ignoresSyncs) return { kind: 'ignoreSync' };
+
       const dueFault = this.#faultSettings.faults.find((fault) =>
         fault.kind === undefined
           ? fault.atCall === this.#callCount

@@ -144,6 +144,7 @@ export class SimNode {
     assert(this.#node === undefined, 'The node is already running');
     this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
+
     const { dataDirectoryId } = openDataDirectory({
       fs: this.fs,
       path: DATA_DIRECTORY,
@@ -152,6 +153,7 @@ export class SimNode {
       engine: settings.storage.kind,
       createDirectoryId: () => `n${settings.id}-${bootId}`,
     });
+
     const { rules, safetyHooks } = this.#mutantRegistry(settings.mutantName);
     const random = new Random(`${settings.seed}/${settings.id}/${bootId}`);
     const env = {
@@ -173,6 +175,7 @@ export class SimNode {
       },
       flushReplies: () => undefined,
     };
+
     const node = new Node(env, { ...settings, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId }, nowMs);
     this.#node = node;
     this.#observer = new NodeObserver(node);

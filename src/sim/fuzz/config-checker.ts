@@ -51,9 +51,11 @@ export class ConfigChecker {
       this.#checkSameConfigAtPosition(raft, hash);
       if (previous !== undefined) this.#checkTransition(observation, previous, commit);
     }
+
     if (raft.role === 'leader' && raft.term >= this.leaderConfig.term) {
       this.leaderConfig = { term: raft.term, config: raft.config };
     }
+
     // A node may commit one configuration and append the next in the same turn, so the previous configuration is
     // considered too. It is skipped if a snapshot has replaced its entry, because that entry may never have been
     // committed.

@@ -96,10 +96,10 @@ export class DiskFaults {
       },
       bitRot: (id) => (this.#tryMarkDamaged(id, 'corrupt') ? this.#corrupt(id, 'flip') : undefined),
       corruptLog: (id) => {
+        if (!scheduler.node(id).isUp) return undefined;
         // A log may be damaged again while it is being repaired.
-        if (!scheduler.node(id).isUp || !(this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt'))) {
-          return undefined;
-        }
+        const mayCorrupt = this.#repairableNodes.has(id) || this.#tryMarkDamaged(id, 'corrupt');
+        if (!mayCorrupt) return undefined;
         return this.#corrupt(id, 'flipRecent');
       },
       corruptSeveral: (_, random) => {
@@ -143,6 +143,7 @@ export class DiskFaults {
         const atCall = random.int(1, FAULT_WINDOW_CALLS);
         return inject(id, { durationMs, atCall, errno: random.chance(0.5) ? 'EIO' : 'ENOSPC' }, random);
       };
+
     return {
       powerCutInDiskCall: defineDiskFault((id, { atCall }) => {
         scheduleFault(id, { atCall, fault: { kind: 'powerCut' } });

@@ -66,6 +66,7 @@ function checkExhaustion(
   // Let snapshots in progress finish first. Otherwise a node could free space during the exhaustion, and would then be
   // able to write while the others cannot.
   scheduler.run(scheduler.nowMs + plan.electionMs);
+
   const monitor = new ExhaustionMonitor(run, nodes, exhaustion.mustKeepLeader);
   scheduler.annotate(exhaustion.description);
   for (const { id } of nodes) scheduler.setDiskFaults(id, exhaustion.getDiskState());
@@ -79,13 +80,13 @@ function checkExhaustion(
     });
   }
   monitor.run(exhaustionMs + RESPONSE_LIMIT_IN_TIMEOUTS * plan.electionMs, true);
+
   scheduler.annotate('resources are available again');
   for (const { id } of nodes) scheduler.healDisk(id);
   // Each node detects that the resource is available again, and tells the leader in its next heartbeat response.
-  monitor.run(
-    (exhaustion.mustKeepLeader ? RESPONSE_LIMIT_IN_TIMEOUTS : ELECTION_LIMIT_IN_TIMEOUTS) * plan.electionMs,
-    false,
-  );
+  const recoveryTimeouts = exhaustion.mustKeepLeader ? RESPONSE_LIMIT_IN_TIMEOUTS : ELECTION_LIMIT_IN_TIMEOUTS;
+  monitor.run(recoveryTimeouts * plan.electionMs, false);
+
   for (let i = 0; i < FINAL_WRITE_COUNT; i++) {
     const { id } = random.pick(nodes);
     monitor.send(id, createWriteRequest(createPut(KEY, `after ${i}`)), 'done');

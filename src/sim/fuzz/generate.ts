@@ -155,6 +155,8 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
       nodeSettings: { ...plan.nodeSettings, raft: { ...plan.nodeSettings.raft, ...WITHOUT_EXTENSIONS } },
     };
   }
+
+  // The order of the random draws is part of every seed, so a new draw needs a generator of its own.
   const seedName = `${profile}/${seed}`;
   const random = new Random(`${seedName}/plan`);
   // A damaged node needs a peer that repairs it.
@@ -167,14 +169,17 @@ export function generateRunPlan(profile: NodeProfile, seed: number, mutantName: 
     jitterMs: random.fraction() * Math.min(5, heartbeatMs / 4),
     ...FAULTLESS_LINK,
   };
+
   const kindChance = profile === 'damage' ? 0.15 : 0.5;
   const isChosen = (kind: FaultKind): boolean => random.chance(kindChance) && !EXCLUDED_FAULTS[profile].includes(kind);
   const kinds: FaultKind[] = COMMON_FAULTS.filter(isChosen);
   const mayDamageMajority = profile === 'damage' && (size === 2 || random.chance(0.6));
-  const spareCount = profile === 'membership' || (mayDamageMajority && random.chance(0.5)) ? random.int(1, 4) : 0;
+  const hasSpares = profile === 'membership' || (mayDamageMajority && random.chance(0.5));
+  const spareCount = hasSpares ? random.int(1, 4) : 0;
   kinds.push(...(EXTRA_FAULTS[profile] ?? []));
   if (mayDamageMajority) kinds.push('corruptSeveral');
   if (mayDamageMajority && spareCount > 0) kinds.push('members', 'members', 'members', 'members', 'replace');
+
   const faultPhaseMs = Math.min(40_000, random.int(30, 80) * electionMs);
   const clientCount = random.int(1, 8);
   const hasWarmUp = random.chance(0.7);
@@ -226,6 +231,7 @@ function generateSteadyPlan(seed: number, mutantName: string | undefined): RunPl
   const nodes = random.chance(0.8) ? [1, 2, 3] : [1, 2, 3, 4, 5];
   const defaults = createNodeSettings({ electionMs: SERVER_TIMING.electionMs }, 'server');
   const raft = resolveRaftConfig(defaults.raft);
+
   return {
     nodes,
     nodeSettings: {
@@ -330,6 +336,7 @@ function generateStorageSettings(profile: NodeProfile, seedName: string): Storag
     levelSizeMultiplier: random.pick([2, 4, 10]),
     openTablesMax: random.pick([2, 8, 1000]),
   };
+
   const usesLsm = profile !== 'membership' && profile !== 'lease' && random.chance(0.5);
   const reserveBytes = random.pick([500, 2000, 8000]);
   const pauseRandom = new Random(`${seedName}/pauses`);

@@ -114,29 +114,36 @@ export class InvariantChecker {
     const tracked = this.#getTracked(node);
     const previous = tracked.observation;
     if (previous !== undefined && sentVotes.length === 0 && isUnchanged(previous, observation)) return;
+
     this.#checkVotes(tracked, observation.raft, sentVotes);
     if (observation.storage === 'failed') {
       this.#handleFailedDisk(tracked, observation);
       return;
     }
+
     this.#checkIndexOrder(tracked, observation);
     // The term and vote are also compared with their durable values from before a restart.
     const { durableTerm, durableVote } = tracked;
     checkMonotonic({ id: node, term: durableTerm, vote: durableVote, commit: 0, applied: 0 }, observation.raft);
     if (previous !== undefined) checkMonotonic(previous.raft, observation.raft);
+
+    // The append-only check needs the tracked log as it was. All later checks need it up to date.
     const wasLeader = previous !== undefined && isStillLeader(previous.raft, observation.raft);
     if (wasLeader) this.#checkAppendOnly(tracked, observation);
     if (previous === undefined) this.#checkRecoveredLog(tracked, observation);
     else this.#updateLog(tracked, observation);
     if (observation.raft.role === 'leader' && !wasLeader) this.#checkNewLeader(tracked, previous, observation.raft);
+
     tracked.durableIndex = Math.min(observation.raft.durable, tracked.log.lastIndex);
     const isRecoveringEntries =
       previous !== undefined && tracked.isAssumedToHaveCommittedEntries && tracked.durableIndex < tracked.log.lastIndex;
     tracked.isAssumedToHaveCommittedEntries = observation.isAbstaining || isRecoveringEntries;
+
     if (observation.raft.role === 'leader') this.#checkMatchIndexes(tracked, previous, observation.raft);
     this.#checkCommit(tracked, previous, observation);
     this.#checkStateMachine(tracked, previous, observation);
     if (observation.isCaughtUp) checkShownState(tracked, observation.raft);
+
     tracked.observation = observation;
     // During resource exhaustion, the new term and vote may not be durable yet, so a crash may undo them. That is safe,
     // because the node has not sent the vote.
@@ -196,6 +203,7 @@ export class InvariantChecker {
       raft.durable <= raft.last.index &&
       raft.last.term <= raft.term;
     if (isOrdered) return;
+
     fail(
       'index order',
       `n${tracked.id} has first ${raft.first}, snapshot ${snapshotIndex}, applied ${raft.applied}, commit ${raft.commit}, ` +
@@ -228,6 +236,7 @@ export class InvariantChecker {
     const { log } = tracked;
     const { base, truncatedAfter } = observation;
     if (truncatedAfter !== undefined && truncatedAfter >= log.firstIndex) log.truncateAfter(truncatedAfter);
+
     if (base.index !== log.firstIndex) {
       const hash = this.#verifyAndGetBaseHash(tracked, observation);
       // A snapshot from a peer may end at an entry that conflicts with this node's log.
@@ -236,12 +245,11 @@ export class InvariantChecker {
       } else if (base.index < log.firstIndex || log.lastIndex <= base.index) {
         log.reset(base.index, hash);
       } else {
-        fail(
-          'log matching',
-          `n${tracked.id} installed a snapshot at index ${base.index} that conflicts with its log, but kept the later entries`,
-        );
+        const conflict = `n${tracked.id} installed a snapshot at index ${base.index} that conflicts with its log`;
+        fail('log matching', `${conflict}, but kept the later entries`);
       }
     }
+
     this.#recordAppended(tracked, observation);
   }
 
@@ -351,9 +359,11 @@ export class InvariantChecker {
         );
       }
     }
+
     const hasAdvanced = commit > this.#commitIndex;
     this.#commitIndex = Math.max(this.#commitIndex, commit);
     this.#configs.checkNode(observation, previous, log.at(observation.raft.configIndex), this.#commitIndex);
+
     if (hasAdvanced || previous === undefined || observation.truncatedAfter !== undefined) this.#checkDurable();
     if (observation.raft.role === 'leader' && previous !== undefined && commit > previous.raft.commit) {
       this.#checkCommitQuorum(previous, observation);

@@ -106,6 +106,7 @@ function pickMajority(run: RunState, random: Random): readonly NodeId[] {
   const configs = scheduler.nodes.flatMap(({ config }) => (config === undefined ? [] : [config]));
   const [firstConfig] = configs.filter(({ voters }) => voters.length > 0);
   const members = firstConfig === undefined ? [] : listMembers(firstConfig);
+
   // Only the members must agree on the configuration. Nodes that wait to be added, or were removed, may have a
   // different one.
   const doMembersAgree = scheduler.nodes.every(
@@ -113,14 +114,10 @@ function pickMajority(run: RunState, random: Random): readonly NodeId[] {
       !members.includes(id) || (config !== undefined && firstConfig !== undefined && isSameConfig(config, firstConfig)),
   );
   const undamaged = run.recoverableNodes.filter((id) => !nemesis.diskFaults.damagedNodes.has(id));
-  if (
-    firstConfig === undefined ||
-    !doMembersAgree ||
-    firstConfig.outgoing.length > 0 ||
-    firstConfig.promoting.length > 0
-  ) {
-    return undamaged;
-  }
+  if (firstConfig === undefined || !doMembersAgree) return undamaged;
+  const isChanging = firstConfig.outgoing.length > 0 || firstConfig.promoting.length > 0;
+  if (isChanging) return undamaged;
+
   const majority = Math.floor(firstConfig.voters.length / 2) + 1;
   const voters = undamaged.filter((id) => firstConfig.voters.includes(id));
   return random.toShuffled(voters).slice(0, majority);
@@ -133,6 +130,7 @@ function isSameConfig(a: Config, b: Config): boolean {
 function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Random): AvailableNodes {
   const { scheduler, plan } = run;
   scheduler.network.heal(plan.healthyLinks);
+
   const slowIds: NodeId[] = [];
   const faults: string[] = [];
   for (const { id, isUp } of scheduler.nodes) {
@@ -150,6 +148,7 @@ function healMajority(run: RunState, healthyIds: readonly NodeId[], random: Rand
       faults.push(`n${id} ${fault}`);
     }
   }
+
   run.restrictClientsTo(healthyIds);
   run.driveClients();
   const names = healthyIds.map((id) => `n${id}`).join(' ');
@@ -163,6 +162,7 @@ function injectFault(run: RunState, id: NodeId, fault: (typeof MINORITY_FAULTS)[
   const others = plan.nodes.filter((other) => other !== id);
   const isUp = scheduler.node(id).isUp;
   if (fault !== 'down') ensureRunning(run, id, 0);
+
   switch (fault) {
     case 'down':
       if (isUp) scheduler.crash(id);
@@ -242,6 +242,7 @@ function isFollowing({ observation }: ScheduledNode, leader: NodeId, term: numbe
 function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, random: Random): void {
   const { scheduler, plan } = run;
   const availability = new AvailabilityChecker(WRITE_GAP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs, scheduler.nowMs);
+
   let startedWrites = 0;
   let finishedWrites = 0;
   let attemptCount = 0;
@@ -250,17 +251,20 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, ran
   };
   const write = (i: number): void => {
     const available = findLeaderAndMembers(run, healthyIds, slowIds)?.map(({ id }) => id) ?? healthyIds;
-    const value = `value ${String((attemptCount += 1)).padStart(4, '0')}`;
+    attemptCount += 1;
+    const value = `value ${String(attemptCount).padStart(4, '0')}`;
     const request = createWriteRequest(createPut(`live${i}`, value));
     scheduler.submit(random.pick(available), request, (response) => {
       const isDone = response !== 'lost' && response.kind === 'done';
       if (!isDone) return scheduler.schedule(RETRY_MS, () => write(i));
+
       finishedWrites += 1;
       availability.recordAck(scheduler.nowMs);
       scheduler.schedule(random.fraction() * plan.electionMs, startNextWrite);
     });
   };
   for (let i = 0; i < WRITER_COUNT; i++) startNextWrite();
+
   // A leader that sends one entry at a time may take a long time to commit the entries from before the recovery.
   // Committing them counts as progress.
   const lastOldIndex = Math.max(
@@ -281,15 +285,16 @@ function checkWrites(run: RunState, { healthyIds, slowIds }: AvailableNodes, ran
     if (finishedWrites < WRITE_COUNT) availability.check(scheduler.nowMs);
     return finishedWrites === WRITE_COUNT;
   };
+
   // The time since the last acknowledgement is checked only when an event occurs, so the loop needs a separate time
   // limit.
   const withinMs = WRITE_COUNT * WRITE_GAP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
-  if (scheduler.run(scheduler.nowMs + withinMs, isDone)) return;
+  const hasFinished = scheduler.run(scheduler.nowMs + withinMs, isDone);
+  if (hasFinished) return;
+
   const nodes = healthyIds.map((id) => scheduler.node(id));
-  fail(
-    'liveness',
-    `a healthy majority completed only ${finishedWrites} of ${WRITE_COUNT} writes in ${withinMs} ms: ${describeNodes(nodes)}`,
-  );
+  const progress = `${finishedWrites} of ${WRITE_COUNT} writes in ${withinMs} ms`;
+  fail('liveness', `a healthy majority completed only ${progress}: ${describeNodes(nodes)}`);
 }
 
 /** Heals all nodes, and checks that they converge and respond to every request. */
@@ -303,15 +308,16 @@ export function healAll(run: RunState): void {
     scheduler.healDisk(id);
     ensureRunning(run, id, 0);
   }
+
   run.restrictClientsTo(run.recoverableNodes);
   run.driveClients();
   const members = awaitConvergence(run, 'the nodes do not converge');
+
   run.restrictClientsTo(members.map(({ id }) => id));
   workload.beginFinalReads();
   run.driveClients();
-  const hashes = new Set(
-    awaitConvergence(run, 'clients get no response').map(({ observation }) => observation?.stateHash),
-  );
+  const finalMembers = awaitConvergence(run, 'clients get no response');
+  const hashes = new Set(finalMembers.map(({ observation }) => observation?.stateHash));
   if (hashes.size > 1) fail('equal states', `after the recovery, the states are ${[...hashes].join(', ')}`);
 }
 

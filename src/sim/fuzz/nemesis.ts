@@ -139,6 +139,7 @@ export class Nemesis {
       (inject: (links: ReturnType<typeof generateLinkFault>, random: Random) => string | undefined): InjectFault =>
       (id, random) =>
         plan.nodes.length < 2 ? undefined : inject(generateLinkFault(id, random), random);
+
     return {
       partition: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
         this.#cutLinks(pairs, durationMs);
@@ -162,7 +163,9 @@ export class Nemesis {
         this.schedule.after(durationMs, () => {
           for (const [from, to] of pairs) network.setQuality(from, to, plan.faultyLinks);
         });
-        return `make links ${targetText} lose ${Math.round(lossChance * 100)} % and take up to ${Math.round(jitterMs)} ms ${durationText}`;
+
+        const effectText = `lose ${Math.round(lossChance * 100)} % and take up to ${Math.round(jitterMs)} ms`;
+        return `make links ${targetText} ${effectText} ${durationText}`;
       }),
       stalledLinks: defineLinkFault(({ pairs, targetText, durationMs, durationText }) => {
         for (const [from, to] of pairs) network.delayUntil(from, to, scheduler.nowMs + durationMs);

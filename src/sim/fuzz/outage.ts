@@ -22,11 +22,13 @@ export function findOutage({ scheduler, supervisor, nemesis }: RunState): Outage
   const { abandonedNodes } = supervisor;
   if (running.length + abandonedNodes.size < scheduler.nodes.length) return undefined;
   if (running.some((candidate) => canWin(candidate, running))) return undefined;
+
   const { config } = scheduler;
   const canStart = (id: NodeId): boolean => !abandonedNodes.has(id);
   if (abandonedNodes.size > 0 && (config === undefined || !isQuorum(config, canStart))) {
     return 'too many voters cannot start';
   }
+
   const abstainers = running.filter(
     ({ raft, isAbstaining }) => isAbstaining && nemesis.diskFaults.damagedNodes.has(raft.id),
   );

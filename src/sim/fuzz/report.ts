@@ -162,6 +162,7 @@ export function executeRun(
       script: faultSchedule.injectedFaults,
     };
   }
+
   const { ok, failed, unknown } = run.operations;
   const report: RunReport = {
     profile,

@@ -55,18 +55,21 @@ export class ResponseChecker {
     const request = this.#requests.get(id);
     if (request === undefined) fail('one response', `request ${id} was answered twice, or was never sent`);
     this.#requests.delete(id);
+
     if (reply.kind === 'error') {
       if (!isErrorCode(reply.code)) {
         fail('classified errors', `request ${id} ended with "${String(reply.code)}": ${reply.message}`);
       }
       return;
     }
+
     const command = decodeWriteOperation(request);
     const kind = command?.kind ?? request.kind;
     if (reply.kind !== RESPONSE_KINDS[kind]) {
       fail('one response', `a request of kind ${kind} got a response of kind ${reply.kind}`);
     }
     if (reply.kind !== 'done') return;
+
     const session = command?.session;
     const write = session === undefined ? `request ${id}` : describeCommand(session);
     const earlierWrite = this.#writesByIndex.get(reply.index);

@@ -24,6 +24,7 @@ export function shrink(
   let shortestFailure = originalFailure;
   let omittedFaults = [...(options.omittedFaults ?? [])];
   let runCount = 0;
+
   const tryWithout = (faults: RunFailure['script']): boolean => {
     if (runCount >= runsMax) return false;
     runCount += 1;
@@ -32,10 +33,12 @@ export function shrink(
     if (failure?.invariant !== originalFailure.invariant) return false;
     // A run that fails later meets faults that the earlier runs did not reach, so its script may be longer.
     if (failure.script.length >= shortestFailure.script.length) return false;
+
     shortestFailure = failure;
     omittedFaults = numbers;
     return true;
   };
+
   let chunkCount = 2;
   const canContinue = (): boolean => shortestFailure.script.length > 0 && runCount < runsMax;
   while (canContinue()) {
@@ -45,9 +48,11 @@ export function shrink(
     for (let start = 0; start < script.length && !isShorter; start += chunkSize) {
       isShorter = tryWithout(script.slice(start, start + chunkSize));
     }
+
     if (isShorter) chunkCount = Math.max(2, chunkCount - 1);
     else if (chunkSize === 1) break;
     else chunkCount = Math.min(script.length, chunkCount * 2);
   }
+
   return { omittedFaults: omittedFaults.toSorted((a, b) => a - b), failure: shortestFailure, runCount };
 }

@@ -81,6 +81,7 @@ export class Simulation implements RunState, SchedulerObserver {
     this.#invariants = new InvariantChecker({ voters: plan.nodeSettings.voters });
     this.#leadership = new LeaderChecker({ storageStallMs: plan.nodeSettings.raft.storageStallMs });
     this.traffic = new TrafficMeter({ memberCount: plan.nodes.length, heartbeatMs: plan.heartbeatMs });
+
     const { nodeSettings, healthyLinks: quality, electionMs } = plan;
     const { seed } = nodeSettings;
     const getRaftOverrides = (id: NodeId): SimNodeSettings['raft'] => ({
@@ -95,9 +96,11 @@ export class Simulation implements RunState, SchedulerObserver {
       observer: this,
     });
     this.scheduler = scheduler;
+
     this.supervisor = new Supervisor(scheduler, { seed, electionMs });
     const onNodeReplaced = (id: NodeId): void => this.#invariants.recordWipe(id);
     this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, onNodeReplaced });
+
     const clientOptions: Pick<WorkloadOptions, 'nowMs' | 'send'> = {
       nowMs: () => scheduler.nowMs,
       send: (to, request, callback, submitOptions) => {
@@ -126,6 +129,7 @@ export class Simulation implements RunState, SchedulerObserver {
       faultSchedule: schedule,
       paths: this.#paths,
     };
+
     return executeRun(runState, () => {
       this.#startNodes();
       this.#runFaultPhase();
@@ -133,6 +137,7 @@ export class Simulation implements RunState, SchedulerObserver {
         healAll(this);
         return workload.checkLinearizable() && !this.#steady.isVacuous;
       }
+
       const outage = checkRecovery(this);
       if (outage !== undefined) this.#paths.add(`${OUTAGE_PATH}${outage}`);
       if (profile === 'disk') {

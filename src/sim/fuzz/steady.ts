@@ -145,6 +145,7 @@ export class SteadyRun {
         token ||= result.revision;
         renewedMs = Math.max(renewedMs, sentMs);
       });
+
     renew(renewedMs);
     this.#repeat(TTL_MS / 10, () => {
       if (scheduler.nowMs - renewedMs >= TTL_MS / 6) renew(scheduler.nowMs);
@@ -234,7 +235,8 @@ export class SteadyRun {
         this.#suspend(Infinity, 'burst');
         for (let i = 0; i < count; i++) {
           this.#write(id, createPut('large', 'v'.repeat(20_000)), () => {
-            if (--pendingCount > 0) return;
+            pendingCount -= 1;
+            if (pendingCount > 0) return;
             this.#suspend(0, 'burst');
             this.#observe('a burst of large writes was applied');
           });

@@ -43,6 +43,7 @@ export function corruptDeposedLeader(run: RunState): void {
   const { plan, scheduler, nemesis, supervisor } = run;
   if (plan.mayDamageMajority || nemesis.diskFaults.damagedNodes.size > 0) return;
   supervisor.pauseRestarts();
+
   const { id } = observeLeader(run).raft;
   scheduler.annotate(`depose n${id}, and then corrupt its log`);
   const others = plan.nodes.filter((other) => other !== id);
@@ -55,22 +56,27 @@ export function corruptDeposedLeader(run: RunState): void {
   for (let i = 0; i < 4 * WRITE_COUNT; i++) {
     scheduler.submit(id, createWriteRequest(createPut('tampered', `never committed ${i}`)));
   }
+
   const withinMs = STEP_LIMIT_IN_TIMEOUTS * 2 * plan.electionMs;
-  if (!scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader))) {
+  const hasNewLeader = scheduler.run(scheduler.nowMs + withinMs, () => others.includes(scheduler.leader));
+  if (!hasNewLeader) {
     fail('liveness', `n${id} is isolated, and the others have no leader after ${withinMs} ms`);
   }
+
   scheduler.network.heal(plan.healthyLinks);
   performWrites(run);
   awaitConvergence(run, `n${id} was deposed`);
-  scheduler.annotate(
-    nemesis.diskFaults.injectors.corruptLog(id, new Random(`${plan.nodeSettings.seed}/tampering`)) ?? 'no corruption',
-  );
+
+  const description = nemesis.diskFaults.injectors.corruptLog(id, new Random(`${plan.nodeSettings.seed}/tampering`));
+  scheduler.annotate(description ?? 'no corruption');
   scheduler.start(id);
+
   // The node does not know how many entries it has lost, so it abstains from elections until the next term. It must
   // still catch up with the leader.
   const { commit } = observeLeader(run).raft;
   const hasCaughtUp = (): boolean => (scheduler.node(id).observation?.raft.applied ?? 0) >= commit;
-  if (!scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp)) {
+  const isRepaired = scheduler.run(scheduler.nowMs + withinMs, hasCaughtUp);
+  if (!isRepaired) {
     fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
   }
 }
@@ -84,11 +90,14 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   awaitConvergence(run, `n${id} has started again`);
   performWrites(run);
   const matchIndex = getMatchIndex(run, id);
+
+  // On the old copy, the node has forgotten entries that it acknowledged, so its own invariants cannot hold.
   scheduler.crash(id);
   scheduler.tamperWithDisk(id, { kind: 'swap' });
   run.uncheckedNodes.add(id);
   scheduler.start(id);
   performWrites(run);
+
   // The old copy must still be rejected after another restart.
   scheduler.crash(id);
   scheduler.start(id);
@@ -96,6 +105,7 @@ function restoreOldCopy(run: RunState, id: NodeId): void {
   if (getMatchIndex(run, id) !== matchIndex) {
     fail('durability', `the leader accepted n${id}, although it runs on an old copy of its disk`);
   }
+
   scheduler.crash(id);
   scheduler.tamperWithDisk(id, { kind: 'swap' });
   run.uncheckedNodes.delete(id);

@@ -187,6 +187,7 @@ export class WorkloadClient {
       this.deadlineMs = nowMs + BACKOFF_MS_MAX;
       return;
     }
+
     pendingOperation.attempts += 1;
     this.deadlineMs = nowMs + options.clientTimeoutMs;
     const token = Symbol('request');
@@ -242,6 +243,7 @@ export class WorkloadClient {
       if (reply.kind === 'session') this.#session = { id: reply.id, nextSeq: 1 };
       return this.#pauseBeforeNextOperation();
     }
+
     const result = reply.kind === 'read' || reply.kind === 'done' ? reply.result : undefined;
     if (action.kind === 'txn' && result?.kind === 'page') {
       const values = new Map(
@@ -261,6 +263,7 @@ export class WorkloadClient {
     if (action.kind === 'get' && result?.kind === 'get') {
       return this.#endRead(pendingOperation, action.key, result.keyValue);
     }
+
     if (action.kind === 'cas' && result?.kind === 'put' && result.isConditionUnmet === true) {
       // A compare-and-set whose comparison fails is a read of the current value.
       this.#endRead(pendingOperation, action.key, result.previous);
@@ -278,6 +281,7 @@ export class WorkloadClient {
       this.#lastSeenValues.set(action.key, action.value);
       return this.#recordSuccess(pendingOperation, action.kind === 'cas' ? { ...action, swapped: true } : action);
     }
+
     pendingOperation.mayHaveApplied = true;
     this.#giveUp(pendingOperation);
   }

@@ -45,6 +45,7 @@ export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promi
       engine: expectEnum('memory', 'lsm'),
     };
     const { seed = 1, ...otherOptions } = checkOptions('SimulatedCluster.start()', options, validators);
+
     const cluster = await VirtualCluster.start({
       ...otherOptions,
       seed,
@@ -52,6 +53,7 @@ export const SimulatedCluster: { start(options?: SimulatedClusterOptions): Promi
       quiesceAfterMs: 1,
       autoAdvances: true,
     });
+
     return Object.assign(cluster, {
       // There is no data directory, because all data is kept in memory.
       dataDir: '',

@@ -33,12 +33,18 @@ export function createIncompleteError({
   const elapsedText = `${elapsedMs / 1000} s`;
   const advice = `How far a simulation gets depends on the machine. This one stopped after ${elapsedText}, before a test runner would time out.
 With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up to ${seconds} s. Raise the test runner's timeout to match.`;
-  const reason =
-    pointCount !== undefined
-      ? `No failure found, but only ${triedPointCount} of ${pointCount} fault points were tried. Give the test ${seconds} s.`
-      : isLoading
-        ? `A module was still loading after ${elapsedText}. Give the test ${seconds} s.`
-        : `A run did not finish in time: the test body was still waiting after ${elapsedText}. Is it waiting for a server that never returns? If not, give the test ${seconds} s.`;
+
+  let reason: string;
+  if (pointCount !== undefined) {
+    const progress = `only ${triedPointCount} of ${pointCount} fault points were tried`;
+    reason = `No failure found, but ${progress}. Give the test ${seconds} s.`;
+  } else if (isLoading) {
+    reason = `A module was still loading after ${elapsedText}. Give the test ${seconds} s.`;
+  } else {
+    const problem = `A run did not finish in time: the test body was still waiting after ${elapsedText}.`;
+    reason = `${problem} Is it waiting for a server that never returns? If not, give the test ${seconds} s.`;
+  }
+
   const traceText = pointCount === undefined && traceLines.length > 0 ? `So far:\n\n${traceLines.join('\n')}\n\n` : '';
   return new OxideError('simulation_incomplete', `${reason}\n\n${traceText}${advice}\n`);
 }

@@ -191,16 +191,19 @@ function formatQuery(query: Query): string {
 function formatOperation(operation: Operation): string {
   if (operation.kind === 'put' && !operation.ignoreValue) {
     const { key, value, onlyIf } = operation;
-    const condition =
-      onlyIf === undefined ? '' : ` if it is ${onlyIf.value === undefined ? 'absent' : formatData(onlyIf.value)}`;
-    return `${formatData(key)}=${formatData(value)}${condition}`;
+    const putText = `${formatData(key)}=${formatData(value)}`;
+    if (onlyIf === undefined) return putText;
+    return `${putText} if it is ${onlyIf.value === undefined ? 'absent' : formatData(onlyIf.value)}`;
   }
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
+
   const [firstCompare] = operation.compares;
   const [firstStep] = operation.success;
   if (firstCompare?.kind !== 'createRevision' || firstStep === undefined) {
     return operation.success.map(formatTxnStep).join(', ');
   }
+
+  // A comparison of the create revision marks the transactions of a lock. Its renewals are not shown.
   const lockName = formatData(firstCompare.range.start);
   if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start) {
     return firstCompare.operand === 0 ? `locks ${lockName}` : '';

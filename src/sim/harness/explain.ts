@@ -35,19 +35,23 @@ export async function explainFailure(
   if (secondRun.log.structureHash !== failedRun.log.structureHash) {
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, secondRun, resourceLocations));
   }
+
   const minimalRun = hasSingleFault ? secondRun : await rerun(await minimizeFaults(failedRun, rerun), true);
   // The rerun can pass if the failure depended on global state that earlier runs left behind.
   if (!minimalRun.hasFailed) {
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, minimalRun, resourceLocations));
   }
+
   const { error, atMs, failureTrace, injectedFaults, encodeRecording } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
-  const [count, total] = [injectedFaults.size, failedRun.injectedFaults.size];
+  const count = injectedFaults.size;
+  const total = failedRun.injectedFaults.size;
   const totalText = count === total ? '' : ` of its ${total}`;
   const faultsText = count === 0 ? 'without faults' : `with ${count}${totalText} fault${total === 1 ? '' : 's'}`;
   const resourcesText =
     resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
   const writeFailureText = minimalRun.hasFailedWrite ? `${WRITE_FAILURE_HINT}\n\n` : '';
+
   return appendToError(
     error,
     `Seed ${seed} fails after ${seconds} s of virtual time, ${faultsText}:

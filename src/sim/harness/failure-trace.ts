@@ -41,6 +41,7 @@ export class FailureTrace {
         repeatCount += 1;
         continue;
       }
+
       if (repeatCount > 0) lines.push(`${' '.repeat(14)}…  ${repeatCount} more like these`);
       repeatCount = 0;
       const indentedText = text
@@ -49,6 +50,7 @@ export class FailureTrace {
         .join(`\n${' '.repeat(TEXT_COLUMN)}`);
       lines.push(`  ${(atMs / 1000).toFixed(3).padStart(8)} s  ${source.padEnd(8)} ${indentedText}`);
     }
+
     const hiddenCount = lines.length - LINES_SHOWN;
     return hiddenCount <= 0 ? lines : [`  … ${hiddenCount} earlier lines omitted`, ...lines.slice(-LINES_SHOWN)];
   }
@@ -69,6 +71,7 @@ function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
       lines.push({ ...entry, text });
       continue;
     }
+
     let insertIndex = lines.length;
     let isRetry = false;
     for (let i = insertIndex - 1; i >= 0; i--) {

@@ -175,6 +175,7 @@ export class FaultInjector {
     if (process.stepCount < plannedFault.atStep) return;
     const { faultNumber, random } = plannedFault;
     this.#planNext(supervised, faultNumber + 1);
+
     const fault = random.pick(this.#kinds);
     const ttlMs = fault === 'isolate' ? 0 : (this.#locks.listTtls(name, this.#firstCluster.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
@@ -295,8 +296,10 @@ export function listSingleFaults(processes: readonly SupervisedProcess[]): reado
   for (const { name: processName, restarts, process } of processes) {
     for (const [{ number: step, label, place, sendsRequest }, ttlsMs] of process.faultPoints?.ttlsByStep ?? []) {
       const [durationMs = 0, ...fallbackDurationsMs] = [...ttlsMs, 0].map((ttlMs) => ttlMs + LOCK_EXPIRY_MARGIN_MS);
-      const add = (faultKind: FaultKind, changes?: Partial<SingleFault>): void =>
-        void faults.push({ processName, step, place, faultKind, durationMs, fallbackDurationsMs, ...changes });
+      const add = (faultKind: FaultKind, changes?: Partial<SingleFault>): void => {
+        faults.push({ processName, step, place, faultKind, durationMs, fallbackDurationsMs, ...changes });
+      };
+
       add('freeze');
       // A process that looks for work only rarely needs that much longer to take over an expired lock.
       if (ttlsMs.length > 0 && periodMs > LOCK_EXPIRY_MARGIN_MS) {
@@ -311,6 +314,7 @@ export function listSingleFaults(processes: readonly SupervisedProcess[]): reado
       }
     }
   }
+
   return FAULT_KINDS.flatMap((kind) => faults.filter(({ faultKind }) => faultKind === kind));
 }
 

@@ -163,11 +163,13 @@ function replaceEverything(realm: object): void {
     }
   }
   undoSteps.push(syncBuiltinESMExports);
+
   const vitestTimers = findVitestTimers();
   for (const owner of [globalThis, realm, timers, ...(isObject(vitestTimers) ? [vitestTimers] : [])]) {
     replaceAll(owner, TIMER_FAKES);
     replaceClearFunctions(owner);
   }
+
   for (const owner of [globalThis, realm]) {
     const getGlobal = (name: string): unknown => Reflect.get(owner, name);
     replaceAll(getGlobal('AbortSignal'), { timeout: abortAfter });
@@ -178,6 +180,7 @@ function replaceEverything(realm: object): void {
     replaceAll(getValueAtPath(getGlobal('Temporal'), 'Now'), TEMPORAL_NOW_FAKES);
     replaceDate(owner);
   }
+
   replaceAll(timersPromises, PROMISE_TIMER_FAKES);
   replaceAll(timersPromises.scheduler, SCHEDULER_FAKES);
   replaceAll(nodeCrypto, RANDOM_FAKES);
@@ -188,9 +191,11 @@ function replaceEverything(realm: object): void {
   replaceDateTimeFormat(Intl.DateTimeFormat);
   replaceAll(process.getBuiltinModule('node:os'), { uptime });
   replaceAll(process.getBuiltinModule('node:http').ServerResponse.prototype, { writeHead });
+
   const warnings = new Set<string>();
   // Jest gives each test file a copy of `process`.
   for (const owner of [process, Reflect.get(realm, 'process')]) if (isObject(owner)) replaceProcess(owner, warnings);
+
   // This updates the named imports of modules that are already loaded.
   syncBuiltinESMExports();
 }
@@ -213,6 +218,7 @@ function replaceProcess(process: object, warnings: Set<string>): void {
     ...Object.fromEntries(LISTENER_METHODS.map((name) => [name, () => process])),
   });
   replaceAll(Reflect.get(process, 'hrtime'), { bigint: (env) => BigInt(Math.round(env.nowMs() * 1e6)) });
+
   replaceFunction(process, 'emit', (env, args, real) => {
     const [event, error, promise] = args;
     if (!UNCAUGHT_EVENTS.has(event)) return real(...args);

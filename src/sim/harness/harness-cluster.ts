@@ -53,10 +53,12 @@ export class HarnessCluster {
   /** @param clusters the clusters that the run already has */
   constructor(seed: number, nodeCount: number, clusters: HarnessCluster[] = []) {
     this.seed = seed;
-    const index = clusters.push(this) - 1;
+    const index = clusters.length;
+    clusters.push(this);
     this.clusters = clusters;
     const ids = Array.from({ length: nodeCount }, (_, i) => index * nodeCount + i + 1);
     this.nodes = ids.map((id) => new HarnessNode(id, this));
+
     const host = new InProcessHost({ seed: deriveRunSeed(seed) });
     const run: VirtualRun = new VirtualRun({
       settings: {
@@ -73,7 +75,8 @@ export class HarnessCluster {
       observer: {
         onNodeStarted: (id) => void this.#startingNodes.add(id),
         onTurnFinished: (id) => {
-          if (this.#startingNodes.delete(id)) this.clients.handleNodeUp(id);
+          const wasStarting = this.#startingNodes.delete(id);
+          if (wasStarting) this.clients.handleNodeUp(id);
           this.clients.setLeader(run.scheduler.leader);
           this.clients.afterTurn(id);
         },
@@ -86,11 +89,14 @@ export class HarnessCluster {
       logAction: () => undefined,
       beforeAction: () => undefined,
     });
+
     this.#run = run;
+    // All clusters of a run share the clock of the first.
     this.time = index === 0 ? new VirtualTime({ run, onChange: () => undefined }) : at(clusters, 0).time;
     this.clients = new VirtualClients(this, this.time, (id, wake) =>
       host.node(id).node?.createCallerDrivenWatches(wake),
     );
+
     for (const node of ids) run.perform({ kind: 'start', node, bootMs: 0 });
     this.#catchUp();
   }

@@ -66,14 +66,17 @@ export class LockTracker {
       if (isNew) this.#recordHeldLock(operation, caller);
       else this.#recordRewrite(operation, caller);
     }
+
     if (operation.kind === 'deleteRange' && result.kind === 'deleteRange') {
       const key = getSingleKey(operation.range);
       const candidateKeys = key === undefined ? [...this.#heldLocks.keys()] : [key];
       for (const each of candidateKeys) if (contains(operation.range, each)) this.#heldLocks.delete(each);
     }
+
     if (operation.kind !== 'txn' || result.kind !== 'txn') return;
     const keysKnownAbsent = new Set(result.succeeded ? operation.compares.flatMap(findAbsentKey) : []);
-    for (const [i, nestedOperation] of (result.succeeded ? operation.success : operation.failure).entries()) {
+    const branch = result.succeeded ? operation.success : operation.failure;
+    for (const [i, nestedOperation] of branch.entries()) {
       const response = result.responses[i];
       if (response !== undefined) this.#trackOperation(nestedOperation, response, caller, keysKnownAbsent);
     }

@@ -248,6 +248,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
       if (isActive && isStep) this.timerCount -= 1;
       isActive = false;
     };
+
     const fire = (): void => {
       if (!isActive) return;
       if (isRepeating) scheduleFire();
@@ -260,6 +261,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
         if (ms >= 1) this.#clockReadCount = 0;
         if (isActive) this.#resume(fire, { isStep, isTimer: true });
       });
+
     scheduleFire();
     return stop;
   }

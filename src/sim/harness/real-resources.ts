@@ -75,13 +75,16 @@ export class RealResources {
       if (resource instanceof AsyncResource) return;
       // Node.js uses unreferenced timers internally.
       if (type === 'Timeout' && !keepsProcessAlive(resource)) return;
+
       // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of
       // that call.
       const line = captureStack().split('\n').find(isUserFrame)?.trim() ?? this.#sourceLines.get(executionAsyncId());
       if (line !== undefined) this.#sourceLines.set(id, line);
       if (INTERNAL_TYPES.test(type)) return;
+
       this.hasUsedResources = true;
       this.#openResources.set(id, { type, handle: new WeakRef(resource) });
+
       const [, description] = RESOURCE_NAMES.find(([pattern]) => pattern.test(type)) ?? [];
       // Work that is not in `RESOURCE_NAMES`, such as hashing, is deterministic and need not be reported.
       if (description === undefined || this.locations.size >= LOCATIONS_MAX) return;

@@ -121,6 +121,7 @@ class Run {
       await body(this.#createSimulation());
       this.#outcome ??= { hasFailed: false, error: undefined };
     });
+
     const { resources, signal } = this.#options;
     let outcome = this.#outcome;
     while (outcome === undefined) {
@@ -131,11 +132,13 @@ class Run {
         resources?.shouldWait(this) === true ||
         this.#hangDeadlineMs !== hangDeadlineMs;
       const hasStoppedEarly = await time.runFor(hangDeadlineMs - time.nowMs(), shouldStop);
+
       await resources?.waitForWork(this);
       signal?.throwIfAborted();
       if (!hasStoppedEarly && hangDeadlineMs === this.#hangDeadlineMs) this.#fail(new Error(this.#hangMessage));
       outcome = this.#outcome;
     }
+
     return {
       ...outcome,
       atMs: time.nowMs(),
@@ -231,6 +234,7 @@ class Run {
         this.#fail(error, name === 'test');
       },
     };
+
     const process: SimProcess = new SimProcess(name, bootId, this.#firstCluster, observer, this.#options.mask);
     return process;
   }
@@ -260,6 +264,7 @@ class Run {
       },
       ...this.#createLoggedControls(node.name, node),
     }));
+
     return {
       name: 'test',
       client,
@@ -285,6 +290,7 @@ class Run {
     if (name === 'test' || this.#supervisedProcesses.some((supervised) => supervised.name === name)) {
       throw new OxideError('bad_request', `The process name "${name}" is already in use`);
     }
+
     const supervised: SupervisedProcess = new SupervisedProcess({
       name,
       restarts,
@@ -300,6 +306,7 @@ class Run {
         }),
       run: (process) => run({ name, client: createSimulatedClient(process) }),
     });
+
     const nowMs = (): number => this.#firstCluster.time.nowMs();
     if (this.#options.faults.kind === 'none') {
       supervised.process.faultPoints = new FaultPoints(nowMs, () => this.#locks.listTtls(name, nowMs()));

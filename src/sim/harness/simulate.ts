@@ -89,14 +89,17 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
   if (CURRENT_ENV.getStore() !== undefined) {
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
   }
+
   // Jest gives each test file its own global object. The only way to reach that object from here is through the
   // `Function` constructor of `body`.
   const realm: unknown = await body.constructor('return globalThis')();
   const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis, EMITTER_FAKES);
+
   const search = new SeedSearch(searchOptions, body);
   try {
     const seedRange = parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
-    return await (seedRange === undefined ? search.runUntilTimeout(timeoutMs) : search.runSeedRange(seedRange));
+    if (seedRange === undefined) return await search.runUntilTimeout(timeoutMs);
+    return await search.runSeedRange(seedRange);
   } finally {
     search.close();
     restoreGlobals();
@@ -170,11 +173,13 @@ class SeedSearch {
     const hasTimeLeft = (): boolean => performance.now() < startMs + RANDOM_RUNS_DEADLINE_MS;
     this.#deadlineMs = startMs + DEADLINE_FRACTION * timeoutMs;
     this.#startTimer();
+
     try {
       await this.#runSeeds((seed) => this.#isPlanned(seed) || (seed <= RUNS_MAX && hasTimeLeft()));
     } catch (error) {
       if (error !== OUT_OF_TIME) throw error;
       if (this.#faultFreeRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultFreeRun);
+
       const triedPointCount = Math.max(0, this.#runCount - 2);
       const pointCount = this.#faultFreeRun && this.#plannedFaults.length;
       const elapsedMs = DEADLINE_FRACTION * timeoutMs;
@@ -252,6 +257,7 @@ class SeedSearch {
     // The very first run may be loading modules, so its failure does not count.
     let previousRun = await this.#runSeed(1);
     this.#planFaults(previousRun);
+
     for (let retriesLeft = BASELINE_RETRIES_MAX; ; retriesLeft--) {
       this.#resetResourceTracking();
       const baseline = await this.#trySeed(1);
@@ -270,6 +276,7 @@ class SeedSearch {
         }
         return baseline;
       }
+
       if (retriesLeft === 0) throw new Error(describeNondeterminism(1, previousRun, baseline, resourceLocations));
       previousRun = baseline;
     }
@@ -353,11 +360,13 @@ class SeedSearch {
     const { hangTimeoutMs = DEFAULT_HANG_TIMEOUT_MS } = this.#options;
     const { signal } = this.#abortController;
     signal.throwIfAborted();
+
     const faults = this.#getFaultPlan(seed, faultNames);
     // A run with a single fault uses the random numbers of seed 1, because its fault point was found with those
     // numbers.
     const runSeed = faults.kind === 'random' ? seed : 1;
     const { nodes = seed === 1 || hasNodeFaults(faults) ? DEFAULT_NODE_COUNT : this.#nodeCount } = this.#options;
+
     this.#failureTrace = new FailureTrace();
     return runOnce(
       {

@@ -35,12 +35,14 @@ export function createSimulatedClient(
     clients.set(process, client);
     return client;
   };
+
   return new Proxy(getClient(getCurrentProcess()), {
     get: (_, name): unknown => {
       const process = getCurrentProcess();
       const client = getClient(process);
       const value: unknown = Reflect.get(client, name, client);
       if (typeof value !== 'function') return value;
+
       process.isLoading = false;
       if (process !== owner && process.name === 'test') owner.isClientUsedByTest = true;
       process.faultPoints?.recordCall(true);
@@ -70,6 +72,7 @@ function createClusterClient({ clients }: HarnessCluster, process: SimProcess, o
     onClose: () => clients.disconnect(transport),
   });
   clients.connect(transport, process);
+
   return Object.assign(client, {
     // Returns the status in the format that it has over the network.
     async status(): Promise<StatusDocument> {

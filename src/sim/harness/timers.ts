@@ -134,9 +134,11 @@ async function* generateTicks(env: ProcessEnvironment, [ms, value, options]: rea
     wake();
   };
   const interval = new Timer(env, normalizeDelay(ms), onTick, true);
+
   const isAborted = (): boolean => isAbortSignal(signal) && signal.aborted;
   const onAbort = (): void => wake();
   if (isAbortSignal(signal)) signal.addEventListener('abort', onAbort);
+
   try {
     for (;;) {
       if (pendingTickCount === 0 && !isAborted()) await new Promise<void>((resolve) => (wake = resolve));

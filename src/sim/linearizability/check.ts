@@ -45,17 +45,17 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
   let undecidedGroups = groupByKeys(history);
   let steps = 0;
   let checkedCount = 0;
-  for (
-    let stepsPerGroup = FIRST_ROUND_SEARCH_STEPS;
-    undecidedGroups.length > 0 && steps < stepsMax && !shouldStop();
-    stepsPerGroup *= 10
-  ) {
+  let stepsPerGroup = FIRST_ROUND_SEARCH_STEPS;
+
+  // The budget grows from round to round, so that one hard group cannot hide an easy violation in another.
+  while (undecidedGroups.length > 0 && steps < stepsMax && !shouldStop()) {
     const hardGroups: KeyGroup[] = [];
     for (const group of undecidedGroups) {
       const limit = Math.min(stepsPerGroup, stepsMax - steps);
       const limits = { stepsMax: limit, shouldStop };
       const result = limit > 0 && !shouldStop() ? checkOperations(group.operations, limits, initialState) : undefined;
       steps += result?.steps ?? 0;
+
       if (result?.kind === 'violation') {
         const { keys, operations } = group;
         return {
@@ -64,11 +64,17 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
           explanation: explainViolation({ operations, searchStepCount: result.steps, history, initialState }),
         };
       }
-      if (result?.kind === 'linearizable') options.onProgress?.((checkedCount += group.operations.length));
-      else hardGroups.push(group);
+      if (result?.kind === 'linearizable') {
+        checkedCount += group.operations.length;
+        options.onProgress?.(checkedCount);
+      } else {
+        hardGroups.push(group);
+      }
     }
     undecidedGroups = hardGroups;
+    stepsPerGroup *= 10;
   }
+
   if (undecidedGroups.length === 0) return { kind: 'linearizable' };
   return { kind: 'undecided', keys: undecidedGroups.flatMap(({ keys }) => keys), steps };
 }
@@ -92,6 +98,7 @@ function groupByKeys(history: readonly Operation[]): readonly KeyGroup[] {
       const keyList = keyLists.get(key) ?? [key];
       keyLists.set(key, keyList);
       if (keyList === joinedKeys) continue;
+
       const [shorterList, longerList] =
         keyList.length < joinedKeys.length ? [keyList, joinedKeys] : [joinedKeys, keyList];
       for (const each of shorterList) {
@@ -101,6 +108,7 @@ function groupByKeys(history: readonly Operation[]): readonly KeyGroup[] {
       joinedKeys = longerList;
     }
   }
+
   const groups = new Map<string[] | undefined, { keys: string[]; operations: Operation[] }>();
   for (const [key, list] of keyLists) {
     const group = groups.get(list);

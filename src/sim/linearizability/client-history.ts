@@ -152,11 +152,13 @@ export class ClientHistory implements History {
     const pendingOperation: Operation = { process, action, start, end: undefined, outcome: 'unknown' };
     history.pendingOperations.add(pendingOperation);
     history.isChecked = false;
+
     return {
       end: (outcome, completedStep) => {
         history.pendingOperations.delete(pendingOperation);
         if (outcome !== 'unknown') this.#responseCounter.add(this.#clock.nowMs());
         const end = outcome === 'ok' ? this.#historyClock.createTimestamp(this.#clock.nowMs()) : undefined;
+
         // A request without effect, or a read without a response, does not constrain the order.
         if (outcome === 'fail' || (outcome === 'unknown' && completedStep.kind === 'get')) return;
         history.endedOperations.push({ process, action: shortenStep(completedStep), start, end, outcome });

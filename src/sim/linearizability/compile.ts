@@ -102,8 +102,10 @@ export function compileHistory(history: readonly Operation[], initialState: Init
       signature: isCertain ? -1 : internSignature(instructions, signatures),
     };
   });
+
   const operations = removeUselessOperations(drafts, idTable).toSorted((a, b) => a.start - b.start);
   const positionCount = replaceTimes(operations);
+
   const { keys, values } = idTable;
   const initialValueIds = keys.map((_, key) =>
     initialState === 'unknown' ? UNKNOWN_VALUE_ID : idTable.internValue(key, undefined),

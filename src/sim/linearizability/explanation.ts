@@ -99,9 +99,11 @@ function findUnexplainedValue(
       const value = getRequiredValue(step);
       const earlierSteps = listSteps(weakened.action).slice(0, index);
       if (value === undefined || earlierSteps.some((earlier) => earlier.key === step.key)) continue;
+
       const writers = history.filter((other) => other !== original && canWrite(other, step.key, value));
       const effectiveWriters = writers.filter(hasEffect);
       if (effectiveWriters.some(({ start }) => start <= (original.end ?? start))) continue;
+
       const [writer] = effectiveWriters.length > 0 ? effectiveWriters.toSorted(byStart) : writers;
       const writerCandidates = writer === undefined ? [] : [{ original: writer, weakened: writer }];
       const shownCandidates = [candidate, ...writerCandidates].toSorted((a, b) => byStart(a.original, b.original));
@@ -156,6 +158,7 @@ function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
   const compiled = compileHistory(operations, initialState);
   const deadEnd = findDeadEnd(compiled, { stepsMax: DEAD_END_SEARCH_STEPS_MAX });
   if (deadEnd === undefined) return `No order of these ${candidates.length} operations fits their responses`;
+
   const formatLineNumber = (index: number): string => {
     const operation = compiled.operations[index]?.originalOperation;
     return `#${candidates.findIndex(({ weakened }) => weakened === operation) + 1}`;
@@ -164,6 +167,7 @@ function describeDeadEnd({ candidates, initialState }: ShrunkHistory): string {
   const currentValues = new Map(
     deadEnd.currentValueIds.map((id, key) => [at(compiled.keys, key), compiled.values[id]]),
   );
+
   const orderText =
     deadEnd.order.length === 0 ? 'First' : `The longest valid prefix is ${formatLineNumbers(deadEnd.order)}. Next`;
   const [firstEligible, ...otherEligible] = deadEnd.eligibleIndexes;

@@ -29,6 +29,7 @@ type RegisterResult =
 
 export function checkRegister({ keys, operations, initialValueIds }: CompiledHistory): RegisterResult {
   if (keys.length !== 1 || at(initialValueIds, 0) === UNKNOWN_VALUE_ID) return { kind: 'inapplicable' };
+
   // The initial value counts as written before everything else.
   const initialGroup: ValueGroup = { writeIndex: undefined, earliestEnd: -1, latestStart: -2, evidenceIndexes: [] };
   const groups = new Map<number, ValueGroup>([[at(initialValueIds, 0), initialGroup]]);
@@ -39,6 +40,8 @@ export function checkRegister({ keys, operations, initialValueIds }: CompiledHis
     if (instruction.kind !== 'write' || groups.has(instruction.valueId)) return { kind: 'inapplicable' };
     groups.set(instruction.valueId, createGroup(index, operation));
   }
+
+  // Each value is written only once, so a read identifies the write that it saw.
   for (const [index, operation] of operations.entries()) {
     const [instruction] = operation.instructions;
     if (instruction?.kind !== 'expectEqual') continue;
@@ -49,6 +52,7 @@ export function checkRegister({ keys, operations, initialValueIds }: CompiledHis
     }
     addRead(group, index, operation, operations);
   }
+
   const conflictingIndexes = findConflict([...groups.values()]);
   return conflictingIndexes === undefined ? { kind: 'linearizable' } : { kind: 'violation', conflictingIndexes };
 }

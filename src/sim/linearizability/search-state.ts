@@ -27,10 +27,12 @@ export class RemainingOperations {
     this.#previous = new Int32Array(positionCount + 2);
     this.#events = new Int32Array(positionCount + 2);
     this.#uncertainHead = positionCount + 1;
+
     for (const [index, { start, end, isCertain }] of operations.entries()) {
       this.#events[start] = index;
       if (isCertain) this.#events[end] = ~index;
     }
+
     let lastCertain = 0;
     let lastUncertain = this.#uncertainHead;
     for (let position = 1; position <= positionCount; position++) {

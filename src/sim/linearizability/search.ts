@@ -124,6 +124,7 @@ class Search {
 
   run(): SearchResult {
     if (!this.#isExhaustive && this.#hasUnsatisfiableOperation()) return { kind: 'violation', steps: 0 };
+
     const stateStack: SearchState[] = [];
     let state = this.#enterState();
     for (;;) {
@@ -135,6 +136,8 @@ class Search {
         state = this.#enterState();
         continue;
       }
+
+      // No candidate is left, so the search backtracks, and remembers the state in order not to try it again.
       if (this.#isExhaustive) this.#recordDeadEnd(state);
       if (!state.isKnownToFail) {
         this.#failedStates.add(state.earliestEnd, state.eligibleIndexes, this.#linearizedUncertainIndexes);
@@ -170,13 +173,16 @@ class Search {
     for (; !remaining.isEnd(position); position = remaining.getNext(position)) {
       const index = remaining.getOperationIndexAt(position);
       const operation = at(this.#operations, index);
+      // A read that fits now changes nothing, so taking it at once cannot rule out any order.
       if (operation.isReadOnly && this.#isPossible(operation.instructions)) this.#linearize(index, operation);
       else eligibleIndexes.push(index);
     }
     if (remaining.isEmpty) return undefined;
+
     const candidates = eligibleIndexes.filter((index) => this.#isCandidate(at(this.#operations, index)));
     // The operation that ends first is the best guess.
     candidates.sort((a, b) => at(this.#operations, a).end - at(this.#operations, b).end);
+
     const signatures = new Set<number>();
     for (const index of remaining.listUncertainBefore(position)) {
       const { instructions, signature } = at(this.#operations, index);
@@ -184,6 +190,7 @@ class Search {
       signatures.add(signature);
       candidates.push(index);
     }
+
     const isKnownToFail = this.#failedStates.has(position, eligibleIndexes);
     return {
       earliestEnd: position,

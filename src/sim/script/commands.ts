@@ -193,6 +193,7 @@ export function findCommand(prefix: string): CommandDefinition | undefined {
 export function parseCommand(text: string, commands: readonly CommandDefinition[] = COMMANDS): ParsedCommand {
   const [name, args] = splitCommand(text);
   if (name === '') return { kind: 'error', message: 'Type a command, such as: crash n1' };
+
   const variants: string[] = [];
   for (const { syntax, parse } of commands) {
     const [word, exampleArguments] = splitFirstWord(syntax);
@@ -202,15 +203,16 @@ export function parseCommand(text: string, commands: readonly CommandDefinition[
     variants.push(exampleArguments === '' ? word : syntax);
   }
   if (variants.length > 0) return { kind: 'error', message: suggestSyntax(name, args, variants) };
+
   const nearestMatch = findNearestWord(
     name,
     commands.map(({ syntax }) => splitFirstWord(syntax)[0]),
   );
-  const helpHint = commands === COMMANDS ? 'in the demo, ? lists the commands' : '"help" lists the commands';
-  const hint =
-    nearestMatch === undefined
-      ? helpHint
-      : `did you mean "${nearestMatch}"?${commands === COMMANDS ? '' : ` ${helpHint}`}`;
+  const isDemo = commands === COMMANDS;
+  const hints = nearestMatch === undefined ? [] : [`did you mean "${nearestMatch}"?`];
+  if (!isDemo) hints.push('"help" lists the commands');
+  else if (nearestMatch === undefined) hints.push('in the demo, ? lists the commands');
+  const hint = hints.join(' ');
   return { kind: 'error', message: `There is no command "${name.slice(0, WORD_CHARACTERS_MAX)}": ${hint}` };
 }
 

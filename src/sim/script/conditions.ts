@@ -428,11 +428,14 @@ export const CONDITIONS: readonly { readonly syntax: string; readonly descriptio
 export function parseCondition(text: string): Condition | undefined {
   const [, key, value, nodeText = ''] = /^(\S+)\s+=\s+(.+?)(?:\s+on\s+(n?\d+))?$/.exec(text) ?? [];
   if (key !== undefined && value !== undefined) return createValueCondition(key, value, parseNodeId(nodeText) ?? 0);
+
   const negated = /^not\s+(?!not\s+[^\s=])/.test(text) ? parseCondition(text.slice(3).trim()) : undefined;
   if (negated !== undefined) {
     const texts = { text: `not ${negated.text}`, description: `it is not true that ${negated.description}` };
     return { ...negated, ...createCondition(texts, negated.findEvidence) };
   }
+
+  // A definition's syntax is an example, which matches any text that differs from it only in its numbers.
   const normalizedText = text
     .split(/\s+/)
     .join(' ')
@@ -441,6 +444,7 @@ export function parseCondition(text: string): Condition | undefined {
     ({ syntax }) => syntax.replaceAll(NUMBER_PATTERN, '1') === normalizedText.replaceAll(NUMBER_PATTERN, '1'),
   );
   if (definition === undefined) return undefined;
+
   const examples: readonly string[] = definition.syntax.match(NUMBER_PATTERN) ?? [];
   const numbers: readonly string[] = normalizedText.match(NUMBER_PATTERN) ?? [];
   const description = definition.description.replaceAll(

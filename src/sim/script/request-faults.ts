@@ -79,22 +79,27 @@ export class RequestFaults {
   wrap(service: NodeService): NodeService['submit'] {
     return (request, options, onReply) => {
       if (this.noSpaceAlarms.size > 0 && addsData(request)) return onReply(NO_SPACE_REPLY);
+
       const writeCount = request.kind === 'write' ? 1 : 0;
       this.#pendingWriteCount += writeCount;
       const respond = (reply: Reply): void => {
         this.#pendingWriteCount -= writeCount;
         onReply(reply);
       };
+
       const isExempt = options.isInternal === true || service.testControls?.isDown() === true;
       const fault = this.#pendingFaults.size === 0 || isExempt ? undefined : this.#findFault(request);
       if (fault === undefined) return service.submit(request, options, respond);
+
       if (fault.effect === 'loseResponse') {
         return service.submit(request, options, (reply) => {
           // If the write was not applied, the fault is kept for the next write.
           const isApplied = reply.kind === 'done' && reply.result.kind !== 'rejected';
-          respond(isApplied && this.#consumeFault(fault) ? RESPONSE_LOST_REPLY : reply);
+          const isLost = isApplied && this.#consumeFault(fault);
+          respond(isLost ? RESPONSE_LOST_REPLY : reply);
         });
       }
+
       this.#consumeFault(fault);
       if (fault.effect === 'delay') {
         this.#delay(fault.delayMs, () => service.submit(request, options, respond), respond);

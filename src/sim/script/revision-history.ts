@@ -95,6 +95,7 @@ export class RevisionHistory implements History {
     const start = this.#historyClock.createTimestamp(this.#clock.nowMs());
     const unversionedCount = step.kind === 'delete' || step.kind === 'cas' ? 1 : 0;
     state.unversionedSentCount += unversionedCount;
+
     let response: T;
     try {
       response = await send();
@@ -107,6 +108,7 @@ export class RevisionHistory implements History {
     }
     this.#responseCount += 1;
     state.unversionedEndedCount += unversionedCount;
+
     const action = shortenStep(withResponse(response));
     const end = this.#historyClock.createTimestamp(this.#clock.nowMs());
     const operation = { process: PROCESS_IDS[source], action, start, end, outcome: 'ok' } as const;
@@ -117,6 +119,7 @@ export class RevisionHistory implements History {
   #check(response: ObservedStep, explanationLine: ExplanationLine, stateAtSend: StateAtSend, state: KeyState): void {
     const { revision = 0, modRevision = 0 } = response;
     const { highestRevision } = stateAtSend;
+
     switch (response.kind) {
       case 'set':
         if (highestRevision !== undefined && revision <= highestRevision.revision) {
@@ -162,6 +165,7 @@ export class RevisionHistory implements History {
       default:
         unreachable(response);
     }
+
     if (revision > (this.#highestRevision?.revision ?? 0)) this.#highestRevision = { revision, line: explanationLine };
   }
 
@@ -174,14 +178,12 @@ export class RevisionHistory implements History {
     const { revision = 0, modRevision = 0, value } = read;
     const { lowerBound } = stateAtSend;
     if (lowerBound === undefined) return;
+
     if (value !== undefined) {
+      const hasOtherValue = stateAtSend.value !== undefined && !isSameText(stateAtSend.value, value);
       if (modRevision < lowerBound.revision) {
         this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
-      } else if (
-        modRevision === lowerBound.revision &&
-        stateAtSend.value !== undefined &&
-        !isSameText(stateAtSend.value, value)
-      ) {
+      } else if (modRevision === lowerBound.revision && hasOtherValue) {
         this.#reportViolation(lowerBound, line, '#1 and #2 show different values at the same revision');
       }
     } else if (stateAtSend.value !== undefined && this.#areAllRevisionsKnownPuts(lowerBound.revision, revision)) {

@@ -62,8 +62,11 @@ export async function runScript(
   const executor = new Executor(cluster);
   let isReporting = false;
   // `onEvent` first delivers all earlier events synchronously, and these are skipped.
-  const stopListening = cluster.onEvent((event) => isReporting && report(event));
+  const stopListening = cluster.onEvent((event) => {
+    if (isReporting) report(event);
+  });
   isReporting = true;
+
   try {
     for (const line of script) {
       report(line);

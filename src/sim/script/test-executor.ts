@@ -134,6 +134,8 @@ export class TestExecutor implements TestServerContext {
     const crashedIds = this.#cluster.nodes.filter(({ state }) => state === 'crashed').map(({ id }) => id);
     // Like `restart n1`, `restart all` restarts what is running if there is nothing crashed to start.
     if (action.kind === 'restartAll' && crashedIds.length === 0) await this.#executor.perform({ kind: 'cutPower' });
+
+    // A fault that hits nothing is an error, or the user's test would pass without having met it.
     const stopsAllNodes = action.kind === 'cutPower' || action.kind === 'crashAll';
     if (stopsAllNodes && this.isDown) throwBadRequest('no node is running');
     if (action.kind === 'crash' && crashedIds.includes(action.node)) {
@@ -143,6 +145,7 @@ export class TestExecutor implements TestServerContext {
       throwBadRequest('no watch is open: wait until the program is watching');
     }
     if (action.kind !== 'runFor') return await this.#executor.perform(action);
+
     const { ms, until } = action;
     if (this.#cluster.time.nowMs() + ms > CLOCK_MS_MAX) {
       throwBadRequest('a store can skip at most ten years in total: use "expire" to end a long lease');
@@ -150,9 +153,11 @@ export class TestExecutor implements TestServerContext {
     const isDone = (): boolean =>
       findInterruption() !== undefined || (until !== undefined && this.#executor.isConditionMet(until));
     await this.#cluster.time.runFor(ms, isDone);
+
     const interruption = findInterruption();
     if (interruption !== undefined) throwBadRequest(`only a part of the time has passed, because ${interruption}`);
-    return until === undefined ? { text: '' } : await this.#executor.expect(until);
+    if (until === undefined) return { text: '' };
+    return await this.#executor.expect(until);
   }
 
   async close(): Promise<void> {

@@ -66,6 +66,7 @@ export class TestServer {
       isInstant: true,
       memoryBytesMax: Math.floor(computeHeapQuota(1) / nodes),
     });
+
     const testServer = new TestServer(cluster, options);
     try {
       await testServer.run('run until leader');
@@ -128,6 +129,7 @@ export class TestServer {
       for (const server of this.#servers) server.disconnectClients();
       this.#executor.requestFaults.failDelayedRequests();
     });
+
     const proxy = this.cluster.createProxy(isDown);
     const service = this.#executor.wrap({
       get summary() {
@@ -146,6 +148,7 @@ export class TestServer {
         scheduleEvery: (ms, run) => this.cluster.time.runEvery(ms, run, false),
       },
     });
+
     for (const address of listen) {
       const server = await NodeServer.listen({ ...address, service, forward: true });
       this.#servers.push(server);
@@ -160,6 +163,7 @@ export class TestServer {
       if (performance.now() < deadlineMs) return undefined;
       return `a request may take ${SCRIPT_REAL_MS_MAX / 1000} s of real time: end the faults first, or use "expire"`;
     };
+
     const responses: string[] = [];
     for (const { number, action } of lines) {
       if (action === undefined) continue;

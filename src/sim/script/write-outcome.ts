@@ -48,12 +48,14 @@ export function updateTrackedWrite(
   isLatest: boolean,
 ): TrackedWrite {
   if (write.outcome === 'committed' || write.outcome === 'dropped') return write;
+
   const entries = [...write.entries];
   const searchedIndexes = new Map(write.searchedIndexes);
   // A new entry with the same command belongs to the latest request, so earlier writes do not look for any.
   for (const { id, status } of isLatest ? nodes : []) {
     const afterIndex = searchedIndexes.get(id) ?? 0;
-    for (const logEntry of cluster.inspectNode?.(id)?.readLog(afterIndex) ?? status?.local.log ?? []) {
+    const log = cluster.inspectNode?.(id)?.readLog(afterIndex) ?? status?.local.log ?? [];
+    for (const logEntry of log) {
       const { index, term } = logEntry;
       if (index <= afterIndex || entries.some((entry) => entry.index === index && entry.term === term)) continue;
       if (write.oldNodes.some((node) => findTermAt(write.oldNodes, node.id, index) === term)) continue;
@@ -63,11 +65,13 @@ export function updateTrackedWrite(
     // Committed entries never change, so they need not be searched again.
     searchedIndexes.set(id, Math.max(afterIndex, status?.raft.commit ?? 0));
   }
+
   const committedEntries = entries.filter(({ index, term }) =>
     nodes.some(({ id, status }) => index <= (status?.raft.commit ?? 0) && findTermAt(nodes, id, index) === term),
   );
   if (committedEntries.length > 0) return { ...write, entries: committedEntries, outcome: 'committed' };
   if (entries.length === 0) return { ...write, searchedIndexes };
+
   const isDropped =
     listNodesWithWrite({ ...write, entries }, nodes).length === 0 && entries.every((entry) => isRuledOut(entry, nodes));
   return { ...write, searchedIndexes, entries, outcome: isDropped ? 'dropped' : 'logged' };

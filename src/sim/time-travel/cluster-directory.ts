@@ -39,11 +39,13 @@ export class ClusterDirectory implements ClusterData {
     void removeAbandonedDirectories();
     const path = absolute(dataDir);
     const lock = await DirectoryLock.take(path);
+
     let data: ClusterDirectory | undefined;
     try {
       const fs = new NodeFileSystem();
       const identity = ClusterMetadata.open(fs, path, nodes, engine, name);
       data = new ClusterDirectory(lock, identity);
+
       for (const id of data.identity.nodeIds) await data.lockNode(id);
       // The copy is also locked, or another process would remove it as an abandoned directory. The lock is stored under
       // id 0, which no node has.

@@ -153,6 +153,7 @@ export class ClusterProxy implements NodeService {
     this.#watches.add(watch);
     if (this.#options.isDown()) this.rerouteToLeader();
     else this.#attach(watch, this.#selectNode());
+
     return {
       get revision() {
         return watch.node === 0 ? (watch.position?.after ?? request.after ?? 0) : watch.nodeWatch.revision;
@@ -251,6 +252,7 @@ export class ClusterProxy implements NodeService {
     } else if (this.#leader === 0) {
       return;
     }
+
     const onResponse = (response: ClientResponse): void => {
       const reply = response === 'lost' ? NODE_CRASHED_REPLY : response;
       pending.attempt = undefined;
@@ -260,6 +262,7 @@ export class ClusterProxy implements NodeService {
       if (canServeLocally(request) && !this.#isInGracePeriod) return this.#finish(pending, reply);
       pending.mayHaveHappened ||= reply.code === 'unknown';
     };
+
     const abandon = this.#options.clients.submit(node, request, { forward: true }, onResponse);
     pending.attempt = { node, abandon };
   }

@@ -57,6 +57,8 @@ export class RequestRecorder {
       if (decodeWriteOperation(request) !== undefined) this.#history.noteUnrecordedWrite();
       return undefined;
     }
+
+    // All attempts with the same session and sequence number are one operation of the history.
     const step = { ...parsedStep, request: id };
     const session = decodeWriteOperation(request)?.session;
     const sessionKey = session && `${session.id}/${session.seq}`;
@@ -69,13 +71,15 @@ export class RequestRecorder {
     operation.attemptCount += 1;
     if (sessionKey !== undefined) this.#sessionOperations.set(sessionKey, operation);
     if (this.#sessionOperations.size > SESSION_OPERATIONS_MAX) this.#evictOldestOperation();
+
     const end = (response: ClientResponse): Step => {
       if (response !== 'lost' && response.kind !== 'error') {
         const result = addResult(step, response);
         endOperation(operation, 'ok', result);
         return result;
       }
-      if (response !== 'lost' && response.code !== 'unknown' && operation.attemptCount === 1) {
+      const hadNoEffect = response !== 'lost' && response.code !== 'unknown' && operation.attemptCount === 1;
+      if (hadNoEffect) {
         endOperation(operation, 'fail', step);
         // The failed operation had no effect, so a retry counts as a new operation.
         this.#sessionOperations.delete(sessionKey ?? '');

@@ -126,6 +126,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     quiesceAfterMs = 0,
     isInstant = false,
   } = settings;
+
   return {
     nodes,
     nodeSettings: {

@@ -37,6 +37,7 @@ export class SafetyChecker {
       const previous = this.#previousStates.get(server.id);
       if (server === previous) continue;
       this.#previousStates.set(server.id, server);
+
       const isStillLeader = isLeader(server) && isLeader(previous) && previous?.currentTerm === server.currentTerm;
       const hasNewLog = server.log !== previous?.log;
       if (isLeader(server) && !isStillLeader) findings.push(this.#checkElection(server));
@@ -44,12 +45,14 @@ export class SafetyChecker {
       if (hasNewLog) findings.push(...servers.map((other) => checkLogMatching(server, other)));
       if (isLeader(server) && !isStillLeader) findings.push(checkCompleteness(server, this.#committedEntries.values()));
       if (server.status === 'crashed') continue;
+
       // commitIndex and lastApplied are volatile, so a server that has restarted is checked from the start of its log.
       const previousIfUp = previous?.status === 'crashed' ? undefined : previous;
       const newlyCommitted = this.#recordNewlyCommitted(server, previousIfUp?.commitIndex ?? 0);
       findings.push(...servers.filter(isLeader).map((leader) => checkCompleteness(leader, newlyCommitted, server.id)));
       findings.push(this.#checkApplied(server, previousIfUp?.lastApplied ?? 0));
     }
+
     return findings.flatMap((finding) => (finding === undefined ? [] : [{ ...finding, frameIndex, requests: [] }]));
   }
 

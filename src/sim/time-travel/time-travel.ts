@@ -112,6 +112,7 @@ export class TimeTravel implements TimeControl {
   control(action: TimeAction): void {
     const { pastViews, clock, onChange } = this.#options;
     if (this.#isRewinding || this.#isPlayingRecordedRun) return;
+
     switch (action) {
       case 'previousTurn':
       case 'previousEvent':
@@ -159,7 +160,9 @@ export class TimeTravel implements TimeControl {
     if (!identity.isNew) {
       throw new OxideError('bad_request', 'a new run needs an empty store, and this one started with existing data');
     }
+    // The lookup throws for an unknown mutant, before anything has changed.
     mutantRegistry?.(setup.mutantName);
+
     const ids = Array.from({ length: setup.nodes }, (_, i) => i + 1);
     identity.markUsed(ids.length);
     const settings = {
@@ -169,6 +172,7 @@ export class TimeTravel implements TimeControl {
       nodes: ids,
       initialMembers: ids,
     };
+
     await this.#trackRewind(this.#rewind({ target: START_POSITION, reason: 'Another run begins', settings }));
     // The id of a node that this run adds must not depend on earlier runs.
     identity.releaseRemovedIds();
@@ -240,10 +244,12 @@ export class TimeTravel implements TimeControl {
     // This call throws if the recording is incomplete. It is made here so that the rewind fails before it changes
     // anything.
     run.listActionsBefore(target);
+
     this.#isRewinding = true;
     clock.control('stop');
     pastViews.showPosition(settings === undefined ? target : run.position);
     onChange();
+
     try {
       await clients.failAllRequests(reason);
       if (settings !== undefined) run.settings = settings;

@@ -117,7 +117,9 @@ export function describeEnvelope(
 }
 
 function describeRaftMessage(message: RaftMessage, senderLeader: number): MessageContent {
-  const [term, sender] = [message.term, `n${message.from}`];
+  const { term } = message;
+  const sender = `n${message.from}`;
+
   switch (message.kind) {
     case 'vote': {
       const fields = {
@@ -131,24 +133,12 @@ function describeRaftMessage(message: RaftMessage, senderLeader: number): Messag
     }
     case 'voteReply': {
       const { isPreVote, granted } = message;
-      const [rpc, note] = isPreVote ? (['PreVote', NOTES.preVote] as const) : (['RequestVote'] as const);
+      const rpc = isPreVote ? 'PreVote' : 'RequestVote';
+      const note = isPreVote ? NOTES.preVote : undefined;
       return createContent(rpc, granted ? 'accepted' : 'rejected', term, { voteGranted: granted }, note);
     }
-    case 'append': {
-      const { prev, entries, commit } = message;
-      const fields = {
-        leaderId: sender,
-        prevLogIndex: prev.index,
-        prevLogTerm: prev.term,
-        leaderCommit: commit,
-      };
-      const hasNoOp = entries.some((entry) => entry.kind === 'noop' && entry.term === term);
-      const note = NOTES[entries.length === 0 ? 'probe' : hasNoOp ? 'noOp' : 'pipeline'];
-      return {
-        ...createContent('AppendEntries', 'request', term, fields, note),
-        entries: entries.map(describeEntry),
-      };
-    }
+    case 'append':
+      return describeAppend(message);
     case 'appendReply': {
       const fields = { success: true, matchIndex: message.match };
       return createContent('AppendEntries', 'accepted', term, fields, NOTES.match);
@@ -186,6 +176,24 @@ function describeRaftMessage(message: RaftMessage, senderLeader: number): Messag
     default:
       return unreachable(message);
   }
+}
+
+function describeAppend(message: Extract<RaftMessage, { readonly kind: 'append' }>): MessageContent {
+  const { from, term, prev, entries, commit } = message;
+  const fields = {
+    leaderId: `n${from}`,
+    prevLogIndex: prev.index,
+    prevLogTerm: prev.term,
+    leaderCommit: commit,
+  };
+
+  const hasNoOp = entries.some((entry) => entry.kind === 'noop' && entry.term === term);
+  const entriesNote = hasNoOp ? NOTES.noOp : NOTES.pipeline;
+  const note = entries.length === 0 ? NOTES.probe : entriesNote;
+  return {
+    ...createContent('AppendEntries', 'request', term, fields, note),
+    entries: entries.map(describeEntry),
+  };
 }
 
 function createContent(

@@ -119,6 +119,7 @@ export class TraceRecorder {
     const lastFrame = this.#frames.at(-1);
     // The first frame shows the cluster once all of its servers have started.
     if (lastFrame === undefined && this.#scheduler.stepCount === 0 && nodes.some(({ isUp }) => !isUp)) return;
+
     const frame: Frame = {
       atMs: nowMs,
       servers: reuseIfEqual(lastFrame?.servers, servers),
@@ -128,13 +129,11 @@ export class TraceRecorder {
       sent,
       events: event === undefined ? [] : [event],
     };
+
     const hasEvents = received.length + sent.length + frame.events.length > 0;
-    if (
-      lastFrame !== undefined &&
-      !hasEvents &&
-      frame.servers === lastFrame.servers &&
-      frame.links === lastFrame.links
-    ) {
+    const hasSameState =
+      lastFrame !== undefined && frame.servers === lastFrame.servers && frame.links === lastFrame.links;
+    if (hasSameState && !hasEvents) {
       // The arrival of a message in the receiver's inbox gets no frame of its own, because the receiver processes it in
       // the next step. The loss of a message does get a frame.
       const isArrival =
@@ -142,9 +141,11 @@ export class TraceRecorder {
       const changedMessages = pending.filter((each) => !lastFrame.pending.includes(each));
       if (changedMessages.every(({ status }) => isArrival && status !== 'lost')) return;
     }
+
     this.#frames.push(frame);
     this.#publishedTrace = undefined;
     for (const violation of this.#checker.check(frame, this.#frames.length - 1)) this.#addViolation(violation);
+
     const entryCount = Math.max(1, ...servers.map(({ log }) => log.length));
     const framesMax = Math.min(FRAMES_MAX, FRAMES_TIMES_ENTRIES_MAX / entryCount);
     if (this.#frames.length > framesMax + this.#violations.length * FRAMES_BEFORE_VIOLATION) {

@@ -53,11 +53,14 @@ export class ServerTracer {
     const { nodes, config, nowMs } = this.#scheduler;
     return nodes.map((node) => {
       const { id, observation, clock, syncMs, pausedUntilMs } = node;
-      const status = observation === undefined ? 'crashed' : pausedUntilMs > nowMs ? 'frozen' : 'running';
+      const statusIfUp = pausedUntilMs > nowMs ? 'frozen' : 'running';
+      const status = observation === undefined ? 'crashed' : statusIfUp;
       const membership = findMembership(config ?? node.config, id);
+
       const dependencies = [observation ?? this.#host.node(id).fs, status, membership, clock.rate, syncMs];
       const cached = this.#cachedStates.get(id);
       if (cached?.dependencies.every((dependency, i) => dependency === dependencies[i]) === true) return cached.state;
+
       const newState = {
         id,
         status,
@@ -89,11 +92,13 @@ export class ServerTracer {
       const log = recoveredNode.getLogTail(Infinity).map(describeEntry);
       return { ...convertRaftState(recoveredNode.getInvariantState()), lastApplied: 0, log, electionTimer: undefined };
     }
+
     const { role, term, deadlineMs, config, last } = observation.raft;
     const isVoter = config.voters.includes(id) || config.outgoing.includes(id);
     const isSameTimer = cached?.lastObservation?.raft.deadlineMs === deadlineMs;
     const startMs = (isSameTimer ? previousState?.electionTimer?.startMs : undefined) ?? nowMs;
     const hasTimer = role !== 'leader' && isVoter && Number.isFinite(deadlineMs);
+
     const hasHeardFromLeader = received.some(
       (message) => message.to === id && message.term === term && isFromLeader(message),
     );
@@ -102,6 +107,7 @@ export class ServerTracer {
     }
     if (hasHeardFromLeader && role === 'follower') this.#leaderContactMs.set(id, clock.read(nowMs));
     const leaderContactMs = this.#leaderContactMs.get(id);
+
     const changedEntries =
       observation === cached?.lastObservation
         ? []

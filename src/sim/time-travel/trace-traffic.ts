@@ -42,6 +42,7 @@ export class MessageTracer {
     const pending: PendingMessage[] = [];
     const sent: Message[] = [];
     const selectorCounts = new Map<string, number>();
+
     const addPending = (
       networkMessage: InFlightMessage,
       status: PendingMessage['status'],
@@ -52,6 +53,7 @@ export class MessageTracer {
       const message = this.#describe(networkMessage, dueMs);
       if (message === undefined) return 0;
       if (isNew) sent.push(message);
+
       const selector = canSelect ? createSelector(networkMessage, selectorCounts) : undefined;
       const previous = previousById.get(message.id);
       previousById.delete(message.id);
@@ -63,6 +65,7 @@ export class MessageTracer {
       );
       return message.id;
     };
+
     const inboxMessages = nodes.flatMap(({ id, inboxFrames }) =>
       inboxFrames.flatMap((frame) => decodeFrameMessages({ ...frame, to: id })),
     );
@@ -73,6 +76,7 @@ export class MessageTracer {
     for (const networkMessage of inFlightMessages) addPending(networkMessage, 'inFlight', networkMessage.atMs, true);
     for (const networkMessage of messages.heldMessages) addPending(networkMessage, 'held', undefined, true);
     for (const networkMessage of lostMessages) addPending(networkMessage, 'lost', networkMessage.atMs, false);
+
     // The messages that remain in `previousById` have left the network: they were either received or lost.
     const received: Message[] = [];
     for (const vanishedMessage of previousById.values()) {
@@ -86,6 +90,7 @@ export class MessageTracer {
         pending.push(vanishedMessage);
       }
     }
+
     this.#arrivedIds = new Set(arrivedIds);
     this.#pendingMessages = pending;
     return { pending, received, sent };

@@ -153,16 +153,19 @@ export class VirtualClients {
       await Promise.all([...this.#runScopedClients].map((client) => client.close()));
       await yieldToEventLoop();
     }
+
     for (const [client, transport] of this.#openClients) {
       client.resetSession(reason);
       transport.reset();
     }
+
     this.#leader = 0;
     for (const watches of this.#watches.values()) watches.close(createErrorReply('unavailable', reason));
     this.#watches.clear();
     const pendingRequests = [...this.#pendingRequests.values()];
     this.#pendingRequests.clear();
     for (const { onResponse } of pendingRequests) onResponse({ kind: 'error', code: 'unknown', message: reason });
+
     // Let the callbacks of the failed requests run now, while the clock still shows the time of the old run.
     await yieldToEventLoop();
   }
@@ -183,10 +186,12 @@ export class VirtualClients {
       onResponse(rejection);
       return () => undefined;
     }
+
     // The status requests and session requests that clients send by themselves are of no interest to the user.
     const isSessionRequest = request.kind === 'write' && decodeWriteOperation(request) === undefined;
     const isUserRequest = request.kind !== 'status' && !isSessionRequest;
     if (isUserRequest) this.#onRequest(false);
+
     const id = this.#run.nextRequestId;
     this.expectResponse(id, (response) => {
       if (isUserRequest && response !== 'lost' && response.kind !== 'error') this.#onRequest(true);
@@ -259,6 +264,7 @@ export class VirtualClients {
     const deliver: ClientProcess['deliver'] = (callback, ...exchange) => {
       if (owner.isConnected) owner.deliver(callback, ...exchange);
     };
+
     const submitToNode: NodeService['submit'] = (request, options, onResponse) =>
       this.submit(node, request, options, (response) => {
         // The client learns of a lost request when its connection closes.
@@ -273,6 +279,7 @@ export class VirtualClients {
         this.#time.runSoon(() => submitToNode(read, options, onResponse)),
       );
     };
+
     const onItems = (): void => {
       const frame = NODE_FRAME_CODEC.encode(handler.takeItems());
       for (const listener of listeners) listener(frame);

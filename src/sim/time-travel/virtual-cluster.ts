@@ -142,6 +142,7 @@ export class VirtualCluster implements InteractiveCluster {
     const data = await openData(options).catch((error: unknown) => {
       throw toStartError(error);
     });
+
     const cluster = new VirtualCluster(options, data);
     try {
       if (options.isForReplay !== true) await cluster.#nodes.startAll();
@@ -150,6 +151,7 @@ export class VirtualCluster implements InteractiveCluster {
       await cluster.stop();
       throw toStartError(error);
     }
+
     const sameInputText = data.identity.isNew ? 'the same key presses' : 'the same key presses and data';
     const text = `--seed ${options.seed} and ${sameInputText} give the same run`;
     cluster.#log({ node: 0, level: 1, kind: 'seed', text }, 0);
@@ -160,8 +162,10 @@ export class VirtualCluster implements InteractiveCluster {
     const { nodeIds, initialMembers, clusterName, engine } = data.identity;
     const { seed, quiesceAfterMs, isTraced, isInstant, memoryBytesMax } = options;
     const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant, memoryBytesMax };
-    [this.#options, this.#data] = [options, data];
+    this.#options = options;
+    this.#data = data;
     this.#host = this.#createHost(seed);
+
     const run = new VirtualRun({
       settings: {
         ...chosenSettings,
@@ -182,6 +186,11 @@ export class VirtualCluster implements InteractiveCluster {
       afterTracedAction: () => this.#publishView(),
     });
     this.#run = run;
+
+    const hasPendingWork = (): boolean =>
+      this.#clients.hasPendingRequests ||
+      (isInstant !== true && run.isCatchingUp) ||
+      this.#nodes.all.some(({ state }) => state === 'starting');
     this.#clock = new VirtualTime({
       run,
       isInstant,
@@ -189,26 +198,22 @@ export class VirtualCluster implements InteractiveCluster {
         if (wasStepIdle) this.#log({ node: 0, level: 1, ...IDLE_STEP_EVENT });
         this.#publishView();
       },
-      shouldAutoAdvance:
-        options.autoAdvances === true
-          ? () =>
-              this.#clients.hasPendingRequests ||
-              (isInstant !== true && run.isCatchingUp) ||
-              this.#nodes.all.some(({ state }) => state === 'starting')
-          : undefined,
+      shouldAutoAdvance: options.autoAdvances === true ? hasPendingWork : undefined,
     });
+
     this.#clients = new VirtualClients(
       run,
       this.#clock,
       (id, onWake) => this.#host.node(id).node?.createCallerDrivenWatches(onWake),
-      (hasSucceeded) =>
-        void (hasSucceeded
-          ? this.#reportChange('request')
-          : this.#classifier.recordChange('request', this.time.nowMs())),
+      (hasSucceeded) => {
+        if (hasSucceeded) this.#reportChange('request');
+        else this.#classifier.recordChange('request', this.time.nowMs());
+      },
     );
     this.#nodes = this.#createNodes();
     this.#timeTravel = this.#createTimeTravel();
     this.time = this.#timeTravel;
+
     this.#refreshTimer = setInterval(() => {
       if (this.#lastViewMs !== this.time.nowMs()) this.#publishView();
     }, VIEW_INTERVAL_MS);

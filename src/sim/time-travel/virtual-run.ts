@@ -166,6 +166,7 @@ export class VirtualRun {
       this.#scheduler = this.#createScheduler(host);
       this.#networkFaults = this.#createNetworkFaults();
       this.#faultyLinks = [];
+
       for (const recordedAction of actions) {
         await this.#advanceTo(recordedAction.position);
         const { action } = recordedAction;
@@ -238,6 +239,7 @@ export class VirtualRun {
     const options = { ...buildSchedulerOptions(this.settings), host };
     this.#recorder = undefined;
     if (this.settings.isTraced !== true) return new Scheduler({ ...options, observer });
+
     assert(host instanceof InProcessHost, 'A traced run needs an in-process host');
     // The recorder runs first, so that the step is already in the trace when the observer notifies its listeners.
     const recordingObserver: SchedulerObserver = {
@@ -252,6 +254,7 @@ export class VirtualRun {
       },
       onStep: () => this.#recorder?.finishStep(),
     };
+
     const scheduler = new Scheduler({ ...options, observer: recordingObserver });
     this.#recorder = new TraceRecorder(scheduler, host, () => this.#networkFaults.faultyLinks);
     return scheduler;
@@ -375,7 +378,8 @@ export class VirtualRun {
       case 'hold':
         messages.selectAndHold(filter, selector.selection);
         // Later messages are held too, unless a single message was selected.
-        return selector.selection === 'all' ? messages.startHolding(filter) : undefined;
+        if (selector.selection === 'all') messages.startHolding(filter);
+        return;
       case 'release':
         return messages.release();
       case 'drop':

@@ -121,17 +121,16 @@ function createService(
     if (getNodeSummary(id) === undefined) {
       return onResponse({ kind: 'error', code: 'unavailable', message: `Node ${id} is down` });
     }
+
     const reportResponse = onClientRequest(request);
     clients.submit(id, request, options, (response) => {
       reportResponse(response);
       if (response === 'lost') return onResponse({ kind: 'error', code: 'unknown', message: NODE_CRASHED_MESSAGE });
-      onResponse(
-        response.kind === 'status'
-          ? { ...response, status: addClientAddresses(response.status, id, addresses) }
-          : response,
-      );
+      if (response.kind !== 'status') return onResponse(response);
+      onResponse({ ...response, status: addClientAddresses(response.status, id, addresses) });
     });
   };
+
   return {
     get summary() {
       const summary = getNodeSummary(id) ?? { id, cluster, term: 0, leader: 0, revision: 0, compactedRevision: 0 };

@@ -209,6 +209,7 @@ export class VirtualTime implements Clock {
     // lease that is due at the last moment still expires.
     const untilMs = this.nowMs() + this.#lagMs + ms + (this.#isInstant ? DUE_TOLERANCE_MS : 0);
     this.#mode = 'untilDone';
+
     // Work that the caller has started but not awaited must begin now. Otherwise it would begin after the first slice,
     // whose length in virtual time depends on the speed of the machine.
     await yieldToEventLoop();
@@ -218,6 +219,7 @@ export class VirtualTime implements Clock {
       await yieldToEventLoop();
       isGoalReached = isDone();
     }
+
     if (this.#mode === 'untilDone') this.control(wasRunning ? 'run' : 'stop');
     this.runSoon(() => this.#admitRequests());
     this.scheduleAutoAdvance();

@@ -172,6 +172,7 @@ export class CoreChecker {
       }
       if (kind === 'config' && node.role === 'leader' && node.term === term) this.#checkConfigChange(node, index);
     }
+
     const { memoryLog } = node;
     const first = memoryLog.entries[0];
     if (first !== undefined && first.term < memoryLog.baseTerm) {
@@ -257,15 +258,15 @@ export class CoreChecker {
       );
     }
     observedNode.durableTerm = hardState.term;
+
     if (lastKeptIndex < this.committedIndex) this.#checkDurable();
+
     // A node must keep the entries that it has acknowledged for as long as it follows the same leader (§5.3).
     const { ackedLog } = observedNode;
     if (ackedLog?.term !== hardState.term || log.baseIndex > ackedLog.index || node.disk.isMissingLostEntries) return;
     if (log.hashAt(ackedLog.index) !== ackedLog.hash) {
-      fail(
-        'durable before reply',
-        `n${node.id} has acknowledged entry ${ackedLog.index} in term ${hardState.term}, but the entry is no longer on its disk`,
-      );
+      const promise = `n${node.id} has acknowledged entry ${ackedLog.index} in term ${hardState.term}`;
+      fail('durable before reply', `${promise}, but the entry is no longer on its disk`);
     }
   }
 
@@ -276,6 +277,7 @@ export class CoreChecker {
     if (base > commit || applied > commit || commit > last.index) {
       fail('index order', `n${node.id} has base ${base}, applied ${applied}, commit ${commit}, last ${last.index}`);
     }
+
     // The index of a configuration is no longer known once its entry is compacted.
     const { configIndex } = node.memoryLog;
     if (Math.max(base, status.configIndex) !== Math.max(base, configIndex) && !node.hasDiskFailed) {
@@ -287,6 +289,7 @@ export class CoreChecker {
     if (last.index !== node.memoryLog.lastIndex && !node.hasDiskFailed) {
       fail('index order', `the last index of n${node.id} does not match the entries that it has written`);
     }
+
     node.commitIndex = commit;
     const observedNode = this.#getObserved(node);
     if (observedNode.bootId === node.bootId && observedNode.status !== undefined) {
@@ -294,6 +297,7 @@ export class CoreChecker {
     }
     observedNode.bootId = node.bootId;
     observedNode.status = status;
+
     if (status.role === 'leader') this.#checkLeader(node, observedNode, status);
     else observedNode.leaderLog = undefined;
   }
@@ -347,21 +351,21 @@ export class CoreChecker {
     const isCompacted = match < log.baseIndex;
     // If the node has moved to a later term, it may have truncated the entries that this message acknowledges.
     const isDifferentOnDisk = memoryHash !== undefined && memoryHash !== diskHash && node.term === term;
-    if (hardState.term < term || (!isCompacted && (diskHash === undefined || isDifferentOnDisk))) {
-      fail(
-        'durable before reply',
-        `n${node.id} acknowledges entry ${match} in term ${term}, but its disk has last index ${log.lastIndex} and term ${hardState.term}`,
-      );
+    const isMissingOnDisk = !isCompacted && (diskHash === undefined || isDifferentOnDisk);
+    if (hardState.term < term || isMissingOnDisk) {
+      const diskText = `its disk has last index ${log.lastIndex} and term ${hardState.term}`;
+      fail('durable before reply', `n${node.id} acknowledges entry ${match} in term ${term}, but ${diskText}`);
     }
+
     const leader = at(this.#nodes, message.to - 1);
     const leaderHash = leader.role === 'leader' && leader.term === term ? leader.memoryLog.hashAt(match) : undefined;
     if (!isCompacted && leaderHash !== undefined && leaderHash !== diskHash) {
       fail('log matching', `n${node.id} acknowledges ${match} to n${leader.id}, but their logs differ`);
     }
+
     const observedNode = this.#getObserved(node);
-    if (diskHash === undefined || (observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match)) {
-      return;
-    }
+    const wasAckedBefore = observedNode.ackedLog?.term === term && observedNode.ackedLog.index >= match;
+    if (diskHash === undefined || wasAckedBefore) return;
     observedNode.ackedLog = { term, index: match, hash: diskHash };
   }
 
@@ -376,6 +380,7 @@ export class CoreChecker {
       fail('leader append-only', `n${node.id} changed its log as leader of term ${term}`);
     }
     observedNode.leaderLog = { term, index: memoryLog.lastIndex, hash: memoryLog.lastHash };
+
     for (const { id, match } of status.peers) {
       // If a member is removed and added again, its match index is reset to 0.
       const addedAtIndex = memoryLog.config.addedAtIndex.get(id) ?? 0;
@@ -388,8 +393,11 @@ export class CoreChecker {
       if (match < previousMatch && !disk.isDamaged) {
         fail('monotonic state', `the match index of n${id} at n${node.id} went from ${previousMatch} to ${match}`);
       }
+
       if (match === lastObserved?.match && addedAtIndex === lastObserved.addedAtIndex) continue;
       observedNode.matchIndexes.set(id, { match, addedAtIndex });
+
+      // The follower may since have followed a later leader, compacted the entry, or been given a new disk.
       if (disk.hardState.term > term || match <= disk.log.baseIndex || addedAtIndex < disk.createdAtIndex) continue;
       const leaderHash = memoryLog.hashAt(match);
       if (leaderHash !== undefined && disk.log.hashAt(match) !== leaderHash) {
@@ -435,6 +443,7 @@ export class CoreChecker {
     for (const candidate of this.#nodes) {
       const { log, isMissingLostEntries } = candidate.disk;
       if (log.baseIndex > index || log.hashAt(index) === hash || isMissingLostEntries) continue;
+
       const wouldVote = (id: NodeId): boolean => {
         const { log: voterLog, isMissingLostEntries: abstains } = at(this.#nodes, id - 1).disk;
         if (abstains) return false;

@@ -66,6 +66,7 @@ export class CoreCluster {
     this.#implementation = implementation;
     this.#random = new Random(`${plan.seedPrefix}/world`);
     this.time = new Timeline(this.#random.fork('order'));
+
     const voters = Array.from({ length: plan.voterCount }, (_, i) => i + 1);
     const initialConfig = bootstrapConfig(voters);
     const emptyConfig = bootstrapConfig([]);
@@ -73,9 +74,11 @@ export class CoreCluster {
       { length: plan.nodeCount },
       (_, i) => new Replica(i + 1, i < plan.voterCount ? initialConfig : emptyConfig),
     );
+
     this.checker = new CoreChecker(this.nodes);
     this.network = new CoreNetwork(plan, this.nodes, this.time, (message) => {
-      const [from, to] = [this.node(message.from), this.node(message.to)];
+      const from = this.node(message.from);
+      const to = this.node(message.to);
       if (!rejectsHandshake(from, to) && !rejectsHandshake(to, from)) this.#deliver(to, { kind: 'message', message });
     });
     this.transfers = new SnapshotTransfers(plan, this.network, this.time, (node, input, delayMs) =>
@@ -83,6 +86,7 @@ export class CoreCluster {
     );
     this.#stability = new StabilityChecker(plan.nodeCount);
     this.syncs = new DiskSyncs(this, this.#stability, this.#random);
+
     for (const node of this.nodes) {
       node.syncSpeed = plan.syncSpeed;
       node.disk.realLog = this.#createLog(node);
@@ -130,6 +134,7 @@ export class CoreCluster {
     node.term = disk.hardState.term;
     node.commitIndex = position.index;
     node.hasDiskFailed = false;
+
     const nowMs = node.clock.read(this.time.nowMs);
     this.traceLine(() => `n${node.id} starts in term ${node.term}, its log ends at ${disk.log.lastIndex}`);
     const random = new Random(`${this.plan.seedPrefix}/n${node.id}/${node.bootId}`);
@@ -147,16 +152,19 @@ export class CoreCluster {
       config: { ...this.plan.raft, timeoutOffset: at(this.plan.timeoutOffsets, node.id - 1) },
       rules: this.#implementation.rules,
     });
+
     node.appliedIndex = position.index;
     node.stateHash = hash;
     node.appliedConfig = config;
     this.#stability.recordStart(node, nowMs);
+
     // A mutant (a deliberately buggy core) may start with an applied index beyond its snapshot. The state machine must
     // then apply the entries up to that index.
     const { applied } = node.raft.status;
     const replayedEntries = disk.log.entries.filter((entry) => entry.index <= applied);
     for (const entry of replayedEntries) this.checker.applyEntry(node, entry);
     if (replayedEntries.length > 0) this.#hooks?.onApplied(node, replayedEntries);
+
     this.#finishTurn(node, true);
   }
 
@@ -191,18 +199,21 @@ export class CoreCluster {
     const { memoryLog, commitIndex, term } = leader;
     const isConfigCommitted = memoryLog.configIndex <= commitIndex && memoryLog.termAt(commitIndex) === term;
     if (!isConfigCommitted || listMembers(memoryLog.config).includes(node.id)) return false;
+
     this.crash(node, 0);
     this.traceLine(() => `n${node.id} gets an empty disk`);
     node.disk = new ModelDisk(bootstrapConfig([]), checker.lastCommitted);
     node.disk.realLog = this.#createLog(node);
     checker.recordWipe(node);
     this.network.clearRecent();
+
     // Drop the queued messages that the node sent before it was wiped, so that they are not attributed to the new
     // member with the same id. A real node is safe from this confusion for two reasons. It handles queued messages
     // before the request that adds the member, and it accepts no message from the new member before their handshake.
     for (const other of this.nodes) {
       other.inbox = other.inbox.filter((input) => input.kind !== 'message' || input.message.from !== node.id);
     }
+
     this.start(node);
     return true;
   }
@@ -408,29 +419,41 @@ export class CoreCluster {
     const { write } = output;
     let shouldCrash = false;
     if (write !== undefined) this.#submitWrite(node, write);
+
     const installedIndex = write?.snapshot?.position.index;
-    for (const event of output.events) shouldCrash = this.#handleEvent(node, event, installedIndex) || shouldCrash;
+    for (const event of output.events) {
+      const isCrashPoint = this.#handleEvent(node, event, installedIndex);
+      shouldCrash ||= isCrashPoint;
+    }
     if (output.apply.length > 0) {
       this.checker.checkEntriesToApply(node, output.apply);
       node.pendingApplies.push({ seq: node.disk.submittedSeq, entries: output.apply, snapshot: undefined });
     }
+
     for (const message of output.send) {
       this.checker.checkMessage(node, message);
       if (this.#hooks === undefined) this.network.send(message);
       else this.#hooks.send(message);
-      for (const watcher of this.watchers) shouldCrash = watcher.onMessageSent?.(node, message) === true || shouldCrash;
+      for (const watcher of this.watchers) {
+        const isCrashPoint = watcher.onMessageSent?.(node, message) === true;
+        shouldCrash ||= isCrashPoint;
+      }
     }
     if (shouldCrash) {
       // In most cases, the crash loses all pending writes, including the write in this output.
       this.crash(node, this.#random.chance(0.25) ? Infinity : 0);
       return false;
     }
+
     for (const to of output.snapshotRecipients) {
       if (this.#hooks === undefined) this.transfers.send(node, this.node(to));
       else this.#hooks.sendSnapshot(node, to);
     }
     for (const outcome of output.outcomes) this.#handleOutcome(node, outcome);
-    if (write !== undefined) for (const report of this.syncs.persistPending(node)) this.#step(node, report, true);
+
+    if (write !== undefined) {
+      for (const report of this.syncs.persistPending(node)) this.#step(node, report, true);
+    }
     if (node.persistedSeq >= node.disk.submittedSeq) this.#applyUpTo(node, node.disk.submittedSeq);
     return true;
   }
@@ -459,10 +482,12 @@ export class CoreCluster {
     this.paths.add(node.disk.pendingCount > 0 ? `${text}, with unsynced writes` : text);
     this.#hooks?.onEvent(node, event, text);
     this.#stability.recordEvent(node, event, node.clock.read(this.time.nowMs));
+
     if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.reason}`);
     if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged) {
       fail('durable before reply', `n${event.node}: ${event.reason}`);
     }
+
     if (event.kind === 'config') node.handleConfigEvent(event, installedIndex);
     if (event.kind === 'commit') {
       this.checker.checkCommit(node, event.index, (id, index) => this.requests.recordCommit(id, index));
@@ -478,8 +503,12 @@ export class CoreCluster {
         }
       }
     }
+
     let shouldCrash = false;
-    for (const watcher of this.watchers) shouldCrash = watcher.onEvent(node, event) || shouldCrash;
+    for (const watcher of this.watchers) {
+      const isCrashPoint = watcher.onEvent(node, event);
+      shouldCrash ||= isCrashPoint;
+    }
     return shouldCrash;
   }
 

@@ -131,25 +131,23 @@ function awaitConvergence(cluster: CoreCluster): void {
   const lastIndexMax = cluster.nodes.reduce((max, node) => Math.max(max, node.memoryLog.lastIndex), 0);
   const limitMs =
     computeElectionLimitMs(cluster) + lastIndexMax * REPLICATION_MS_PER_ENTRY + cluster.plan.snapshotTransferMsMax * 4;
-  runUntil(
-    cluster,
-    limitMs,
-    () => 'the logs have not converged',
-    () => {
-      const leader = findAgreedLeader(cluster);
-      if (leader === undefined || cluster.requests.counts.open > 0) return false;
-      const { lastHash, lastIndex, config } = leader.memoryLog;
-      if (config.outgoing.length > 0 || config.promoting.length > 0) return false;
-      const members = [...config.voters, ...config.learners].map((id) => cluster.node(id));
-      return members.every(
-        (node) =>
-          node.memoryLog.lastHash === lastHash &&
-          node.commitIndex === lastIndex &&
-          node.appliedIndex === lastIndex &&
-          node.disk.log.lastHash === lastHash,
-      );
-    },
-  );
+
+  const hasConverged = (): boolean => {
+    const leader = findAgreedLeader(cluster);
+    if (leader === undefined || cluster.requests.counts.open > 0) return false;
+    const { lastHash, lastIndex, config } = leader.memoryLog;
+    if (config.outgoing.length > 0 || config.promoting.length > 0) return false;
+
+    const members = [...config.voters, ...config.learners].map((id) => cluster.node(id));
+    return members.every(
+      (node) =>
+        node.memoryLog.lastHash === lastHash &&
+        node.commitIndex === lastIndex &&
+        node.appliedIndex === lastIndex &&
+        node.disk.log.lastHash === lastHash,
+    );
+  };
+  runUntil(cluster, limitMs, () => 'the logs have not converged', hasConverged);
 }
 
 /** Runs until `isDone` holds, or throws after the limit. */

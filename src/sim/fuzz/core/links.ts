@@ -160,16 +160,19 @@ export class CoreNetwork {
     const { from, to, term, kind } = message;
     this.#time.hash.addNumber(((term * 16 + from) * 16 + to) * 16 + kind.length);
     this.#rememberForReplay(message);
+
     const link = this.link(from, to);
     if (link.cutCount > 0 || link.isDropping(kind)) return;
     const outgoingMessage =
       kind === 'appendReject' && this.lowerHintChance > 0 ? this.#withLowerHint(message, link) : message;
     if (link.lossChance > 0 && link.random.chance(link.lossChance)) return;
+
     if (link.holdCount > 0) {
       const connectionId = this.#getConnectionId(message);
       link.heldSends.push(() => this.deliverAfter(outgoingMessage, link.pickLatencyMs(), connectionId));
       return;
     }
+
     const { nowMs } = this.#time;
     const latencyMs = link.pickLatencyMs();
     const arrivalMs = this.#isOrdered
@@ -177,6 +180,7 @@ export class CoreNetwork {
       : nowMs + latencyMs;
     link.lastArrivalMs = Math.max(link.lastArrivalMs, arrivalMs);
     this.deliverAfter(outgoingMessage, arrivalMs - nowMs);
+
     if (link.duplicationChance > 0 && link.random.chance(link.duplicationChance)) {
       this.deliverAfter(outgoingMessage, latencyMs * (1 + 10 * link.random.fraction()));
     }

@@ -66,11 +66,13 @@ function buildAppendAndSnapshot({ random, cluster }: FaultContext, leader: Repli
   const endIndex = Math.max(commitIndex, prev.index + message.entries.length);
   const snapshotIndexMax = Math.min(commitIndex, endIndex - 1);
   if (snapshotIndexMax <= prev.index || prev.index < memoryLog.baseIndex) return [];
+
   const index = random.int(prev.index + 1, snapshotIndexMax);
   const position = { index, term: defined(memoryLog.termAt(index), 'a term in the log') };
   const config = core.log.configAt(index);
   const entries = memoryLog.entries.slice(prev.index - memoryLog.baseIndex, endIndex - memoryLog.baseIndex);
   const append = { ...message, entries, commit: Math.min(message.commit, prev.index) };
+
   cluster.transfers.storeReceived({
     position,
     hash: defined(memoryLog.hashAt(index), 'a hash in the log'),

@@ -229,14 +229,17 @@ function churnMembers(fault: FaultContext): string | undefined {
   };
   const write = (leader: Replica): void => cluster.sendRequests(leader, 'propose', 1, 4);
   const transferLeadership = (leader: Replica): void => cluster.transferLeadership(leader, 0);
+
   const wipedNode = random.chance(0.5)
     ? random.toShuffled(cluster.nodes).find((node) => cluster.wipe(node))
     : undefined;
   maybeRequest(0.5, write);
   maybeRequest(0.1, transferLeadership);
+
   const requestedChanges =
     wipedNode === undefined ? undefined : [{ kind: 'add', node: wipedNode.id, address: '' } as const];
   const text = changeMembers(fault, requestedChanges);
+
   maybeRequest(0.5, write);
   fault.after(fault.pickDurationMs(0.2), () => maybeRequest(0.1, transferLeadership));
   if (wipedNode !== undefined && random.chance(0.5)) isolateAtOldConfig(fault, wipedNode);

@@ -180,12 +180,14 @@ export function generateCorePlan(seed: number, seedPrefix = `core/${seed}`): Cor
   // seed.
   const churnRandom = new Random(`${seedPrefix}/turnover`);
   const hasChurn = churnRandom.chance(0.15);
+
   const defaultVoterCount = random.pick([1, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 5, 5, 6, 7, 7]);
   // Runs with churn often start with a single member. In the initial configuration, that node is a majority by itself,
   // which exposes bugs in nodes that act on an outdated configuration.
   const voterCount = hasChurn && churnRandom.chance(0.6) ? 1 : defaultVoterCount;
   const defaultNodeCount = random.chance(0.6) ? voterCount : Math.min(8, voterCount + random.int(1, 3));
   const nodeCount = hasChurn ? Math.min(8, voterCount + 3) : defaultNodeCount;
+
   const hasOrderedLinks = random.chance(0.5);
   const settings = generateCoreSettings(random, nodeCount, hasOrderedLinks);
   // With membership churn, each append carries one entry, so that a partition can stop a new member's catch-up at any
@@ -193,11 +195,13 @@ export function generateCorePlan(seed: number, seedPrefix = `core/${seed}`): Cor
   const raft = hasChurn
     ? { ...settings, appendBytesMax: 1, inflightMessagesMax: churnRandom.pick([1, 1, 8]) }
     : settings;
+
   const hasFastLinks = random.chance(0.4);
   const linkLatencyMsMin = hasFastLinks ? 0.1 + random.fraction() : random.fraction() * 5;
   const linkJitterMs = hasFastLinks
     ? random.fraction() * 2
     : random.fraction() * random.pick([5, 20, raft.electionMs / 2]);
+
   return {
     seed,
     seedPrefix,
@@ -236,6 +240,7 @@ function generateCoreSettings(random: Random, nodeCount: number, isOrdered: bool
   const hasSmallInflightWindow = random.chance(0.6);
   const leaseReads = random.chance(0.4);
   const appendBytesMax = hasSmallInflightWindow ? random.pick([1, 1, 60, 200, 1000]) : 1_048_576;
+
   return {
     electionMs,
     heartbeatMs: Math.min(electionMs / 2, Math.max(electionMsMin / 2, electionMs / heartbeatsPerTimeout)),
@@ -272,14 +277,17 @@ function generateFaults(
     if (random.chance(isScenariosOnly ? 0.15 : 0.35)) faults.push({ number: faults.length + 1, atMs: 0, kind });
   }
   if (isScenariosOnly) return [...faults, ...generateScenarios(random, electionMs, faults.length)];
-  const weights = TRANSIENT_FAULTS.map((kind) =>
-    random.chance(kind === 'scenario' ? 0.25 : 0.5) || (kind === 'members' && !canChangeMembers)
-      ? 0
-      : (kind === 'scenario' ? 3 : 1) * (0.1 + random.fraction()),
-  );
+
+  // Each run leaves out about half of the kinds, so that the others are frequent enough to combine.
+  const weights = TRANSIENT_FAULTS.map((kind) => {
+    const isLeftOut = random.chance(kind === 'scenario' ? 0.25 : 0.5);
+    if (isLeftOut || (kind === 'members' && !canChangeMembers)) return 0;
+    return (kind === 'scenario' ? 3 : 1) * (0.1 + random.fraction());
+  });
   const total = weights.reduce((sum, weight) => sum + weight, 0);
   const gapMs = electionMs * random.pick([0.7, 1.5, 3, 6]);
   if (total === 0) return faults;
+
   let atMs = electionMs * (1 + 3 * random.fraction());
   while (atMs < FAULT_PHASE_MS && faults.length < FAULTS_MAX) {
     let remainingWeight = random.fraction() * total;
@@ -288,6 +296,7 @@ function generateFaults(
       remainingWeight -= at(weights, i);
       if (remainingWeight < 0) break;
     }
+
     faults.push({ number: faults.length + 1, atMs, kind: at(TRANSIENT_FAULTS, i) });
     atMs += gapMs * 2 * random.fraction();
   }

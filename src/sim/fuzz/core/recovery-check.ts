@@ -53,6 +53,7 @@ export function syncModelAfterPowerCut({ id, disk }: Replica, realLog: RealLog, 
   const { index } = realLog.checkpointPosition;
   const snapshots = [disk.snapshot, ...pendingWrites.flatMap(({ snapshot }) => snapshot ?? [])];
   const snapshot = snapshots.findLast(({ position }) => position.index === index) ?? disk.snapshot;
+
   const log = new ModelLog(snapshot.config);
   log.resetToSnapshot(snapshot);
   const description = `after a power cut n${id} has ${formatState(realLog.recoveredState)}`;
@@ -62,16 +63,20 @@ export function syncModelAfterPowerCut({ id, disk }: Replica, realLog: RealLog, 
       fail('log matching', `${description}: its entries up to ${entry.index} match no log that ever existed`);
     }
   }
+
   if (hardState.commit > log.lastIndex || !checker.isCommitted(hardState.commit, log.hashAt(hardState.commit))) {
     fail(
       'committed is immutable',
       `${description}: its commit index is ${hardState.commit}, but that entry is not committed`,
     );
   }
+
   const { term, vote } = disk.hardState;
-  if (hardState.term < term || (hardState.term === term && vote !== 0 && hardState.vote !== vote)) {
+  const hasLostVote = hardState.term === term && vote !== 0 && hardState.vote !== vote;
+  if (hardState.term < term || hasLostVote) {
     fail('monotonic state', `${description}: before the power cut it was in term ${term} and had voted for n${vote}`);
   }
+
   const lastUnchangedIndex = Math.min(
     disk.log.lastIndex,
     ...pendingWrites.map(({ write }) => findLastUnchangedIndex(write)),
@@ -82,6 +87,8 @@ export function syncModelAfterPowerCut({ id, disk }: Replica, realLog: RealLog, 
       `${description}: entry ${lastUnchangedIndex} was lost, although it was durable and no write replaced it`,
     );
   }
+
+  // Any of the pending writes may have survived, so the model continues from what the real log has recovered.
   Object.assign(disk, { log, hardState, lostLog, snapshot });
   return lastUnchangedIndex;
 }

@@ -76,6 +76,7 @@ export class RequestTracker {
       fail('correct outcome', `n${node} responded to request ${outcome.id}, which was sent to n${request.node}`);
     }
     request.outcome = outcome;
+
     if (!outcome.ok) {
       this.end(outcome.id, isDefiniteRejection(outcome.reason) ? 'failed' : 'unknown');
       if (request.state === 'failed' && request.committedAtIndex > 0) {
@@ -83,21 +84,19 @@ export class RequestTracker {
       }
       return;
     }
+
     this.end(outcome.id, 'ok');
     if (SUCCESS_KINDS[request.kind] !== outcome.kind) {
       fail('correct outcome', `request ${request.id}, a ${request.kind}, was answered ${outcome.kind}`);
     }
     if (outcome.kind === 'readable') {
       this.#checkRead(request, outcome.index);
-    } else if (
-      outcome.kind === 'committed' &&
-      request.kind === 'propose' &&
-      getProposalId(outcome.index) !== request.id
-    ) {
-      fail(
-        'correct outcome',
-        `request ${request.id} is reported as committed at ${outcome.index}, but the proposal committed at that index is ${getProposalId(outcome.index) ?? 'none'}`,
-      );
+    } else if (outcome.kind === 'committed' && request.kind === 'propose') {
+      const committedId = getProposalId(outcome.index);
+      if (committedId === request.id) return;
+
+      const claim = `request ${request.id} is reported as committed at ${outcome.index}`;
+      fail('correct outcome', `${claim}, but the proposal committed at that index is ${committedId ?? 'none'}`);
     }
   }
 

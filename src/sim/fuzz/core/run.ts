@@ -33,6 +33,7 @@ export function runCores(profile: CoreProfile, options: RunOptions): RunResult {
 export function runPlan(profile: CoreProfile, plan: CorePlan, options: RunOptions): RunResult {
   const cluster = new CoreCluster(plan, mutantRegistry(options.mutantName), options.trace);
   const { time, paths, requests } = cluster;
+
   const faultSchedule = new FaultSchedule(time);
   faultSchedule.scheduleFaults(plan.faults, options.omittedFaults, ({ number, kind }) => {
     // The word "disturbance" is part of the seed. Changing it would change the run of every known seed.
@@ -41,10 +42,12 @@ export function runPlan(profile: CoreProfile, plan: CorePlan, options: RunOption
     if (description !== undefined) cluster.traceLine(() => `#${number} ${description}`);
     return description;
   });
+
   const runState = { profile, seed: plan.seed, time, operations: requests.counts, faultSchedule, paths };
   return executeRun(runState, () => {
     const clients = new Clients(cluster);
     while (time.runNext(plan.faultPhaseMs));
+
     clients.stop();
     faultSchedule.end();
     cluster.watchers.clear();

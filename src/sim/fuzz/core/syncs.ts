@@ -74,8 +74,10 @@ export class DiskSyncs {
       this.#cluster.traceLine(() => `the disk of n${node.id} fails`);
       return this.#cluster.enqueueInput(node, { kind: 'persistFailed' });
     }
+
     const reports = this.#flush(node, seq);
     this.startSync(node);
+
     // Sometimes the core is not told immediately that this sync has completed. If another sync is running, the
     // `persisted` input of that sync covers this one as well. Otherwise, the input is delivered after a delay.
     const isLate = this.delayedSyncReportChance > 0 && this.#random.chance(this.delayedSyncReportChance);

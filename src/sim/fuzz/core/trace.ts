@@ -13,6 +13,7 @@ export function formatOutcome(outcome: RequestOutcome): string {
     const isLeaseRead = outcome.kind === 'readable' && outcome.validUntilMs !== undefined;
     return `${outcome.kind} at ${outcome.index}${isLeaseRead ? ' by lease' : ''}`;
   }
+
   const { reason } = outcome;
   switch (reason.kind) {
     case 'notLeader':
@@ -32,7 +33,6 @@ export function formatOutcome(outcome: RequestOutcome): string {
       return reason.mayCommit ? 'unknown: no majority can write' : 'rejected: no majority can write';
     case 'transferring':
       return `rejected: leadership is being transferred to n${reason.to}`;
-
     case 'transferAborted':
       return `rejected: n${reason.to} did not take over`;
     case 'tooManyReads':
@@ -51,8 +51,11 @@ export function formatPosition(position: LogPosition): string {
 
 function formatMessage(message: Message): string {
   switch (message.kind) {
-    case 'vote':
-      return `${message.isPreVote ? 'preVote' : 'vote'} last=${formatPosition(message.last)}${message.transfer === undefined ? '' : ` transfer=${message.transfer.round}@${message.transfer.term}`}`;
+    case 'vote': {
+      const { isPreVote, last, transfer } = message;
+      const transferText = transfer === undefined ? '' : ` transfer=${transfer.round}@${transfer.term}`;
+      return `${isPreVote ? 'preVote' : 'vote'} last=${formatPosition(last)}${transferText}`;
+    }
     case 'voteReply':
       return `${message.isPreVote ? 'preVoteReply' : 'voteReply'} ${message.granted ? 'granted' : 'rejected'}`;
     case 'append': {
@@ -62,10 +65,14 @@ function formatMessage(message: Message): string {
     }
     case 'appendReply':
       return `appendReply match=${message.match}${message.hasWaitingRequest === true ? ' awaited' : ''}`;
-    case 'appendReject':
-      return `appendReject ${message.rejectedIndex} hint=${formatPosition(message.hint)}${message.hasLostEntries === true ? ' lost' : ''}`;
-    case 'heartbeat':
-      return `heartbeat${message.round === 0 ? '' : ` ${message.round}`} commit=${message.commit}${message.quiesce === true ? ' quiesce' : ''}`;
+    case 'appendReject': {
+      const lossText = message.hasLostEntries === true ? ' lost' : '';
+      return `appendReject ${message.rejectedIndex} hint=${formatPosition(message.hint)}${lossText}`;
+    }
+    case 'heartbeat': {
+      const roundText = message.round === 0 ? '' : ` ${message.round}`;
+      return `heartbeat${roundText} commit=${message.commit}${message.quiesce === true ? ' quiesce' : ''}`;
+    }
     case 'heartbeatReply':
       return `heartbeatReply ${message.round}`;
     case 'lossNotice':

@@ -48,6 +48,7 @@ export class SnapshotTransfers {
     const { snapshot } = node.disk;
     const { position, config } = snapshot;
     const { disk } = peer;
+
     const delayMs = link.pickLatencyMs() + snapshotTransferMsMax * link.random.fraction();
     const isLost = link.cutCount > 0 || link.random.chance(Math.max(snapshotTransferFailureChance, link.lossChance));
     const deliver = (): boolean => {
@@ -56,6 +57,7 @@ export class SnapshotTransfers {
       this.#enqueueInput(peer, { kind: 'snapshotArrived', snapshot: { from: node.id, term, position, config } }, 0);
       return true;
     };
+
     this.#time.schedule(delayMs, () => {
       const ok = !isLost && deliver();
       if (node.bootId === bootId) {
