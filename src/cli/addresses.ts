@@ -157,6 +157,7 @@ export function assignIds(
       'Set --addr to the address that the peers use, and --listen to the address to listen on',
     );
   }
+
   const explicitIdCount = otherPeers.filter((peer) => peer.id !== undefined).length;
   if (explicitIdCount > 0) {
     const listedId = listedPeers.find((peer) => formatAddress(peer.address) === normalizedOwnAddr)?.id;
@@ -165,6 +166,8 @@ export function assignIds(
     }
     return useExplicitIds(normalizedOwnAddr, otherPeers, ownId ?? listedId);
   }
+
+  // Without explicit ids, every node sorts the same addresses, and so arrives at the same ids.
   const earlierPeers = otherPeers.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
   const id = ownId ?? earlierPeers.length + 1;
   if (id > otherPeers.length + 1) {

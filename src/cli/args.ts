@@ -138,6 +138,7 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
     allowPositionals: true,
     tokens: true,
   });
+
   const positionals: string[] = [];
   const values = new Map<string, string[]>();
   let variadicValues: string[] | undefined;
@@ -145,7 +146,9 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
     if (token.kind === 'option-terminator') {
       variadicValues = undefined;
     } else if (token.kind === 'positional') {
-      (variadicValues ?? positionals).push(token.value);
+      // The words after a variadic option, such as `--peers a b`, belong to that option.
+      const target = variadicValues ?? positionals;
+      target.push(token.value);
     } else {
       const spec = specs.find(({ name }) => name === token.name);
       if (spec === undefined) throw createUnknownOptionError(syntax, token.rawName);
@@ -155,6 +158,7 @@ export function readArgs(syntax: CommandSyntax, argv: readonly string[]): Args {
       variadicValues = spec.isVariadic ? texts : undefined;
     }
   }
+
   checkPositionalCount(syntax, positionals);
   for (const [i, name] of syntax.positionals.entries()) {
     if (/FILE|TEXT/.test(name)) rejectDirectory(positionals[i], syntax.getFileHint?.(positionals[i] ?? ''));

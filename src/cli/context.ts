@@ -32,11 +32,13 @@ function createProcessContext(): Context {
   // Node.js.
   if (isStartedByNohup(ttyDescriptors)) process.on('SIGHUP', () => undefined);
   else signals.push('SIGHUP');
+
   // On exit, Node.js restores the settings of each terminal, and aborts if one has been disconnected. The descriptors
   // of disconnected terminals are therefore closed first.
   process.once('exit', () => {
     for (const terminal of ttyDescriptors) if (!isatty(terminal)) closeSync(terminal);
   });
+
   const isStartedByNpm = process.env['npm_command'] !== undefined;
   return {
     out: new CliOutput(createSink(process.stdout, 1), isStartedByNpm),
@@ -108,6 +110,7 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
       isStopped = true;
       resolve();
     };
+
     for (const signal of signals) process.on(signal, onSignal);
     const stopWatching = watchParentExit(() => onSignal('SIGTERM'));
     listenerController.signal.addEventListener('abort', () => {
@@ -115,6 +118,7 @@ function watchSignals(signals: readonly NodeJS.Signals[]): StopSignal {
       for (const signal of signals) process.off(signal, onSignal);
     });
   });
+
   return {
     stopped,
     get isStopped() {

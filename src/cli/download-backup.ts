@@ -43,6 +43,7 @@ export async function* downloadBackup(
   const reasons: string[] = [];
   let hasReceivedData = false;
   for (const endpoint of endpoints) {
+    // The caller has already written the first parts, and the file of another node would not continue them.
     if (hasReceivedData || options.signal.aborted) break;
     const connection = new BackupConnection(endpoint, options);
     try {
@@ -52,13 +53,13 @@ export async function* downloadBackup(
       }
       return;
     } catch (error) {
-      reasons.push(
-        `${endpoint}: ${describeConnectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '')}`,
-      );
+      const reason = describeConnectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '');
+      reasons.push(`${endpoint}: ${reason}`);
     } finally {
       connection.close();
     }
   }
+
   throw new OxideError('unavailable', `Cannot get a backup from ${reasons.join('; nor from ')}`);
 }
 
@@ -89,6 +90,7 @@ class BackupConnection {
         },
       },
     );
+
     // A node may sort its data for minutes before it sends the first part. Its responses to these status calls keep the
     // connection from timing out meanwhile.
     this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS_CALL), timeoutMs);
@@ -138,10 +140,13 @@ class BackupConnection {
       onEnd: () => undefined,
       onClose: () => this.#resolveWait(),
     });
+
     stream.write(encodeWithPrefix((reservedBytes) => new Uint8Array(reservedBytes)));
     stream.end();
+
     while (chunks.length > 0 || !stream.isClosed) {
       if (chunks.length === 0) await this.#waitForEvent();
+      // The stream is paused while the caller works, so that a slow disk does not fill the memory.
       stream.pause();
       for (const chunk of chunks.splice(0)) splitter.push(chunk);
       yield* messages.splice(0);

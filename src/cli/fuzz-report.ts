@@ -41,8 +41,11 @@ export function describeTotals(
   const hours = totals.simulatedMs / 3_600_000;
   const speedup = Math.round(totals.simulatedMs / 1000 / seconds / threadCount);
   const vacuousPercent = ((100 * totals.vacuous) / Math.max(1, totals.seeds)).toFixed(1);
+
+  const rateText = `${formatCount(totals.seeds, 'seed')} in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute)`;
+  const threadsText = threadCount === 1 ? '1 thread' : `each of ${threadCount} threads`;
   const lines = [
-    `${profile}: ${formatCount(totals.seeds, 'seed')} in ${seconds.toFixed(1)} s (${seedsPerMinute} a minute), ${hours.toFixed(2)} simulated hours, ${speedup} × real time on ${threadCount === 1 ? '1 thread' : `each of ${threadCount} threads`}`,
+    `${profile}: ${rateText}, ${hours.toFixed(2)} simulated hours, ${speedup} × real time on ${threadsText}`,
     `  events      ${totals.events}`,
     `  operations  ${totals.ok} ok, ${totals.failed} failed, ${totals.unknown} unknown`,
     // The faults are sorted by name, so that two reports can be compared line by line.
@@ -52,6 +55,7 @@ export function describeTotals(
     `  run twice   ${formatCount(totals.rerunSeedCount, 'seed')}, compared event by event`,
     `  vacuous     ${formatCount(totals.vacuous, 'seed')} (${vacuousPercent} %) made too little progress to test anything`,
   ];
+
   const prefixes = { 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH, adversity: ADVERSITY_PATH };
   for (const [label, prefix] of Object.entries(prefixes)) {
     const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
@@ -59,6 +63,7 @@ export function describeTotals(
       lines.push(`  ${label}   ${formatCount(count, 'seed')}: ${path.slice(prefix.length)}`);
     }
   }
+
   const failedSeeds = totals.failures.slice(0, LISTED_SEEDS_MAX).map(({ seed }) => seed);
   if (failedSeeds.length > 0) {
     lines.push(`  ${formatCount(totals.failures.length, 'seed')} found a violation: ${failedSeeds.join(' ')}`);
@@ -83,12 +88,14 @@ export function describeFailure(
     `  ${message}`,
     `  at ${(atMs / 1000).toFixed(3)} s, event ${event}`,
   ];
+
   const shrinkText =
     shrinkResult === undefined
       ? ''
       : `, shrunk from ${failure.script.length} in ${formatCount(shrinkResult.runCount, 'run')}`;
   lines.push(`Script (${formatCount(script.length, 'fault')}${shrinkText}):`);
   for (const step of script) lines.push(`  ${(step.atMs / 1000).toFixed(3).padStart(9)} s  ${step.text}`);
+
   const options = [
     `--profile ${fuzzRun.profile}`,
     ...(fuzzRun.mutantName === undefined ? [] : [`--broken ${fuzzRun.mutantName}`]),

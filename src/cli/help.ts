@@ -25,6 +25,7 @@ export function formatProgramHelp(commandsByHeading: Readonly<Record<string, rea
     ...formatColumns(commands, allCommands),
     '',
   ]);
+
   const lines = [
     `Oxide-KV ${VERSION}: a distributed key-value store based on Raft, with one thread for each node`,
     '',

@@ -22,11 +22,13 @@ export function formatInspection(report: NodeReport, lockHolder: LockHolder | un
   if (report.members !== undefined) {
     rows.push(['members', `${report.members.text} (as of index ${report.members.index})`]);
   }
+
   const { log } = report;
   if (log?.hardState !== undefined) {
     const { term, vote, commit } = log.hardState;
     rows.push(['hard state', `term ${term}, vote ${vote === 0 ? 'none' : `n${vote}`}, commit ${commit}`]);
   }
+
   return [
     `Data directory ${report.path}`,
     ...rows.map(([name, text]) => `  ${name.padEnd(12)}${text}`),

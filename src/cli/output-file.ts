@@ -157,6 +157,7 @@ function openStandardOutput({ out, err }: Context): OutputFile {
       });
     }
   };
+
   return {
     messageOutput: err,
     async write(chunk) {

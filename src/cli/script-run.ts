@@ -68,6 +68,7 @@ export async function playScript(options: {
     if (!(error instanceof ScriptFailure)) throw error;
     throw new CommandError('script_failed', `The script failed in ${error.message}`);
   }
+
   const expectationCount = script.filter(({ action }) => action?.kind === 'expect').length;
   const atMs = cluster.time?.nowMs() ?? 0;
   if (isJson) context.out.json({ ok: true, expectations: expectationCount, atMs });

@@ -29,6 +29,7 @@ export async function servePage(args: Args, context: Context, fragment?: string)
   const nameOption = args.text('name');
   const isUrl = nameOption !== undefined && /^https?:\/\/[^#]+$/.test(nameOption) && URL.canParse(nameOption);
   const name = nameOption === undefined || isUrl ? nameOption : parseHost(nameOption, 'Option --name');
+
   const server = await awaitStart(PageServer.start({ host, port, name, fragment }));
   const { stopped, release } = watchForStop(context);
   try {
@@ -38,6 +39,7 @@ export async function servePage(args: Args, context: Context, fragment?: string)
     const teacherFragment = `#teacher=${server.teacherToken}`;
     const teacherLink = urls[0] + teacherFragment;
     const isForClassroom = !isLoopbackUrl(studentUrl);
+
     if (args.has('json')) {
       out.json({ link, teacherLink });
     } else {
@@ -51,6 +53,7 @@ export async function servePage(args: Args, context: Context, fragment?: string)
       out.line('Press Ctrl-C to stop the server.');
       if (out.isTty) openBrowser(isForClassroom && fragment === undefined ? teacherLink : urls[0] + suffix, context);
     }
+
     await stopped;
     return EXIT.ok;
   } finally {

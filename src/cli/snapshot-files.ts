@@ -42,6 +42,7 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
   };
   const signal = context.watchSignals();
   void signal.stopped.then(() => abortController.abort());
+
   const file = openOutput(path, context, signal);
   const progress = new ProgressLine(context, args);
   let bytes = 0;
@@ -56,8 +57,10 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
         progress.show(formatProgressBar(bytes, bytes + part.remainingBytes, formatBytes(bytes)));
       }
     });
+
     if (signal.isStopped) return EXIT.interrupted;
     await file.commit();
+
     progress.clear();
     if (args.has('json')) file.messageOutput.json({ ok: true, file: path, bytes });
     else file.messageOutput.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
@@ -96,6 +99,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     doneBytes += stepBytes;
     progress.show(formatProgressBar(doneBytes, restorer.totalBytes * (nodes + 1), file));
   };
+
   try {
     const summary = await runInterruptibly(restorer.verify(), signal, showProgress);
     const clusterName = await fillRestoreDirectory(directory, async (staging) => {
@@ -162,14 +166,14 @@ function printRestoreSummary(
   out.line(`Restored ${contentText} to ${directory}: cluster ${cluster} of ${formatCount(nodes, 'node')}`);
   out.line(`Start it: oxide-kv serve --data ${quoteForShell(directory)}`);
   if (nodes === 1) return;
+
   const peers = Array.from({ length: nodes - 1 }, (_, i) => `${i + 2}=HOST:PORT`).join(' ');
   // The directory records its engine, but the same command must also work on an empty directory after the loss of a
   // disk.
   const engineOption = engine === 'memory' ? '' : ` --engine ${engine}`;
   const firstNodeOptions = `--data ${quoteForShell(`${directory}/node-1`)} --id 1 --cluster ${cluster}${engineOption}`;
-  out.line(
-    `Or start each node on its own machine, the first with: oxide-kv node ${firstNodeOptions} --addr HOST:PORT --peers ${peers}`,
-  );
+  const command = `oxide-kv node ${firstNodeOptions} --addr HOST:PORT --peers ${peers}`;
+  out.line(`Or start each node on its own machine, the first with: ${command}`);
 }
 
 function quoteForShell(text: string): string {

@@ -69,6 +69,7 @@ function usesDefaultEndpoint(args: Args, env: Context['env']): boolean {
 export async function findClusters(args: Args, context: Context, isPinned = false): Promise<Clusters> {
   const clusters = parseClusters(args, context.env);
   if (isPinned || !usesDefaultEndpoint(args, context.env)) return clusters;
+
   const options = readConnectOptions(args, context);
   const fetchStatus = (endpoint: string, timeoutMs: number): Promise<StatusDocument> =>
     withNode(endpoint, { ...options, timeoutMs: Math.min(timeoutMs, parseTimeoutMs(args)) }, (node) => node.status());
@@ -130,12 +131,11 @@ export async function withStore<T>(
   const findWaitReason = async (): Promise<string | undefined> => {
     const pendingChangeMessage =
       client !== undefined && 'pendingChangeMessage' in client ? client.pendingChangeMessage : undefined;
-    return (
-      pendingChangeMessage ??
-      (await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS)))
-    );
+    if (pendingChangeMessage !== undefined) return pendingChangeMessage;
+    return await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS));
   };
   const stopWaitReporter = startWaitReporter(context, findWaitReason);
+
   try {
     client = await openClient(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
       throw convertConnectError(error) ?? error;
@@ -144,11 +144,13 @@ export async function withStore<T>(
   } catch (error) {
     const exitCode = error instanceof OxideError ? NOT_SERVED_EXIT_CODES.get(error.code) : undefined;
     if (!(error instanceof OxideError) || exitCode === undefined) throw error;
+
     // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which
     // shows the cause.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
     const endpointOption = args.has('endpoint') ? ` -e ${endpoints}` : '';
-    const message = `${explainError(error).message}. For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
+    const hint = `For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
+    const message = `${explainError(error).message}. ${hint}`;
     throw new CommandError(error.code, message, { cause: error, exitCode });
   } finally {
     stopWaitReporter();

@@ -15,6 +15,7 @@ export function startWaitReporter(context: Context, findReason: () => Promise<st
   let timer: NodeJS.Timeout | undefined;
   let isStopped = false;
   let lastReason: string | undefined;
+
   const poll = async (delayMs: number): Promise<void> => {
     const reason = await findReason();
     if (isStopped) return;
@@ -29,6 +30,7 @@ export function startWaitReporter(context: Context, findReason: () => Promise<st
   const schedulePoll = (delayMs: number): void => {
     timer = setTimeout(() => void poll(delayMs), delayMs);
   };
+
   schedulePoll(POLL_MS_MIN);
   return () => {
     isStopped = true;

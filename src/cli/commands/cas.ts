@@ -35,11 +35,13 @@ export const command: CliCommand = {
     if (args.positional(1) === '-' && args.positional(2) === '-') {
       throw new UsageError('Only one of EXPECTED and VALUE can come from standard input');
     }
+
     const key = readKey(args.positional(0), args);
     const expected = mustBeAbsent ? undefined : await readValue(args.positional(1), 'EXPECTED', args, context);
     const value = await readValue(args.positional(positionalCount - 1), 'VALUE', args, context);
     const options = parseTtl(args);
     const isSwapped = await withStore(args, context, (client) => client.cas(key, expected, value, options));
+
     if (args.has('json')) {
       context.out.json(
         isSwapped ? { ok: true } : { ok: false, code: 'compare_failed', message: 'Not set: compare failed' },
@@ -47,9 +49,8 @@ export const command: CliCommand = {
     } else if (isSwapped) {
       context.out.line('OK');
     } else {
-      context.err.line(
-        `Not set: key "${decodeUtf8Lossy(key)}" ${mustBeAbsent ? 'already exists' : 'does not hold the expected value'}`,
-      );
+      const reason = mustBeAbsent ? 'already exists' : 'does not hold the expected value';
+      context.err.line(`Not set: key "${decodeUtf8Lossy(key)}" ${reason}`);
     }
     return isSwapped ? EXIT.ok : EXIT.failed;
   },

@@ -27,10 +27,14 @@ export const command: CliCommand = {
     if ((prefix === undefined) === (args.positionals.length === 0)) {
       throw new UsageError('Command "del" needs KEY or --prefix PREFIX, and not both');
     }
+
     const key = readKey(prefix ?? args.positional(0), args);
-    const deletedCount = await withStore(args, context, async (client) =>
-      prefix === undefined ? Number(await client.delete(key)) : await client.clear(key),
-    );
+    const deletedCount = await withStore(args, context, async (client) => {
+      if (prefix !== undefined) return await client.clear(key);
+      const didExist = await client.delete(key);
+      return didExist ? 1 : 0;
+    });
+
     if (args.has('json')) {
       context.out.json({
         ok: true,

@@ -26,6 +26,7 @@ export const command: CliCommand = {
     const key = readKey(args.positional(0), args);
     const isBase64 = args.has('base64');
     const value = await withStore(args, { out, err, ...rest }, (client) => client.get(key));
+
     if (args.has('json')) {
       const valueField = value === undefined ? {} : createJsonField('value', value, isBase64);
       out.json({

@@ -58,8 +58,10 @@ export const command: CliCommand = {
     }
     rejectOtherFormat(new NodeFileSystem(), path);
     if (args.has('keys')) return printKeys(paths, args, context);
+
     const inspections: Inspection[] = [];
     for (const each of paths) inspections.push(await inspectAndPrint(each, args, context));
+
     const isValid = inspections.every(({ report }) => report.findings.length === 0);
     if (args.has('json')) {
       const nodes = inspections.map(({ report, lockHolder }) => convertInspectionToJson(report, lockHolder));
@@ -81,6 +83,7 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
   if (identity === undefined) {
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
   }
+
   const prefix = toLatin1(readKey(args.text('keys') ?? '', args));
   const store = openKeyValues({ path, engine: identity.engine, prefix });
   try {
@@ -92,6 +95,7 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
         ttlMs: store.getTtlMs(keyValue),
       });
     }
+
     const { index, commitIndex, revision } = store;
     const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
     if (!args.has('json')) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);

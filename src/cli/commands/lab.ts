@@ -63,6 +63,7 @@ export const command: CliCommand = {
     } else if (args.positionals.length > 1) {
       throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init or run, or give one FILE');
     }
+
     const path = args.positionals[isLive ? 1 : 0] ?? DEFAULT_FILE;
     const seed = args.integer('seed', SEED_RANGE, 1);
     if (!existsSync(path)) {
@@ -73,6 +74,7 @@ export const command: CliCommand = {
     }
     rejectDirectory(path, getFileHint(path));
     if (isLive) return await runLive(path, args, context);
+
     const stopController = new AbortController();
     const { stopped, release } = watchForStop(context);
     void stopped.then(() => stopController.abort());
@@ -82,6 +84,7 @@ export const command: CliCommand = {
         await checkAtEverySave(checkOptions, stopController.signal);
         return EXIT.ok;
       }
+
       const result = await checkAndPrint(checkOptions, stopController.signal);
       if (result === undefined) {
         throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
@@ -115,6 +118,7 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
   const { out, err } = context;
   const output = chooseOutputMode(args, context);
   if (output.kind === 'lines' && output.notice !== undefined) err.line(output.notice);
+
   const { stopped, release } = watchForStop(context);
   const printLine = createLinePrinter(out);
   const source = new LiveSource(path, (event) => {
@@ -124,6 +128,7 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
       printLine(`${(event.atMs / 1000).toFixed(3)} ${event.node > 0 ? `n${event.node}` : '-'} ${sanitize(event.text)}`);
     }
   });
+
   const { cluster } = source;
   const ended = Promise.race([stopped, cluster.ended]);
   try {
@@ -141,6 +146,7 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
     await cluster.close();
     release();
   }
+
   const failure = await cluster.ended;
   const { violation, stepCount } = cluster.view;
   if (violation !== undefined) out.line(`✗ Your nodes violated "${violation.property}": ${violation.text}`);
@@ -148,10 +154,10 @@ async function runLive(path: string, args: Args, context: Context): Promise<numb
     const outcome = { kind: 'error', error: failure } as const;
     out.write(formatReport({ seed: 0, passed: [], untested: [], notes: [], outcome }, getReportOptions(context)));
   }
+
   const isClean = violation === undefined && failure === undefined;
-  out.line(
-    `${isClean && stepCount > 0 ? 'No violation was seen. ' : ''}To search for failing runs: ${formatLabCommand('lab', path)}`,
-  );
+  const verdictText = isClean && stepCount > 0 ? 'No violation was seen. ' : '';
+  out.line(`${verdictText}To search for failing runs: ${formatLabCommand('lab', path)}`);
   return isClean ? EXIT.ok : EXIT.failed;
 }
 
@@ -176,10 +182,13 @@ async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSig
   const { out, env } = checkOptions.context;
   const watcher = new SaveWatcher();
   await watcher.add([resolve(checkOptions.path)]);
+
   let firstStage: Stage | undefined;
   while (!stopSignal.aborted) {
+    // A save during a check aborts it, because its result would be about the old code.
     const checkController = new AbortController();
     const nextSave = watcher.waitForSave(stopSignal).then(() => checkController.abort());
+
     out.write(env['TERM'] === 'dumb' ? '\n' : CLEAR_SCREEN);
     const startedAtMs = Date.now();
     const result = await checkAndPrint({ ...checkOptions, firstStage }, checkController.signal);
@@ -217,17 +226,19 @@ async function checkAndPrint(
   const progress = new ProgressLine(context, args);
   let activity = 'Loading';
   let spinnerFrame = 0;
-  const spinnerTimer = setInterval(
-    () => progress.show(`${SPINNER_FRAMES.charAt(spinnerFrame++ % SPINNER_FRAMES.length)} ${activity}`),
-    SPINNER_INTERVAL_MS,
-  );
+  const spinnerTimer = setInterval(() => {
+    progress.show(`${SPINNER_FRAMES.charAt(spinnerFrame % SPINNER_FRAMES.length)} ${activity}`);
+    spinnerFrame += 1;
+  }, SPINNER_INTERVAL_MS);
   const onProgress = ({ stage }: { readonly stage: Stage }): void => {
     activity = `Checking stage ${stage} of 4, ${STAGE_NAMES[stage]}`;
   };
+
   try {
     const { files, ...result } = await runLab(path, { seed, firstStage, signal, onProgress });
     const { link, problem } = await updateFailurePage(result, path);
     progress.clear();
+
     if (args.has('json')) {
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {

@@ -41,6 +41,7 @@ export const command: CliCommand = {
     if (path === '') throw new UsageError('"lesson" needs FILE', 'For example: oxide-kv lesson check my-level.txt');
     rejectDirectory(path);
     if (action !== undefined) checkActionArgs(args, action, 2, ['host', 'port', 'name']);
+
     const { parseLevel } = await import('../../demo/lessons/level.ts');
     const { level, source } = await readSource(
       'level',
@@ -50,6 +51,7 @@ export const command: CliCommand = {
     );
     const { createLevelFragment } = await import('../../demo/lessons/level-link.ts');
     const fragment = await createLevelFragment(source);
+
     if (action === CHECK_ACTION) return await runLevelCheck(level, fragment, args, context);
     if (action === undefined) return await servePage(args, context, fragment);
     const link = `oxide-kv.html#${fragment}`;
@@ -64,13 +66,15 @@ export const command: CliCommand = {
  * directories or ports.
  */
 async function runLevelCheck(level: Level, fragment: string, args: Args, context: Context): Promise<number> {
-  const [isJson, progress] = [args.has('json'), new ProgressLine(context, args)];
+  const isJson = args.has('json');
+  const progress = new ProgressLine(context, args);
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
   const { checkAsStudent } = await import('../../demo/web/student-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   const { Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
+
   const counts = { passed: 0, failed: 0 };
   const stopController = new AbortController();
   const print = async (results: AsyncIterable<LevelCheckResult>): Promise<void> => {
@@ -85,6 +89,7 @@ async function runLevelCheck(level: Level, fragment: string, args: Args, context
     stopController.signal.throwIfAborted();
     progress.show(text);
   };
+
   const printFindings = async (cluster: InteractiveCluster): Promise<void> => {
     const executor = new Executor(cluster);
     try {
@@ -95,6 +100,7 @@ async function runLevelCheck(level: Level, fragment: string, args: Args, context
     // A level whose script fails would fail on the page for the same reasons.
     if (counts.failed === 0) await print(checkAsStudent(level, fragment, { onProgress }));
   };
+
   const start = (): Promise<InteractiveCluster> =>
     VirtualCluster.start({ nodes: level.nodes, seed: level.seed, mutantRegistry });
   await runUntilStopped(start, context, async (cluster, stopped) => {
@@ -103,6 +109,7 @@ async function runLevelCheck(level: Level, fragment: string, args: Args, context
     progress.clear();
     if (isDone !== true) throw new CommandError('stopped', 'The check was stopped');
   });
+
   if (!isJson) err.line(`"${level.title}": ${counts.passed} checks passed, ${counts.failed} failed`);
   return counts.failed === 0 ? EXIT.ok : EXIT.failed;
 }

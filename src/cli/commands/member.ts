@@ -43,6 +43,7 @@ export const command: CliCommand = {
     const argumentCount = ARGUMENT_COUNTS.get(action);
     if (argumentCount === undefined) throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS_TEXT}`);
     checkActionArgs(args, `member ${action}`, argumentCount, action === 'add' ? [] : ['learner']);
+
     switch (action) {
       case 'list':
         return await listMembers(args, context);
@@ -53,15 +54,16 @@ export const command: CliCommand = {
         }
         const addr = formatAddress(parseAddress(args.positional(2), 'ADDR'));
         const learner = args.has('learner');
+
         const index = await withCluster(args, context, async (client) => {
           try {
             return await client.addNode(id, addr, { learner });
           } catch (error) {
-            throw getErrorCode(error) === 'already_member'
-              ? createAlreadyMemberError(await client.status(), id, addr)
-              : error;
+            if (getErrorCode(error) !== 'already_member') throw error;
+            throw createAlreadyMemberError(await client.status(), id, addr);
           }
         });
+
         const roleText = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
         return reportSuccess(args, context, { index }, `Node ${id} is a member ${roleText}`);
       }
@@ -92,12 +94,14 @@ async function listMembers(args: Args, context: Context): Promise<number> {
   if (!Array.isArray(status['members'])) {
     throw new CommandError('unknown', 'Cannot read the response: it has no members');
   }
+
   const members = parseStatusMembers(status);
   const leader = Number(getValueAtPath(status, 'leader', 'id') ?? 0);
   if (args.has('json')) {
     context.out.json({ cluster: getClusterName(status), leader, members });
     return EXIT.ok;
   }
+
   const rows = [
     ['NODE', 'ROLE', 'ADDRESS', 'CLIENTS', ''],
     ...members.map(({ id, role, address, client }) => [

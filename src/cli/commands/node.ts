@@ -115,21 +115,21 @@ export function parseNodeOptions(args: Args): StandaloneNodeOptions {
   const { advertisedPeerAddress, advertisedClientAddress, peerListenAddress, clientListenAddress } =
     readAddresses(args);
   const id = args.integer('id', { min: 1, max: 0x7fff_ffff }, undefined);
+
   const electionMs = parseElectionMs(args);
   const heartbeatMs = args.integer('heartbeat-ms', { min: 1, max: 60_000 }, Math.min(50, Math.floor(electionMs / 5)));
   if (heartbeatMs * 2 > electionMs) {
     throw new UsageError(`Heartbeats every ${heartbeatMs} ms are too rare for election timeouts of ${electionMs} ms`);
   }
+
   const join = args.has('join');
-  const { self, ...membership } = (join ? assignJoinIds : assignIds)(
-    formatAddress(advertisedPeerAddress),
-    args.list('peers'),
-    id,
-  );
+  const assign = join ? assignJoinIds : assignIds;
+  const { self, ...membership } = assign(formatAddress(advertisedPeerAddress), args.list('peers'), id);
   const clientAddr = formatAddress(advertisedClientAddress);
   if (membership.peers.some((peer) => peer.addr === clientAddr)) {
     throw new UsageError(`Peer ${clientAddr} is the client address of this node`, 'Give the --addr of each peer');
   }
+
   return {
     ...self,
     ...membership,
@@ -168,6 +168,7 @@ function readAddresses(args: Args): Addresses {
     throw new UsageError('Command "node" needs --addr HOST:PORT', 'See: oxide-kv help node');
   }
   const advertisedPeerAddress = parseAddress(addrText, 'Option --addr');
+
   const clientText = args.text('client-addr');
   if (clientText === undefined && advertisedPeerAddress.port + CLIENT_PORT_OFFSET > 65_535) {
     throw new UsageError(
@@ -178,13 +179,14 @@ function readAddresses(args: Args): Addresses {
   // The secret protects only the peer port. Unless the client port has its own protection, it accepts local connections
   // only.
   const isClientPortLocal = args.has('secret') && !args.has('insecure-listen') && !args.has('client-ca');
+  const needsLoopback = isClientPortLocal && !isLoopback(advertisedPeerAddress.host);
+  const defaultClientAddress = {
+    host: needsLoopback ? '127.0.0.1' : advertisedPeerAddress.host,
+    port: advertisedPeerAddress.port + CLIENT_PORT_OFFSET,
+  };
   const advertisedClientAddress =
-    clientText === undefined
-      ? {
-          host: isClientPortLocal && !isLoopback(advertisedPeerAddress.host) ? '127.0.0.1' : advertisedPeerAddress.host,
-          port: advertisedPeerAddress.port + CLIENT_PORT_OFFSET,
-        }
-      : parseAddress(clientText, 'Option --client-addr');
+    clientText === undefined ? defaultClientAddress : parseAddress(clientText, 'Option --client-addr');
+
   const peerListenAddress = parseListenAddress(args.text('listen'), advertisedPeerAddress, 'Option --listen');
   const clientListenHost =
     args.has('listen') && !isClientPortLocal ? peerListenAddress.host : advertisedClientAddress.host;
@@ -193,6 +195,7 @@ function readAddresses(args: Args): Addresses {
     { host: clientListenHost, port: advertisedClientAddress.port },
     'Option --client-listen',
   );
+
   for (const [peerAddress, clientAddress] of [
     [advertisedPeerAddress, advertisedClientAddress],
     [peerListenAddress, clientListenAddress],
@@ -202,6 +205,7 @@ function readAddresses(args: Args): Addresses {
       throw new UsageError(`Clients and nodes cannot both use ${text}`, 'Give another --client-addr');
     }
   }
+
   const isInsecureAllowed = args.has('insecure-listen');
   if (!args.has('secret')) checkListenHost(peerListenAddress.host, isInsecureAllowed, PUBLIC_PEER_PORT_HINT);
   checkListenHost(clientListenAddress.host, isInsecureAllowed || args.has('client-ca'));
@@ -252,15 +256,19 @@ async function runNode(
     err.line(`Warning: without --secret, the peer port ${listen} serves all keys to programs that have no certificate`);
   }
   warnAboutCertExpiry(nodeOptions.tls, err);
+
   for (const address of [listen, clientListen]) {
-    if (!(await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped))) return EXIT.ok;
+    const isResolvable = await waitUntilResolvable(parseAddress(address, 'Address').host, err, stopped);
+    if (!isResolvable) return EXIT.ok;
   }
+
   const { startStandaloneNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
   const node = await awaitStart(startStandaloneNode(nodeOptions));
   try {
     printWarnings(node, startedMs, err);
     void followCertificates(args, nodeOptions.tls, node, err);
+
     if (args.has('json')) {
       out.json({ event: 'ready', id, addr, client: clientAddr });
     } else {
@@ -274,11 +282,16 @@ async function runNode(
       );
       if (nodeOptions.join) out.line(`  to add it    ${formatAddCommands(nodeOptions)}`);
     }
-    if (args.has('events')) printJsonEvents(node, out);
-    // Logging starts now. `printEvents` returns the function that stops it, which is called at the stop signal, so that
-    // the events of the shutdown are not logged.
-    else void stopped.then(printEvents(node, startedMs, args, context));
+
+    if (args.has('events')) {
+      printJsonEvents(node, out);
+    } else {
+      const stopLogging = printEvents(node, startedMs, args, context);
+      // Logging ends at the stop signal, so that the events of the shutdown are not logged.
+      void stopped.then(stopLogging);
+    }
     if (!args.has('json')) void stopped.then(() => out.line('Stopping'));
+
     const reason = await Promise.race([node.exited, stopped.then(() => undefined)]);
     if (reason !== undefined) throw new CommandError('stopped', `Node ${id} stopped: ${reason}`);
     return EXIT.ok;

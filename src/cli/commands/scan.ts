@@ -57,6 +57,7 @@ export const command: CliCommand = {
       toLatin1(prefix),
       afterKey === undefined ? afterKey : toLatin1(readKey(afterKey, args)),
     );
+
     const print = ({ key, value, ttlMs, revision, created, version, lease }: ScanItem): void => {
       const isKeysOnly = args.has('keys-only');
       if (args.has('json')) {
@@ -71,19 +72,22 @@ export const command: CliCommand = {
           ttlMs,
         });
       }
+
       out.write(formatForOutput(key, { isBase64: args.has('base64-key'), isRaw }));
-      if (!isKeysOnly && value !== undefined) out.write('\t');
       if (!isKeysOnly && value !== undefined) {
+        out.write('\t');
         out.write(formatForOutput(value, { isBase64: args.has('base64'), isRaw }));
       }
       out.write('\n');
     };
+
     await withStore(args, context, async (client) => {
       let count = 0;
       // Asking for one more key shows whether the limit has truncated the result.
       const startScan = async (): Promise<AsyncIterable<ScanItem>> =>
         mergeSorted((await client.startScans(range, limit + 1)).map(readKeyValues), ({ key }) => toLatin1(key));
       const items = isWatch ? client.watch(prefix, { after: 0 }) : await startScan();
+
       for await (const item of items) {
         if (out.isClosed) return;
         if (count === limit) {

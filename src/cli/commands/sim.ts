@@ -86,6 +86,7 @@ function parseFuzzRun(args: Args): FuzzRun {
   if (profile === undefined) {
     throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
   }
+
   const mutantName = args.text('broken');
   const mutantNames: readonly string[] = MUTANTS.map(({ name }) => name);
   if (mutantName !== undefined && !mutantNames.includes(mutantName)) {
@@ -93,15 +94,18 @@ function parseFuzzRun(args: Args): FuzzRun {
     const hint = suggestion === undefined ? 'See: oxide-kv sim --broken list' : `Did you mean ${suggestion}?`;
     throw new UsageError(`There is no broken rule "${mutantName}"`, hint);
   }
+
   const text = args.text('seed') ?? args.text('seeds') ?? '1..1000';
   const seeds = parseSeeds(text);
   if (seeds === undefined) {
     throw new UsageError(`"${text}" is not a list of at most ${SEEDS_MAX} seeds`, 'Write 7, 1..1000 or 1,5,20..30');
   }
+
   const omittedFaults = new Set(args.list('omit').map(Number));
   if ([...omittedFaults].some((number) => !Number.isSafeInteger(number) || number < 0)) {
     throw new UsageError(`"${args.text('omit')}" is not a list of numbers`);
   }
+
   return {
     profile,
     seeds,
@@ -121,16 +125,21 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
     ...(omittedFaults.size === 0 ? {} : { omittedFaults }),
     ...(args.has('trace') ? { trace: (line: string) => out.line(line) } : {}),
   };
+
   const startedMs = performance.now();
   const { report, failure } = simulate(profile, options);
   const seconds = (performance.now() - startedMs) / 1000;
   recordTotals({ ...fuzzRun, threadCount: 1 }, createTotals({ report, failure }, false), seconds, args);
+
   if (args.has('json')) {
     out.json({ report, failure: failure ?? null });
   } else {
     const { ok, failed, unknown } = report.operations;
     const speedup = Math.round(report.simulatedMs / 1000 / seconds);
-    const statistics = `seed ${seed}, ${profile}: ${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×), ${formatCount(report.events, 'event')}, ${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown, hash ${report.hash}`;
+    const timeText = `${(report.simulatedMs / 1000).toFixed(1)} s in ${seconds.toFixed(2)} s (${speedup} ×)`;
+    const outcomesText = `${formatCount(ok, 'operation')} ok, ${failed} failed, ${unknown} unknown`;
+    const eventsText = formatCount(report.events, 'event');
+    const statistics = `seed ${seed}, ${profile}: ${timeText}, ${eventsText}, ${outcomesText}, hash ${report.hash}`;
     const printFailure = failure && (() => reportFailure(fuzzRun, { seed, failure }, 0, context));
     printReport(fuzzRun, [statistics], printFailure, context);
   }
@@ -145,6 +154,7 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
     progress.show(formatProgress(totalsSoFar, countSeeds(fuzzRun.seeds), performance.now() - startedMs)),
   );
   progress.clear();
+
   const seconds = (performance.now() - startedMs) / 1000;
   const result = recordTotals(fuzzRun, totals, seconds, args);
   if (args.has('json')) {
@@ -157,6 +167,7 @@ async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Pro
     printReport(fuzzRun, statistics, printFailure, context);
     if (isStopped) err.line('Stopped before all seeds were run');
   }
+
   if (isStopped) return EXIT.interrupted;
   return totals.failures.length === 0 ? checkProgress(totals.seeds - totals.vacuous, context) : EXIT.failed;
 }
@@ -206,7 +217,9 @@ async function runBatches(
     state.isStopped = true;
     return pool.destroy();
   });
+
   const isDone = (): boolean => state.isStopped || (mutantName !== undefined && state.totals.failures.length > 0);
+  // All workers draw from the same iterator, so each batch runs once.
   const runWorker = async (): Promise<void> => {
     for (const seeds of batches) {
       if (isDone()) return;
@@ -217,6 +230,7 @@ async function runBatches(
       onProgress(state.totals);
     }
   };
+
   try {
     await Promise.all(Array.from({ length: fuzzRun.threadCount }, runWorker));
   } catch (error) {

@@ -53,6 +53,7 @@ export const command: CliCommand = {
 async function triggerNodeSnapshots(args: Args, context: Context): Promise<number> {
   const isJson = args.has('json');
   const exitCodes = new Set<number>();
+
   for (const endpoint of (await findClusters(args, context)).flat()) {
     const stopWaitReporter = startWaitReporter(context, async () => `${endpoint} has not saved its snapshot yet`);
     try {
@@ -71,6 +72,7 @@ async function triggerNodeSnapshots(args: Args, context: Context): Promise<numbe
       stopWaitReporter();
     }
   }
+
   // If the endpoints had different outcomes, the command as a whole has failed.
   const [exitCode = EXIT.ok, otherExitCode] = exitCodes;
   return otherExitCode === undefined ? exitCode : EXIT.failed;

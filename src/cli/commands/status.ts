@@ -64,6 +64,7 @@ export const command: CliCommand = {
       Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, options)));
     const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
       Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
+
     let statusesByCluster: readonly (readonly EndpointStatus[])[] = [];
     let unreadyReasons: readonly string[] = ['Not all nodes have answered yet'];
     const stopWaitReporter = startWaitReporter(context, async () => unreadyReasons[0]);
@@ -79,6 +80,7 @@ export const command: CliCommand = {
     // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes
     // had caught up.
     if (args.has('wait') && unreadyReasons.length === 0) statusesByCluster = await queryAll();
+
     const hasLeader = statusesByCluster.every((statuses) => findLeaderId(statuses) !== undefined);
     if (args.has('json')) {
       const [first, ...others] = statusesByCluster.map(createStatusJson);
@@ -93,8 +95,10 @@ export const command: CliCommand = {
         }
       }
     }
+
     const clusterMismatches = statusesByCluster.flatMap(listClusterMismatches);
     for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
+
     if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
     const isHealthy = clusterMismatches.length + unreadyReasons.length === 0;
     return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
@@ -150,6 +154,8 @@ async function queryCluster(
     for (const endpoint of endpoints) queriedEndpoints.add(endpoint);
     statuses.push(...(await Promise.all(endpoints.map((endpoint) => queryEndpoint(endpoint, options)))));
     if (isHealthCheck(args)) break;
+
+    // The responses may name further members, which the next round asks.
     const respondedIds = new Set(statuses.map((node) => getNumber(node, 'raft', 'id')));
     const discoveredEndpoints = statuses.flatMap(({ endpoint, status = {} }) =>
       parseStatusMembers(status)
@@ -262,26 +268,28 @@ function formatState(node: EndpointStatus): string {
 
 function formatStatusTable(statuses: readonly EndpointStatus[]): readonly string[] {
   const sorted = statuses.toSorted((a, b) => getNodeId(a) - getNodeId(b));
-  const rows = sorted.map((node) =>
-    node.status === undefined
-      ? [String(node.localOnlyMemberId ?? '?'), node.endpoint, sanitize(node.errorMessage ?? '')]
-      : [
-          formatCell(node, 'raft', 'id'),
-          node.endpoint,
-          formatState(node),
-          formatCell(node, 'raft', 'term'),
-          getNumber(node, 'raft', 'leader') === 0 ? '-' : formatCell(node, 'raft', 'leader'),
-          formatCell(node, 'raft', 'commit'),
-          formatCell(node, 'raft', 'applied'),
-          formatCell(node, 'raft', 'last', 'index'),
-          formatOptionalBytes(node.status['wal_bytes']),
-          formatOptionalBytes(node.status['free_bytes']),
-          getText(node, 'engine', 'kind') || '?',
-          formatCell(node, 'keys'),
-          formatCell(node, 'revision'),
-          getText(node, 'version') || '?',
-        ].map(sanitize),
-  );
+  const rows = sorted.map((node) => {
+    if (node.status === undefined) {
+      return [String(node.localOnlyMemberId ?? '?'), node.endpoint, sanitize(node.errorMessage ?? '')];
+    }
+
+    return [
+      formatCell(node, 'raft', 'id'),
+      node.endpoint,
+      formatState(node),
+      formatCell(node, 'raft', 'term'),
+      getNumber(node, 'raft', 'leader') === 0 ? '-' : formatCell(node, 'raft', 'leader'),
+      formatCell(node, 'raft', 'commit'),
+      formatCell(node, 'raft', 'applied'),
+      formatCell(node, 'raft', 'last', 'index'),
+      formatOptionalBytes(node.status['wal_bytes']),
+      formatOptionalBytes(node.status['free_bytes']),
+      getText(node, 'engine', 'kind') || '?',
+      formatCell(node, 'keys'),
+      formatCell(node, 'revision'),
+      getText(node, 'version') || '?',
+    ].map(sanitize);
+  });
   return formatTable([HEADER, ...rows]);
 }
 

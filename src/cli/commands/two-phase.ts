@@ -57,20 +57,25 @@ class Presentation {
     await this.#printStep(
       `Ann has 100 on shard A, and Bob has 100 on shard B. Each shard is a separate cluster with its own Raft log.`,
     );
+
     await this.#transactAs('carl', createPayment(10), 2);
     await this.#printStep(`Carl moves 10 from Ann to Bob, and crashes after the prepare phase. A lock on Bob's key holds Bob's new balance.
 Carl's record on shard A holds the number of his last decided transaction, 0. The lock is from transaction 1, so
 the transfer is not committed. A read does not wait for the lock. Bob has ${await this.#readBalance('bob')}.`);
+
     await this.#transactAs('dora', createPayment(5));
     await this.#printStep(`Dora wants to pay Bob 5. She waits three seconds for Carl. Then she writes "1 aborted" on his record, undoes
 his lock, and pays. If Carl was only paused, he can no longer commit, because his record has changed.`);
+
     await this.#transactAs('eve', createPayment(20), 3);
     await this.#printStep(
       `Eve moves 20, and crashes right after her decision to commit. Shard A has recorded the decision, but shard B has not.`,
     );
+
     const balance = await this.#readBalance('bob');
     await this.#printStep(`Eve has paid, because her record says "1 committed". The next read of Bob finds the lock, looks up the record, and
 applies the write that the lock holds. Bob has ${balance}.`);
+
     await this.#transactAs('finn', createPayment(1), 2);
     const machine = at(this.#clusters, 0).node(1);
     await machine.crash();
@@ -79,6 +84,7 @@ applies the write that the lock holds. Bob has ${balance}.`);
     await this.#printAndWaitForEnter(`The textbook protocol keeps the decision on one machine. To imitate that, shard A has a single node, which
 goes down after Finn has prepared. Did he pay? Shard B cannot know, and must not guess.
 Bob has ${String(await Promise.race([pendingBalance, timeout]))}.`);
+
     await machine.restart();
     const lateBalance = await pendingBalance;
     const closingText = `The machine is back, and Bob has ${lateBalance}. With three nodes on shard A, another node would have become
@@ -103,16 +109,19 @@ leader after half a second. Replicating the decision keeps two-phase commit from
       executeOperation: (operation) => {
         remainingWrites -= 1;
         if (remainingWrites >= 0) return client.executeOperation(operation);
+        // A crashed client never hears of its write again, and so never cleans up.
         signalCrash?.(undefined);
         return new Promise(() => {});
       },
     }));
+
     const shards = new Map(connections.entries());
     const protocol = new TwoPhaseCommit(shards, {
       findShard,
       generateCoordinatorName: () => name,
       clock: SYSTEM_CLOCK,
     });
+
     const runToCompletion = async (): Promise<T> => {
       const { value } = await protocol.transact(run);
       await protocol.close();

@@ -89,6 +89,7 @@ export interface EtcdFlags {
 export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFlags {
   const values = parseCommandLine(argv);
   const commandLineFlags = new Set(values.keys());
+
   const unknownVariables: string[] = [];
   const variables = values.has('help') || values.get('version') === 'true' ? [] : Object.entries(env);
   for (const [variable, value = ''] of variables.filter(([each]) => each.startsWith('ETCD_'))) {
@@ -104,10 +105,12 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
       values.set(name, normalizeValue(name, value));
     }
   }
+
   // An empty list is an error, because falling back to the default would open a port that the user did not ask for.
   if (values.get('listen-client-urls')?.replaceAll(/[\s,]/g, '') === '') {
     throw new UsageError('Option --listen-client-urls needs a URL');
   }
+
   const activeFlags = [...values].filter(([name, value]) => value !== (BOOLEAN_FLAGS.has(name) ? 'false' : ''));
   return {
     args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
@@ -126,18 +129,18 @@ function parseCommandLine(argv: readonly string[]): Map<string, string> {
   for (let arg = remainingArgs.shift(); arg !== undefined; arg = remainingArgs.shift()) {
     const [, rawName, inlineValue] = /^--?([^-=][^=]*)(?:=(.*))?$/s.exec(arg) ?? [];
     if (rawName === undefined) {
-      throw new UsageError(
-        `'${arg}' is not a valid flag. There are no subcommands, and the value of a boolean flag must follow "=", as in --flag=false`,
-      );
+      const hint = 'There are no subcommands, and the value of a boolean flag must follow "=", as in --flag=false';
+      throw new UsageError(`'${arg}' is not a valid flag. ${hint}`);
     }
     if (rawName === 'help' || rawName === 'h') return new Map([['help', 'true']]);
+
     const name = normalizeName(rawName);
     if (!KNOWN_FLAGS.includes(name)) {
       const suggestion = findNearestWord(name, KNOWN_FLAGS);
-      throw createFlagError(
-        `flag provided but not defined: -${rawName}. ${suggestion ? `Did you mean --${suggestion}?` : 'See: oxide-etcd --help'}`,
-      );
+      const hint = suggestion ? `Did you mean --${suggestion}?` : 'See: oxide-etcd --help';
+      throw createFlagError(`flag provided but not defined: -${rawName}. ${hint}`);
     }
+
     const value = inlineValue ?? (BOOLEAN_FLAGS.has(name) ? 'true' : remainingArgs.shift());
     if (value === undefined) throw createFlagError(`flag needs an argument: -${rawName}`);
     values.set(name, normalizeValue(name, value));

@@ -24,6 +24,7 @@ export function checkUnsupportedFlags(args: Args): readonly string[] {
   const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
   const operationsReason = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;
   const bytesReason = `a request has at most ${LIMITS.requestBytesMax} bytes`;
+
   const rejectionRules: readonly Rule[] = [
     ['config-file', true, 'pass its settings as flags or as ETCD_* variables'],
     ['initial-cluster', members.size > 1, ONE_PROCESS_REASON],
@@ -42,6 +43,7 @@ export function checkUnsupportedFlags(args: Args): readonly string[] {
       'there is no quota. To simulate a full disk, POST "disk n1 full" to /do',
     ],
   ];
+
   const warningRules: readonly Rule[] = [
     ['max-txn-ops', readNumber('max-txn-ops') > TXN_OPERATIONS_MAX, operationsReason],
     ['max-request-bytes', readNumber('max-request-bytes') > LIMITS.requestBytesMax, bytesReason],
@@ -52,6 +54,7 @@ export function checkUnsupportedFlags(args: Args): readonly string[] {
     ],
     ['enable-v2', true, 'only the v3 API is served'],
   ];
+
   const describeMatchingRules = (rules: readonly Rule[]): readonly string[] =>
     rules
       .filter(([name, applies]) => applies && args.has(name))

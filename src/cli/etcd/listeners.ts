@@ -25,12 +25,14 @@ export function readListeners(args: Args): TestServerOptions['listen'] {
     ...(requestedUrls.length > 0 ? requestedUrls : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
     ...readUrls(args, 'listen-client-http-urls'),
   ];
+
   const metricsUrls = expandAndDeduplicate(readUrls(args, 'listen-metrics-urls'));
   if (metricsUrls.some(({ scheme }) => scheme === 'https')) {
     throw new UsageError(
       'Cannot use https in --listen-metrics-urls: use http, or fetch /metrics from an https client URL',
     );
   }
+
   // As in etcd, the TLS flags are ignored unless there is an https URL.
   const tls = urls.some(({ scheme }) => scheme === 'https') ? readTls(args) : undefined;
   return expandAndDeduplicate(urls).map(({ scheme, host, port }, i) => ({

@@ -71,11 +71,13 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
     progressIntervalMs: readProgressIntervalMs(args),
     isTimeStopped: isTimeStopped(args, context.env),
   };
+
   const log = createLogger(args, context);
   log('info', `Oxide-KV ${VERSION} stands in for etcd: data stay in memory, and are lost when it stops`);
   if (ignoredFlags.length > 0) log('info', `ignored flags: ${ignoredFlags.join(' ')}`);
   for (const variable of unknownVariables) log('warn', `unrecognized environment variable ${variable}`);
   for (const warning of warnings) log('warn', warning);
+
   return await runTestServer(options, context, ({ addresses }) => {
     log('info', `time is ${options.isTimeStopped ? 'stopped' : 'running'}; POST "help" to /do for the commands`);
     // Fixtures wait for one of these messages, depending on the version of etcd that they were written for.

@@ -22,6 +22,7 @@ const OID = { commonName: '550403', ecdsaWithSha256: '2a8648ce3d040302' };
  */
 export function generateCertificate(): Certificates {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+
   const algorithm = encodeDer(DER_TAG.sequence, encodeDer(DER_TAG.oid, Buffer.from(OID.ecdsaWithSha256, 'hex')));
   const attribute = [
     encodeDer(DER_TAG.oid, Buffer.from(OID.commonName, 'hex')),
@@ -31,6 +32,8 @@ export function generateCertificate(): Certificates {
   const validity = ['200101000000Z', '491231235959Z'].map((time) => encodeDer(DER_TAG.utcTime, Buffer.from(time)));
   const serial = encodeDer(DER_TAG.integer, Buffer.of(1));
   const spki = publicKey.export({ type: 'spki', format: 'der' });
+
+  // These are the fields of a TBSCertificate (RFC 5280 §4.1). The issuer and the subject are the same.
   const body = encodeDer(
     DER_TAG.sequence,
     serial,
@@ -40,6 +43,7 @@ export function generateCertificate(): Certificates {
     name,
     spki,
   );
+
   const signature = encodeDer(DER_TAG.bitString, Buffer.of(0), sign('sha256', body, privateKey));
   return {
     cert: new X509Certificate(encodeDer(DER_TAG.sequence, body, algorithm, signature)).toString(),

@@ -86,11 +86,13 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
   const lacksChecksum = file.size() % SECTOR_BYTES === 0;
   if (!lacksChecksum) yield* verifyHash(file, path);
   if (!reader.hasBucket('key')) throw createRestoreError(path, 'it is a bbolt database, but not an etcd database');
+
   const leases = new Map<bigint, SavedLease>();
   for (const record of reader.readBucket('lease')) {
     const lease = parseRecord(parseLease, record, path);
     leases.set(lease.id, lease);
   }
+
   const keys = new Map<string, KeyLocation & { readonly lease: bigint }>();
   let revision = 1;
   let recordCount = 0;
@@ -103,6 +105,7 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
     if (version > 0) keys.set(key, { revision, offset: record.offset, bytes: record.value.length, lease });
     if (recordCount % RECORDS_PER_PROGRESS_REPORT === 0) yield { file: path, bytes: 0 };
   }
+
   // A key whose lease is missing is tolerated if the checksum is valid: the key then expires right after the restore.
   // In a file without a checksum, a missing lease more likely means damage, so the file is rejected.
   for (const { lease, offset } of lacksChecksum ? keys.values() : []) {
@@ -110,6 +113,7 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
       throw createRestoreError(path, `the row at ${offset}: its lease is missing`);
     }
   }
+
   // If the newest changes were deletions, a compaction may have removed their records. The store's revision is then the
   // compacted revision.
   for (const record of reader.readBucket('meta')) {
@@ -117,6 +121,7 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
       revision = Math.max(revision, parseRecord(parseCompactedRevision, record, path));
     }
   }
+
   const hadUsers = Array.from(reader.readBucket('auth')).some(
     ({ key, value }) => toLatin1(key) === 'authEnabled' && value[0] === 1,
   );

@@ -40,6 +40,7 @@ export function* inspectLog(
     isReplayStopped: false,
     hasRecords: false,
   };
+
   const segmentNumbers = listSegmentNumbers(fs, `${directory}/wal`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
   for (const [i, number] of segmentNumbers.entries()) {
@@ -49,6 +50,7 @@ export function* inspectLog(
       readState.isReplayStopped = true;
       continue;
     }
+
     const parsedSegment = readSegment(bytes, number, { previous, isLast: i === segmentNumbers.length - 1 });
     previous = { number, bytes: parsedSegment.bytes };
     for (const { segment, offset, reason, isNewerFormat } of parsedSegment.problems) {
@@ -58,6 +60,7 @@ export function* inspectLog(
         `offset ${offset}: ${reason}`,
       );
     }
+
     const entries = parsedSegment.records.flatMap(decodeEntries);
     readState.segments.push({
       name,
@@ -67,11 +70,13 @@ export function* inspectLog(
       ...computeEntryRange(entries),
       tornBytes: parsedSegment.isTorn ? parsedSegment.bytes - parsedSegment.end : 0,
     });
+
     // If the segment is damaged, `records` holds only the records before the damage.
     for (const record of parsedSegment.records) replayAndCheck(readState, `wal/${name}`, record, findings);
     if (parsedSegment.problems.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
   }
+
   const { hardState, entries } = readState.replay;
   const report = {
     segments: readState.segments,

@@ -41,6 +41,7 @@ export function* inspectSnapshots(
   const reports: SnapshotReport[] = [];
   const leftovers: string[] = [];
   let config: Config | undefined;
+
   // The directory may be missing: the first start may have been interrupted before it was created.
   const root = `${directory}/snapshots`;
   const names = fs.exists(root) ? findings.tryRead('snapshots', () => fs.list(root)) : [];
@@ -92,6 +93,7 @@ function* verifySnapshot(
   const { name, index, findings } = options;
   const expectedPosition = index === undefined ? {} : { index };
   const snapshot = new SnapshotFile(file, { errorPrefix: 'Cannot read it', expectedPosition });
+
   let remainingBytes = snapshot.totalBytes;
   for (;;) {
     const result = findings.tryRead(name, () => snapshot.verify());
@@ -99,6 +101,7 @@ function* verifySnapshot(
     remainingBytes -= stepBytes;
     if (stepBytes > 0) yield { file: name, bytes: stepBytes };
     if (result?.kind === 'inProgress') continue;
+
     if (result?.kind === 'damaged') findings.add(name, 'damaged', result.reason);
     if (result?.kind === 'newerFormat') findings.add(name, 'unreadable', result.reason);
     if (result?.kind === 'valid') findings.tryRead(name, () => checkVersions(snapshot));
@@ -121,6 +124,7 @@ function readSummary(
   const head = parseLineFields(file.read(0, Math.min(bytes, HEADER_BYTES_MAX)), 'first');
   const tailBytes = Math.min(bytes, TRAILER_BYTES_MAX);
   const tail = parseLineFields(file.read(bytes - tailBytes, tailBytes), 'last');
+
   const { format, index, term, stateLines } = head ?? {};
   const { end, lines } = tail ?? {};
   if (!isNatural(format) || !isNatural(index) || !isNatural(term) || end !== true || !isNatural(lines)) {
@@ -128,6 +132,7 @@ function readSummary(
     if (!options.verify) options.findings.add(name, 'damaged', 'its header or trailer line is invalid');
     return undefined;
   }
+
   const versions = format === SNAPSHOT_FORMAT && isNatural(stateLines) ? lines - stateLines : undefined;
   return {
     report: { name, bytes, format, index, term, versions, verified: options.verify },

@@ -37,11 +37,13 @@ export function* inspectTree(
   const overlay = new OverlayFileSystem(fs);
   const foundManifest = findings.tryRead('lsm', () => readManifest({ fs: overlay, directory: root }));
   if (foundManifest === undefined) return undefined;
+
   const { state } = foundManifest;
   for (const { meta } of iterateTables(state.levels)) {
     yield* inspectTableFile(fs, root, meta, options);
   }
   const { checkpoint, config } = yield* inspectCheckpoint(fs, root, state, options);
+
   const manifest = formatManifestName(foundManifest.number);
   return {
     report: { manifest, compactedRevision: state.compactedRevision, checkpoint, levels: describeLevels(state) },
@@ -65,6 +67,7 @@ function* inspectTableFile(
     findings.add(name, 'damaged', 'it is missing');
     return;
   }
+
   if (verify) {
     findings.tryRead(name, () => {
       const table = new Table({ fs, directory: root, meta, cache: new BlockCache(0) });
@@ -77,6 +80,7 @@ function* inspectTableFile(
     yield { file: name, bytes: meta.bytes };
     return;
   }
+
   const size = findings.tryRead(name, () => readFileSize(fs, path));
   if (size !== undefined) checkSize(findings, name, size, meta.bytes);
 }

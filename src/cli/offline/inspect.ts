@@ -60,6 +60,7 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const peers = findings.tryRead('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readChecksummedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
   );
+
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined) {
     findings.add('damage.json', 'damaged', `the node will move the damaged data aside when it next starts: ${damage}`);
@@ -72,12 +73,14 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
       `the node refuses to start with this directory: ${corruptionAlarm}`,
     );
   }
+
   const log = yield* inspectLog(fs, path, isUnsupported ? new Findings() : findings);
   const hasTree = fs.exists(`${path}/lsm`);
   const tree = hasTree ? yield* inspectTree(fs, path, { verify, findings }) : undefined;
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
   const checkpointIndex = tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
   checkNoGap(log, checkpointIndex, findings);
+
   const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => measureDirectory(fs, `${path}/${name}`));
   return {
     path,

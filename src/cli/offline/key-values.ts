@@ -46,14 +46,17 @@ export function openKeyValues(options: {
   readonly prefix: string;
 }): StoredKeyValues {
   const { path, engine, prefix } = options;
+  // Opening a store may repair its files. The overlay keeps those changes off the disk.
   const fs = new OverlayFileSystem(options.fs ?? new NodeFileSystem());
   const store = openStore({ fs, directory: path, choice: { kind: engine } });
+
   try {
     const machine = new StateMachine(store.engine);
     const { newestCheckpoint } = store;
     if (newestCheckpoint !== undefined) machine.restore(newestCheckpoint.meta.index, newestCheckpoint.state);
     const log = readEntries(fs, path);
     applyAll(machine, log);
+
     const { appliedIndex: index } = machine;
     const { revision } = machine.store;
     const range = { start: prefix, end: getPrefixEnd(prefix) };

@@ -136,6 +136,7 @@ export class BackupRestorer {
     const stateBuilder = new RestoredStateBuilder(backup);
     let index = 1;
     let bytesSinceReport = 0;
+
     for (const [keyIndex, location] of backup.keys.entries()) {
       const version = { ...backup.readVersion(location), subRevision: stateBuilder.nextSubRevision(location) };
       store.engine.put(version);
@@ -143,6 +144,7 @@ export class BackupRestorer {
       stateBuilder.hash.addVersion(version);
       bytesSinceReport += location.bytes;
       if ((keyIndex + 1) % KEYS_PER_PROGRESS_REPORT > 0) continue;
+
       if (store.isCheckpointDue) {
         writeCheckpoint(store, { index, term: CHECKPOINT_TERM, config }, []);
         index += 1;
@@ -151,6 +153,7 @@ export class BackupRestorer {
       yield { file: target.directory, bytes: bytesSinceReport };
       bytesSinceReport = 0;
     }
+
     const lines = stateBuilder.buildStateLines(computeRestoreRevision(backup.revision, target.epochMs));
     // Loading the state into a throwaway state machine detects a state that the node would reject when it starts.
     new StateMachine(store.engine).restore(index, lines);
