@@ -121,10 +121,12 @@ export class Adversary {
     const minorityPeriodCount = stage > 1 ? random.pick([0, 1, 2, 2, 2, 3]) : 0;
     const raceProbability = stage > 1 ? random.pick(PROBABILITIES) / 2 : 0.5;
     let leader = random.pick(rivals);
+
     for (let period = 0; period < minorityPeriodCount + periodCount; period++) {
       const lacksMajority = period < minorityPeriodCount;
       if (random.chance(raceProbability)) this.#raceTimeouts();
       if (random.chance(raceProbability / 2)) this.#startRivalCandidates();
+
       const mustChangeLeader = period <= minorityPeriodCount;
       if (mustChangeLeader || !isLeader(leader) || random.chance(0.6)) {
         const previousLeader = leader;
@@ -135,11 +137,13 @@ export class Adversary {
           this.#elect(leader, this.#chooseVoters(leader, lacksMajority));
         }
       }
+
       this.#runLeadershipPeriod(leader, lacksMajority);
       this.#electNodesMissingCommittedEntry();
       // In a cluster of three nodes, an acknowledged entry is on a majority and is hardly ever overwritten.
       if (nodes.length > 3 && random.chance(0.5)) this.#reelectLeaderWithOverwrittenLog();
     }
+
     if (this.#burstSize > 0 && isLeader(leader) && random.chance(0.5)) this.#repairAfterLongPrefix(leader);
   }
 
@@ -196,6 +200,7 @@ export class Adversary {
     const commandCount = stage < 2 ? 0 : random.pick(lacksMajority ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
     this.#sendCommands(leader, commandCount + this.#chooseBurstSize(leader, 0.5));
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(leader);
+
     const peers = this.#listPeers(leader);
     if (lacksMajority) {
       const divergedPeers = peers.filter(
@@ -204,17 +209,17 @@ export class Adversary {
       const group = divergedPeers.length > 0 && random.chance(0.7) ? divergedPeers : peers;
       this.#replicate(leader, this.#chooseRandomly(group, random.chance(0.8) ? majority - 2 : 0));
     } else {
-      this.#replicate(
-        leader,
-        this.#chooseRandomly(peers, random.pick([0, 1, majority - 1, majority - 1, nodes.length])),
-      );
+      const followerCount = random.pick([0, 1, majority - 1, majority - 1, nodes.length]);
+      this.#replicate(leader, this.#chooseRandomly(peers, followerCount));
     }
+
     if (this.#burstSize > 0) {
       // Followers that are far behind now meet a high commitIndex. The next leader finds a conflict after a long common
       // prefix.
       if (!lacksMajority && random.chance(0.5)) this.#replicate(leader, peers);
       if (random.chance(0.5)) this.#sendCommands(leader, 1);
     }
+
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(random.pick(nodes));
     if (random.chance(this.#probabilities.restart)) {
       this.#takeStep(random.chance(0.5) ? leader : random.pick(nodes), { kind: 'restart' });
@@ -338,6 +343,7 @@ export class Adversary {
     const shouldStopAtCommit = this.#random.chance(0.7);
     const roundCount = this.#random.pick([1, 3, 3]);
     const isDone = (): boolean => !isLeader(leader) || (shouldStopAtCommit && leader.state.commitIndex > commitIndex);
+
     // In a punctual run, all followers answer before the next round begins.
     const turns = this.#isPunctual ? Array.from({ length: roundCount }, () => followers).flat() : followers;
     for (const follower of turns) {
@@ -346,13 +352,12 @@ export class Adversary {
         const firstMessageId = this.#isPunctual && request?.deliveryCount === 0 ? request.id : sentMessages.length;
         // A leader may have a separate timer for each peer, so timers are fired until it sends a message to this
         // follower.
-        for (
-          let remaining = nodes.length;
-          remaining > 0 && !sentMessages.slice(firstMessageId).some(({ to }) => to === follower.id);
-          remaining--
-        ) {
+        const hasSentToFollower = (): boolean =>
+          sentMessages.slice(firstMessageId).some(({ to }) => to === follower.id);
+        for (let remaining = nodes.length; remaining > 0 && !hasSentToFollower(); remaining--) {
           this.#takeStep(leader, { kind: 'timer' });
         }
+
         // After a burst at this point, the follower acknowledges a log that is much shorter than the leader's.
         this.#sendCommands(leader, this.#chooseBurstSize(leader, 0.15));
         const lossProbability = this.#probabilities.messageLoss / (1 + this.#burstSize / 4);
@@ -361,6 +366,7 @@ export class Adversary {
           firstMessageId,
           () => isDone() || this.#random.chance(lossProbability),
         );
+
         // A leader may read its responses, or advance its commitIndex, only when a timer fires.
         if (!isDone() && leader.state.commitIndex < leader.state.log.length) this.#awaitResponse(leader);
         if (compareLogs(follower, leader) === 0 && this.#random.chance(0.7)) break;
@@ -439,6 +445,7 @@ export class Adversary {
     const { sentMessages, nodes, majority } = this.#simulation;
     // A leader that steps down can be a rival too, often with an entry that its voters lack.
     if (this.#random.chance(0.3)) for (const leader of nodes.filter(isLeader)) this.#timeOut(leader);
+
     const firstMessageId = sentMessages.length;
     const rivals = this.#chooseRandomly(
       nodes.filter((node) => !isLeader(node)),
@@ -446,6 +453,7 @@ export class Adversary {
     ).toSorted((a, b) => compareLogs(b, a));
     const others = nodes.filter((node) => !rivals.includes(node));
     const term = 1 + Math.max(...rivals.map(({ state }) => state.currentTerm));
+
     for (const rival of rivals) {
       // With pre-vote, a node needs the consent of a majority to raise its term. Without it, no message is delivered
       // here.
@@ -456,6 +464,7 @@ export class Adversary {
       this.#awaitResponse(rival);
     }
     if (this.#random.chance(0.3)) return this.#exchangeMessages(nodes, firstMessageId);
+
     for (const rival of rivals) {
       const freeVoters = this.#listPeers(rival).filter(
         ({ state }) => state.currentTerm < term || state.votedFor === null,
@@ -467,6 +476,7 @@ export class Adversary {
         if (message.from === rival.id && voters.some(({ id }) => id === message.to)) this.#deliver(message);
       }
       this.#exchangeMessages([rival, ...voters], firstResponseId, () => isLeader(rival));
+
       if (!isLeader(rival)) this.#deliverOldMessages(rival);
       else if (rival === rivals[0]) this.#provokeVoteWithdrawal(rival, voters);
     }
@@ -491,6 +501,7 @@ export class Adversary {
     // own.
     const isAwaited = (node: LabNode): boolean =>
       this.#busyNodes.has(node) && (!isLeader(node) || group.some((other) => compareLogs(other, node) !== 0));
+
     let remaining = MESSAGES_PER_EXCHANGE_MAX + MESSAGES_PER_ENTRY * longestLogLength;
     for (let id = firstMessageId; remaining > 0 && !isDone();) {
       const message = sentMessages[id];
@@ -500,6 +511,7 @@ export class Adversary {
         if (this.#awaitResponse(node)) remaining -= 0.5;
         continue;
       }
+
       id += 1;
       if (!ids.includes(message.from) || !ids.includes(message.to)) continue;
       remaining -= 1;
@@ -550,17 +562,21 @@ export class Adversary {
       randomValue: this.#random.fraction(),
     });
     if (step === undefined) return;
+
     const { previousState, state, sent } = step;
     const hasWaitedInVain = trigger.kind === 'timer' && sent.length === 0 && state.role === previousState.role;
     if (hasWaitedInVain || (this.#isTicking && sent.length > 0)) this.#busyNodes.delete(node);
     else this.#busyNodes.add(node);
+
     if (this.#partialWriteCrashProbability === undefined) this.#crashIfUnpersisted(node, step);
     else this.#crashBetweenWrites(node, step, this.#partialWriteCrashProbability);
+
     // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a
     // mistake.
     const hasWithdrawnVote =
       state.currentTerm === previousState.currentTerm && previousState.votedFor !== null && state.votedFor === null;
     if (hasWithdrawnVote) this.#offerVote(node);
+
     if (!hasWithdrawnVote || this.#hasExploitedWithdrawnVote || this.#random.chance(0.5)) return;
     this.#hasExploitedWithdrawnVote = true;
     this.#exploitStateLoss(node, step);
@@ -620,19 +636,18 @@ export class Adversary {
     const { nodes } = this.#simulation;
     // Nodes that are in earlier terms must not learn of that node's term, because they are needed as rivals.
     for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
+
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
-    if (
-      earlierTermNodes.length === 0 ||
-      (forgetfulNode.state.currentTerm >= term && forgetfulNode.state.votedFor !== null)
-    ) {
-      return;
-    }
+    const remembersVote = forgetfulNode.state.currentTerm >= term && forgetfulNode.state.votedFor !== null;
+    if (earlierTermNodes.length === 0 || remembersVote) return;
+
     // The rival is either a deposed leader that the node would follow again, or a candidate in the term whose vote the
     // node has forgotten.
     const rival = this.#random.pick(earlierTermNodes);
     for (let remaining = 12; remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; remaining--) {
       this.#fireTimer(rival);
     }
+
     const followers = this.#listPeers(rival).filter(
       (node) => rival === forgetfulNode || node === forgetfulNode || earlierTermNodes.includes(node),
     );

@@ -63,6 +63,7 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
   const { simulation } = trace;
   const lastStep = at(trace.steps, trace.steps.length - 1);
   const { node, previousState, state, receivedMessage } = lastStep;
+
   switch (property) {
     case 'Election Safety':
       return runDetectors(trace, [...ELECTION_DETECTORS, detectWrongVote]);
@@ -76,16 +77,17 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
     case 'Committed is stored':
       return runDetectors(trace, COMMIT_DETECTORS);
     case 'Apply in order': {
-      const text = `n${node} applies ${lastStep.applied.slice(0, 8).join(', ')} in this step, in which its commitIndex goes from ${previousState.commitIndex} to ${state.commitIndex}.`;
+      const commandsText = lastStep.applied.slice(0, 8).join(', ');
+      const commitText = `its commitIndex goes from ${previousState.commitIndex} to ${state.commitIndex}`;
+      const text = `n${node} applies ${commandsText} in this step, in which ${commitText}.`;
       return createFinding(lastStep, text, RULES.apply);
     }
-    case 'Terms only grow':
+    case 'Terms only grow': {
       if (receivedMessage === undefined) return undefined;
-      return createFinding(
-        lastStep,
-        `n${node} lowers its term on a message that n${receivedMessage.from} sent in term ${receivedMessage.senderState.currentTerm}.`,
-        ...RULES_BY_PROPERTY[property],
-      );
+      const { from, senderState } = receivedMessage;
+      const text = `n${node} lowers its term on a message that n${from} sent in term ${senderState.currentTerm}.`;
+      return createFinding(lastStep, text, ...RULES_BY_PROPERTY[property]);
+    }
     case 'A leader is elected':
       return (
         runDetectors(trace, [detectWrongArguments]) ??

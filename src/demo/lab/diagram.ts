@@ -57,6 +57,7 @@ class Diagram {
       this.#addRow('', this.#drawLanes(node), 'starts');
       this.#addConsoleOutput(printed);
     }
+
     const faultFreeStartPosition = steps.findIndex(({ atMs }) => atMs !== undefined);
     const adversaryStepCount = faultFreeStartPosition === -1 ? steps.length : faultFreeStartPosition;
     for (let position = 0; position < adversaryStepCount;) {
@@ -67,6 +68,7 @@ class Diagram {
       else this.#addSeries(position, seriesEnd);
       position = (electionEnd ?? seriesEnd ?? position) + 1;
     }
+
     if (faultFreeStartPosition !== -1) this.#addFaultFreePhase(faultFreeStartPosition);
     else if (steps.length === 0) this.#addRemark('The nodes start, and nothing else happens.');
     else this.#addRemark('Messages that are not shown have not arrived.');
@@ -97,6 +99,7 @@ class Diagram {
     const { steps, end } = this.#failure;
     const step = steps[last];
     if (step === undefined) return;
+
     const { node, state } = step;
     const voters = end.flatMap((other) => {
       const { votedFor, currentTerm } = this.#findStateBefore(other.node, last) ?? {};
@@ -108,6 +111,7 @@ class Diagram {
       this.#drawLanes(node),
       `is elected in term ${state.currentTerm}${votersText}`,
     );
+
     for (const { node: id } of end.filter((other) => !voters.includes(other.node))) {
       const allChanges = listChanges(this.#findStateBefore(id, first), this.#findStateBefore(id, last + 1));
       const changes = id === node ? allChanges.filter((change) => change.startsWith('log')) : allChanges;
@@ -156,6 +160,7 @@ class Diagram {
     const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
     const introText = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
     this.#addRemark(`${introText}, the network is reliable and all nodes share one clock.${downNodesText}`);
+
     const commandPosition = steps.findIndex(({ input }, position) => position >= first && input.kind === 'command');
     const shownPositions = new Set([
       first,
@@ -164,6 +169,7 @@ class Diagram {
     ]);
     if (cause?.step !== undefined && cause.step >= first) shownPositions.add(cause.step);
     if (error !== undefined) shownPositions.add(steps.length - 1);
+
     let nextPosition = first;
     let isComplete = true;
     for (const position of [...[...shownPositions].toSorted((a, b) => a - b), steps.length]) {
@@ -175,6 +181,7 @@ class Diagram {
       }
       while (nextPosition <= position) this.#addStep(nextPosition++);
     }
+
     const seconds = ((steps.at(-1)?.atMs ?? 0) / 1000).toFixed(1);
     if (!isComplete) this.#addRemark(`In ${seconds} s of virtual time: ${this.#countInputs(steps.slice(first))}.`);
   }
@@ -212,6 +219,7 @@ class Diagram {
     const { steps, cause, error } = this.#failure;
     const step = steps[position];
     if (step === undefined) return;
+
     const { node, input, state, sent, applied, printed, atMs } = step;
     const isCause = position === cause?.step;
     const from = input.kind === 'message' ? this.#messages.get(input.id)?.from : undefined;
@@ -220,6 +228,7 @@ class Diagram {
     const text = time + this.#describeInput(step, position);
     this.#addRow(label, this.#drawLanes(node, from), text, isCause ? 'cause' : undefined);
     this.#addConsoleOutput(printed);
+
     const changes = listChanges(this.#findStateBefore(node, position), state);
     if (applied.length > 0) changes.push(`applies ${applied.join(' ')}`);
     const nextInput = steps[position + 1]?.input;
@@ -229,6 +238,7 @@ class Diagram {
       changes.push('no change, and nothing is sent');
     }
     if (changes.length > 0) this.#addDetail(`→ ${changes.join(', ')}`, 'change');
+
     // A message that never arrives has no row of its own. If this step is the cause of the failure, that message may be
     // the mistake, so it is shown here.
     const receivers = from === undefined ? this.#failure.nodes : [from];

@@ -50,6 +50,7 @@ export function createTrace(failure: EmbeddedFailure): Trace {
       ...pendingMessages.filter(({ message }) => (message.dueMs ?? 0) > atMs),
       ...sent.map((message) => ({ message, status: 'inFlight' as const, selector: undefined })),
     ].slice(-PENDING_MESSAGES_MAX);
+
     const sortedServers = [...servers.values()].toSorted((a, b) => a.id - b.id);
     const otherFields = { links: [], events: [], received: received === undefined ? [] : [received] };
     frames.push({ atMs, servers: sortedServers, pending: pendingMessages, sent, ...otherFields });
@@ -66,6 +67,7 @@ export function createTrace(failure: EmbeddedFailure): Trace {
     if (virtualTimeMs !== undefined && steps[i - 1]?.atMs === undefined) {
       for (const each of end) if (each.isDown) servers.set(each.node, createServerState(each.node, each.state, true));
     }
+
     if (input.kind === 'restart') {
       servers.set(node, createServerState(node, state, true));
       addFrame(atMs - STEP_MS / 2);
@@ -73,6 +75,7 @@ export function createTrace(failure: EmbeddedFailure): Trace {
     servers.set(node, createServerState(node, state));
     addFrame(atMs, sent, input.kind === 'message' ? messages.get(input.id) : undefined);
   }
+
   if (lastPosition > steps.length) {
     for (const { node, state, isDown } of end) servers.set(node, createServerState(node, state, isDown));
     addFrame(lastPosition * STEP_MS);
@@ -85,6 +88,7 @@ function createServerState(id: number, state: NodeState, isDown = false): Server
   const progress = Object.entries(role === 'leader' && !isDown ? matchIndex : {})
     .map(([peer, index]) => ({ id: Number(peer), nextIndex: undefined, matchIndex: index }))
     .filter((peer) => peer.id !== id);
+
   return {
     id,
     status: isDown ? 'crashed' : 'running',
@@ -116,6 +120,7 @@ function toTraceMessage(message: SentMessage, senderTerm: number): Omit<Message,
     .filter(([name]) => name !== 'type')
     .map(([name, value]) => ({ name, value: formatValue(value, 1) }));
   const term = typeof body['term'] === 'number' ? body['term'] : senderTerm;
+
   return {
     id,
     from,

@@ -129,8 +129,12 @@ class FaultFreePhase {
     let timedOutNode: LabNode | undefined;
     for (const node of this.runningNodes) {
       const timerMs = findNextTimer(node)?.dueMs ?? Infinity;
-      if (timerMs < dueMs) [dueMs, timedOutNode] = [timerMs, node];
+      if (timerMs < dueMs) {
+        dueMs = timerMs;
+        timedOutNode = node;
+      }
     }
+
     this.nowMs = Math.max(this.nowMs, Math.min(dueMs, endMs));
     if (dueMs > endMs) return;
     if (timedOutNode !== undefined) {
@@ -159,14 +163,17 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
     );
   const limitMs = ELECTION_LIMIT_IN_TIMEOUTS * timeoutMs;
   const ids = runningNodes.map(({ id }) => id);
+
   let electedCount = 0;
   while (phase.nowMs < limitMs) {
     phase.runUntil(() => findLeader() !== undefined, limitMs - phase.nowMs);
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
-    if (!phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs)) return leader;
+    const isReplaced = phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs);
+    if (!isReplaced) return leader;
   }
+
   const limitText = formatSeconds(limitMs);
   if (electedCount > 1) {
     throw new Violation('A leader stays', `${electedCount} leaders come and go in ${limitText}.`, ids);
@@ -224,7 +231,8 @@ function checkSteadyClient(phase: FaultFreePhase, leader: LabNode, timeoutMs: nu
     }
 
     if (firstCommand === undefined || elapsedMs < STEADY_PERIOD_IN_TIMEOUTS * timeoutMs) continue;
-    const sinceText = `A client sends n${leader.id} a command every ${intervalMs} ms. ${formatSeconds(elapsedMs)} after the command ${firstCommand}`;
+    const clientText = `A client sends n${leader.id} a command every ${intervalMs} ms.`;
+    const sinceText = `${clientText} ${formatSeconds(elapsedMs)} after the command ${firstCommand}`;
     const starvation = findStarvation(phase, leader, firstCommand, sinceText);
     if (starvation === undefined) return;
     if (elapsedMs >= STEADY_LIMIT_IN_TIMEOUTS * timeoutMs) throw starvation;
@@ -256,12 +264,15 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
     const findIndex = (): number =>
       leader.state.log.findIndex((entry, i) => i >= offset && entry.command === command) + 1;
     const expectAll = (property: Property, problemText: string, isDone: (node: LabNode) => boolean): void => {
-      if (phase.runUntil(() => phase.runningNodes.every(isDone), limitMs)) return;
+      const areAllDone = phase.runUntil(() => phase.runningNodes.every(isDone), limitMs);
+      if (areAllDone) return;
+
       const { id } = [leader, ...phase.runningNodes].find((node) => !isDone(node)) ?? leader;
       const index = findIndex();
       const text = `${formatSeconds(limitMs)} after ${sinceText}, n${id} ${problemText}.`;
       throw new Violation(property, text, [...new Set([id, leader.id])], { command, ...(index > 0 && { index }) });
     };
+
     expectAll('Commands arrive', 'does not have it in its log', ({ state }) => {
       const index = findIndex();
       return isSameEntry(state.log[index - 1], leader.state.log[index - 1]);
@@ -287,7 +298,9 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   for (const { command } of inputs.filter((input) => input?.kind === 'command')) {
     awaitCommand(command, offset, `a client sent the command ${command} to n${leader.id}`);
   }
-  if (phase.runUntil(() => leader.state.role !== 'leader', timeoutMs)) {
+
+  const isDeposed = phase.runUntil(() => leader.state.role !== 'leader', timeoutMs);
+  if (isDeposed) {
     throw new Violation('A leader stays', `n${leader.id} loses its leadership after a command.`, [leader.id]);
   }
 }

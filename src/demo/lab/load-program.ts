@@ -102,6 +102,7 @@ class LoadedProgram implements StudentProgram {
         this.#sources.findClass(),
       );
     }
+
     const io = this.#sandbox.createIo(id, peers);
     // JavaScript initializes fields before TypeScript assigns parameter properties. With `io` on the prototype, a field
     // initializer that reads `this.io` works anyway.
@@ -110,6 +111,7 @@ class LoadedProgram implements StudentProgram {
     // enumerable.
     const canInjectIo = !('io' in prototype) || Object.keys(prototype).includes('io');
     if (canInjectIo) Reflect.set(prototype, 'io', io);
+
     const studentNode: StudentNode = Reflect.construct(NodeClass, [
       io,
       savedState === undefined ? undefined : JSON.parse(savedState),
@@ -168,6 +170,7 @@ class LoadedProgram implements StudentProgram {
         ...(location && { location }),
       };
     }
+
     const text =
       thrown instanceof Error
         ? `${thrown.name}: ${getErrorMessage(thrown)}`

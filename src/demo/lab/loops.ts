@@ -55,16 +55,19 @@ export class LoopCounter {
     let result = '';
     let copiedUpTo = 0;
     const insertAfter = ({ end }: Token, keyword: Token, template: string): void => {
-      const id = this.#loops.push({ location: locate(keyword.end), isCallback: keyword.type === '=>' }) - 1;
+      const id = this.#loops.length;
+      this.#loops.push({ location: locate(keyword.end), isCallback: keyword.type === '=>' });
       result += text.slice(copiedUpTo, end) + template.replace('COUNT', `__countIteration(${id})`);
       copiedUpTo = end;
     };
+
     // For each open parenthesis, this stack has the token before it.
     const tokensBeforeParens: (Token | undefined)[] = [];
     for (const [i, token] of tokens.entries()) {
       const previous = tokens[i - 1];
       if (token.type === '(') tokensBeforeParens.push(previous);
       const tokenBeforeParen = token.type === ')' ? tokensBeforeParens.pop() : undefined;
+
       // These insertions work without knowing where the body of the loop ends.
       if (tokenBeforeParen?.type === 'for') insertAfter(token, tokenBeforeParen, ' if (COUNT); else ');
       if (previous?.type === 'while' && token.type === '(') insertAfter(token, previous, 'COUNT, ');

@@ -170,6 +170,7 @@ function staysCandidate(program: StudentProgram): boolean {
 /** Returns the notes on a program. The result does not depend on a seed. */
 export function findNotes(program: StudentProgram): Note[] {
   const notes: Note[] = [];
+
   if (resetsTimerOnRejectedVote(program)) {
     notes.push({
       text: 'A node restarts its election timer when it refuses a vote. In this way, a candidate that cannot win can delay one that can.',
@@ -194,6 +195,7 @@ export function findNotes(program: StudentProgram): Note[] {
       reread: RULES.electionTimer,
     });
   }
+
   if (staysCandidate(program)) {
     notes.push({
       text: 'A node stays a candidate after it has heard from the leader of its term, in an election that it can no longer win.',
@@ -211,5 +213,6 @@ export function findNotes(program: StudentProgram): Note[] {
       reread: RULES.higherTerm,
     });
   }
+
   return notes;
 }

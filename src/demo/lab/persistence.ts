@@ -71,6 +71,7 @@ export class PersistenceChecker {
       const copy = this.#rebuildState(simulation, step.node, message.savedState);
       const fields = findLostFields(step.state, copy);
       if (fields.length === 0) continue;
+
       // Only the last message of a step produces a note. The lab reads the state at the end of the step, so at an
       // earlier send the missing change may not have been made yet. That also holds for a timer that works through a
       // queue, and changes and persists the state after its last send, unless the message has a term that was not
@@ -80,11 +81,14 @@ export class PersistenceChecker {
         calls.at(-1)?.kind === 'persist' &&
         Number(readMessageField(message, 'term') ?? 0) <= (copy?.currentTerm ?? -1);
       if (message === step.sent.at(-1) && !mayPrecedeChange) {
+        const lossText = `a crash would have lost its ${fields.join(' and ')}`;
+        const resultText = 'The lab crashed nodes at such moments, but no property was violated.';
         this.note ??= {
-          text: `A ${step.state.role} sent ${message.type} at a moment when a crash would have lost its ${fields.join(' and ')}. The lab crashed nodes at such moments, but no property was violated.`,
+          text: `A ${step.state.role} sent ${message.type} at a moment when ${lossText}. ${resultText}`,
           reread: 'State: what is persistent, and when it is written',
         };
       }
+
       const sends = calls.filter(({ kind }) => kind === 'send');
       return { callCount: calls.indexOf(at(sends, message.position)) + 1, fields };
     }

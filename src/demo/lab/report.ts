@@ -50,6 +50,7 @@ export function formatReport({ seed, passed, untested, notes, outcome }: LabResu
   const wrap = (lines: readonly Line[]): readonly Line[] => lines.flatMap((line) => wrapLine(line, width));
   const stages = [...passed, ...untested].toSorted((a, b) => a.stage - b.stage);
   const lines = [...wrap(stages.map(describeStage))];
+
   switch (outcome.kind) {
     case 'passed': {
       const runCountText = formatCount(
@@ -57,7 +58,8 @@ export function formatReport({ seed, passed, untested, notes, outcome }: LabResu
         'run',
       );
       const faultsText = stages.at(-1)?.faults.join(', ');
-      const text = `No violation was found in ${runCountText} with ${faultsText} (seed ${seed}). That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
+      const caveat = `That is evidence, not proof: --seed\u00a0${seed + 1} tries other runs.`;
+      const text = `No violation was found in ${runCountText} with ${faultsText} (seed ${seed}). ${caveat}`;
       lines.push(...wrap([BLANK_LINE, { text }]));
       break;
     }
@@ -79,8 +81,10 @@ export function formatReport({ seed, passed, untested, notes, outcome }: LabResu
       break;
     }
   }
+
   const noteItems = notes.map(({ text, reread }) => `${text} Reread: ${reread}`);
   lines.push(...wrap(createSection('Notes (these depart from Figure 2, but fail no stage)', noteItems)));
+
   return lines
     .map(({ margin = '', text, style }) =>
       isColored && style !== undefined ? `${margin}\u001b[${COLORS[style]}m${text}\u001b[0m` : margin + text,
@@ -121,6 +125,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
     timerText: 'running timers',
   };
   const table = [header, ...rows];
+
   // The `.` is a dummy last column, which makes `formatTable` pad the real columns. It is removed again.
   const margins = formatTable(table.map(({ cells }) => [...cells, '.'])).map((line) => `  ${line.slice(0, -1)}`);
   // If the longest log leaves no room for the timers, padding the other logs would only wrap every row.
@@ -130,6 +135,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
   const lines = table.flatMap(({ log, timerText }, i) =>
     wrapLine({ margin: margins[i] ?? '', text: `${log.padEnd(logColumns)}  ${timerText}` }, width),
   );
+
   const legend = 'In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op. Indexes begin at 1.';
   const hasEntries = end.some(({ state }) => state.log.length > 0);
   return [

@@ -75,18 +75,23 @@ export async function runLab(
   let stderr = '';
   let totalSeconds = 0;
   let eventSeconds = -START_SECONDS_MAX;
+
   const stopWorker = (limit?: CodeError): void => {
     exceededLimit ??= limit;
     worker.kill('SIGKILL');
   };
   const onAbort = (): void => stopWorker();
+
   // The watchdog counts ticks instead of reading a clock, so that time during which the machine was suspended does not
   // count.
   const watchdog = setInterval(() => {
-    if (++eventSeconds > EVENT_SECONDS_MAX) stopWorker(EVENT_TIMEOUT_ERROR);
-    if (++totalSeconds > TOTAL_SECONDS_MAX) stopWorker(TOTAL_TIMEOUT_ERROR);
+    eventSeconds += 1;
+    totalSeconds += 1;
+    if (eventSeconds > EVENT_SECONDS_MAX) stopWorker(EVENT_TIMEOUT_ERROR);
+    if (totalSeconds > TOTAL_SECONDS_MAX) stopWorker(TOTAL_TIMEOUT_ERROR);
   }, 1000);
   signal?.addEventListener('abort', onAbort);
+
   worker.stderr.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
   createInterface({ input: worker.stdout }).on('line', (line) => {
     // A worker that has been killed may leave an incomplete line.
@@ -94,7 +99,8 @@ export async function runLab(
     const report: WorkerReport = JSON.parse(line);
     switch (report.kind) {
       case 'file':
-        return void files.add(report.path);
+        files.add(report.path);
+        return;
       case 'progress':
         ({ passed, untested } = report.progress);
         return onProgress?.(report.progress);
@@ -112,17 +118,17 @@ export async function runLab(
         return unreachable(report);
     }
   });
+
   try {
     await new Promise((onClose, onError) => worker.on('close', onClose).on('error', onError));
   } finally {
     clearInterval(watchdog);
     signal?.removeEventListener('abort', onAbort);
   }
+
   signal?.throwIfAborted();
-  // A terminal sends its signals to the worker too, and the worker may exit before the caller has aborted `signal`.
-  if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(worker.signalCode ?? '')) {
-    throw new DOMException('The check was interrupted', 'AbortError');
-  }
+  throwIfInterrupted(worker.signalCode);
+
   const error = {
     ...(slowLoopLocation && { location: slowLoopLocation }),
     ...(exceededLimit ?? explainExit(stderr)),
@@ -131,6 +137,13 @@ export async function runLab(
     ...(result ?? { seed, passed, untested, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
   };
+}
+
+/** A terminal sends its signals to the worker too, which may exit before the caller has aborted the check. */
+function throwIfInterrupted(signalCode: NodeJS.Signals | null): void {
+  if (['SIGINT', 'SIGTERM', 'SIGHUP'].includes(signalCode ?? '')) {
+    throw new DOMException('The check was interrupted', 'AbortError');
+  }
 }
 
 function startWorker(path: string, seed: number, firstStage: Stage): ChildProcessByStdio<null, Readable, Readable> {

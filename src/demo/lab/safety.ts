@@ -146,11 +146,9 @@ export class SafetyChecker {
       ]);
     }
     this.#leaderByTerm.set(term, id);
-    if (
-      previousState?.role === 'leader' &&
-      previousState.currentTerm === term &&
-      unchangedEntryCount < previousState.log.length
-    ) {
+
+    const isStillLeader = previousState?.role === 'leader' && previousState.currentTerm === term;
+    if (isStillLeader && unchangedEntryCount < previousState.log.length) {
       const index = unchangedEntryCount + 1;
       throw new Violation('Leader Append-Only', `n${id} changes entry ${index} of its log while it leads.`, [id], {
         index,

@@ -75,18 +75,13 @@ export class Sandbox {
   /** Creates the values that replace global variables. */
   createGlobals(): Record<string, unknown> {
     const print = (...values: unknown[]): void => this.#print(values);
+    const printUnless = (isTrue: unknown, ...values: unknown[]): unknown =>
+      isTrue || print('Assertion failed:', ...values);
     const globals: Record<string, unknown> = {
       Math: Object.create(Math, { random: { value: () => this.#generateRandom() } }),
-      console: new Proxy(
-        {},
-        {
-          get: (_, method) =>
-            method === 'assert'
-              ? (isTrue: unknown, ...values: unknown[]) => isTrue || print('Assertion failed:', ...values)
-              : print,
-        },
-      ),
+      console: new Proxy({}, { get: (_, method) => (method === 'assert' ? printUnless : print) }),
     };
+
     for (const [name, remedy] of Object.entries(FORBIDDEN_GLOBALS)) {
       const reject = (globalName: string): never =>
         this.#reject(`The lab cannot run ${globalName}, because every run must be repeatable.`, remedy);
@@ -129,6 +124,7 @@ export class Sandbox {
             "Send an object such as { type: 'RequestVote', term }.",
           );
         }
+
         const type = message['type'] ?? message['kind'];
         const label =
           typeof type === 'string' && /^\w{1,40}$/.test(type)
@@ -217,6 +213,7 @@ export class Sandbox {
       member instanceof Map || member instanceof Set || typeof member === 'function'
         ? reject(`${key || 'it'} is ${formatValue(member)}`)
         : member;
+
     let json: string | undefined;
     try {
       json = JSON.stringify(value);
@@ -225,14 +222,12 @@ export class Sandbox {
       reject('it contains itself or a bigint');
     }
     if (json === undefined) return reject(`it is ${formatValue(value)}`);
+
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks
     // suspicious.
-    if (
-      json.includes('{}') ||
-      (isObject(value) && Object.values(value).some((member) => typeof member === 'function'))
-    ) {
-      JSON.stringify(value, checkMember);
-    }
+    const hasFunction = isObject(value) && Object.values(value).some((member) => typeof member === 'function');
+    if (json.includes('{}') || hasFunction) JSON.stringify(value, checkMember);
+
     if (json.length <= JSON_CHARACTERS_MAX * this.#limitFactor) return json;
     const message = `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`;
     return this.#reject(message, 'Look for data that grows without end.', 'limit');

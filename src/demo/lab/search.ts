@@ -69,17 +69,18 @@ function playNumberedRun(
   return playRun(setup, (simulation) => {
     const random = new Random(`${setup.seed}/adversary`);
     if (runNumber === 0) return { seed: random.uint32(), downNodeIds: [] };
+
     const adversary = new Adversary(simulation, random, persistenceChecker);
     if (runNumber % WALK_INTERVAL === 0) {
       // Walks do not count as situations, because they cannot make up for goals that the adversary fails to reach.
       walkRandomly(simulation, random);
       return random.chance(0.3) ? adversary.planFaultFreePhase() : undefined;
     }
+
     adversary.runLeadershipPeriods(1 + (runNumber % LEADERSHIP_PERIODS_MAX));
     onAttackEnd(simulation.steps);
-    return runNumber % FAULT_FREE_RUN_INTERVAL === 0
-      ? adversary.planFaultFreePhase()
-      : adversary.planPhaseWithDivergedLogs();
+    if (runNumber % FAULT_FREE_RUN_INTERVAL === 0) return adversary.planFaultFreePhase();
+    return adversary.planPhaseWithDivergedLogs();
   });
 }
 
@@ -174,12 +175,16 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
   const persistenceChecker = new PersistenceChecker();
   loadedProgram.setMuted?.(true);
   const program = hideUnknownMatchIndex(loadedProgram);
+
   const plans = STAGE_PLANS.toSorted((a, b) => Number(b.stage === firstStage) - Number(a.stage === firstStage));
   for (const { stage, sizes, runCounts } of plans) {
     onProgress?.({ stage, passed: [...passed], untested: [...untested] });
     let runCount = 0;
     let situations = NO_SITUATIONS;
-    const countSituations = (steps: readonly Step[]): void => void (situations = addSituations(situations, steps));
+    const countSituations = (steps: readonly Step[]): void => {
+      situations = addSituations(situations, steps);
+    };
+
     for (const [position, clusterSize] of sizes.entries()) {
       const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}` };
       const failedRuns: FailedRun[] = [];
@@ -190,6 +195,7 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
         if (isVerdictOnly || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX) break;
       }
       if (failedRuns.length === 0) continue;
+
       const failure = describeFailure(
         isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(shrink(findShortest(failedRuns))),
       );
@@ -197,6 +203,7 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
       if (failure.error !== undefined && failure.steps.length === 0) {
         return { seed, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
+
       // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed,
       // and if the failure does not concern the same rule.
       const notes = (passed.some((each) => each.stage === 1) ? findNotes(program) : []).filter(
@@ -204,6 +211,7 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
       );
       return { seed, passed, untested, notes, outcome: { kind: 'failed', failure } };
     }
+
     const faults = stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS;
     const result = { stage, runs: runCount, faults, situations };
     const reason = explainShortfall(stage, situations);
@@ -211,6 +219,7 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
     if (reason === undefined) passed.push(result);
     else untested.push({ ...result, reason });
   }
+
   const notes = [...findNotes(program), ...(persistenceChecker.note === undefined ? [] : [persistenceChecker.note])];
   return { seed, passed, untested, notes, outcome: { kind: untested.length === 0 ? 'passed' : 'untested' } };
 }

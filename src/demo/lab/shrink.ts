@@ -116,6 +116,7 @@ export function shrink(run: FailedRun): FailedRun {
     const result = replay(run.setup, actions, faultFreePlan);
     if (result?.violation.property === run.violation.property) shortestRun = result;
   };
+
   // A safety violation in the fault-free phase is converted to ordinary actions, so that it is shrunk and reported like
   // any other.
   if (run.faultFreePlan !== undefined) {
@@ -142,6 +143,7 @@ export function shrink(run: FailedRun): FailedRun {
       }
     }
     if (shortestRun.actions.length < length || length > PAIR_REMOVAL_ACTIONS_MAX) continue;
+
     // Some actions can only be removed as a pair, such as the timeouts of two competing candidates.
     for (let second = length - 1; second > 0; second--) {
       for (let first = second - 1; first >= 0 && second < shortestRun.actions.length; first--) {
@@ -149,6 +151,7 @@ export function shrink(run: FailedRun): FailedRun {
       }
     }
   }
+
   // A repeated command, a crash within a step, a burst and a node that is down stay only if the failure needs them.
   for (let position = 0; position < shortestRun.actions.length; position++) {
     const { actions, faultFreePlan } = shortestRun;

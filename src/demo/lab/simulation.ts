@@ -196,6 +196,7 @@ export class LabSimulation {
     if (action.idleShare) {
       node.clockMs += action.idleShare * ((findNextTimer(node)?.dueMs ?? node.clockMs) - node.clockMs);
     }
+
     switch (trigger.kind) {
       case 'timer':
         return this.#fireTimers(node, action, node.clockMs + (trigger.withinMs ?? Infinity));
@@ -303,15 +304,20 @@ export class LabSimulation {
       const { error } = result;
       throw new Violation('No exception', `n${node.id} stops with an error.`, [node.id], { error });
     }
+
     const previousState = event.kind === 'start' ? undefined : node.state;
     const committedCount = this.safety.committed.length;
     node.state = result.state;
     step.state = result.state;
+
     this.safety.checkState(node, previousState);
     for (const effect of result.effects) {
       if (effect.kind !== 'apply' || effect.command === null) continue;
-      this.safety.checkApply(node.id, effect.command, node.appliedCount++);
+      const appliedPosition = node.appliedCount;
+      node.appliedCount += 1;
+      this.safety.checkApply(node.id, effect.command, appliedPosition);
     }
+
     if (this.safety.committed.length > committedCount) this.#committingStep = step;
     // Records which persisted state a later restart will find. Normally the crash happens right after this step's last
     // send.
@@ -339,7 +345,8 @@ export class LabSimulation {
         if (effect.command !== null) step.applied.push(effect.command);
         break;
       case 'print':
-        if (step.printed.push(effect.text) > PRINTED_LINES_MAX) step.printed.shift();
+        step.printed.push(effect.text);
+        if (step.printed.length > PRINTED_LINES_MAX) step.printed.shift();
         break;
       default:
         unreachable(effect);

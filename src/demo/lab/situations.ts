@@ -47,19 +47,26 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
   const counts = { ...earlier };
   const candidatesByTerm = new Map<number, Set<number>>();
   const restartedNodes = new Set<number>();
+
   for (const step of steps) {
     const { node, input, previousState, state } = step;
     const { role, currentTerm, log, commitIndex } = state;
     counts.longestLog = Math.max(counts.longestLog, log.length);
+
     if (input.kind === 'restart') {
       if (previousState.votedFor !== null || previousState.log.length > 0) restartedNodes.add(node);
       continue;
     }
-    if (step.sent.length > 0 && restartedNodes.delete(node)) counts.restartsWithState += 1;
+    if (step.sent.length > 0 && restartedNodes.has(node)) {
+      restartedNodes.delete(node);
+      counts.restartsWithState += 1;
+    }
+
     if (isElectionWin(step)) counts.electionsWon += 1;
     if (role === 'candidate') {
       candidatesByTerm.set(currentTerm, (candidatesByTerm.get(currentTerm) ?? new Set<number>()).add(node));
     }
+
     if (log !== previousState.log && countCommonEntries(previousState.log, log) < previousState.log.length) {
       counts.logsRepaired += 1;
     }
@@ -68,6 +75,7 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
       counts.commitsAcrossTerms += 1;
     }
   }
+
   for (const candidates of candidatesByTerm.values()) if (candidates.size > 1) counts.contestedTerms += 1;
   return counts;
 }

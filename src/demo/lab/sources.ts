@@ -133,12 +133,14 @@ export class Sources {
     const key = `${importer}\0${specifier}`;
     const knownPath = this.#resolvedPaths.get(key);
     if (knownPath !== undefined) return knownPath;
+
     if (!specifier.startsWith('.')) {
       throw createConventionError(
         `The lab cannot import '${specifier}'.`,
         "Import only your own files, as in './log.ts'. The network, the disk and the clock come from io.",
       );
     }
+
     const base = resolve(dirname(importer), specifier);
     // As in TypeScript, './log.js' means log.ts if that file exists.
     const candidates = [
@@ -154,6 +156,7 @@ export class Sources {
       this.#onFile(/\.[cm]?[jt]s$/.test(base) ? at(candidates, 0) : `${base}.ts`);
       throw createConventionError(`There is no file '${specifier}'.`, 'Correct the path, or create the file.');
     }
+
     this.#resolvedPaths.set(key, path);
     return path;
   }
@@ -163,6 +166,7 @@ export class Sources {
     const text = this.#sourceTextByPath.get(path) ?? readSource(path);
     this.#sourceTextByPath.set(path, text);
     const locateOffset = (offset: number): Location => this.#locate(path, text.slice(0, offset).split('\n').length);
+
     try {
       const tokens = tokenize(text);
       this.#hasModuleState ||= mayHaveModuleState(tokens);
@@ -174,11 +178,13 @@ export class Sources {
           locateOffset(asyncToken.end),
         );
       }
+
       const instrumentedText = this.#loopCounter.instrument(text, tokens, locateOffset);
       const { code } = transform(instrumentedText, {
         transforms: ['typescript', 'imports'],
         disableESTransforms: true,
       });
+
       // The inner function creates a new scope, so that the student can declare variables that shadow these parameters.
       const names = ['module', 'exports', 'require', 'globalThis', 'global', ...Object.keys(this.#globals)];
       const runModule: ModuleFunction = runInThisContext(`(${names.join(', ')}) => (function () {${code}\n})()`, {

@@ -58,6 +58,7 @@ const detectRejectedVote: Detector = (step, trace) => {
   const { from, senderState } = receivedMessage;
   const term = senderState.currentTerm;
   if (state.currentTerm > term || !isUpToDate(senderState, previousState)) return undefined;
+
   if (state.currentTerm < term) {
     // A node that has recently heard from a leader may ignore vote requests (§6), so this is a mistake only if no
     // leader has ever sent a message.
@@ -68,6 +69,7 @@ const detectRejectedVote: Detector = (step, trace) => {
       RULES.higherTerm,
     );
   }
+
   if (state.votedFor === from) {
     if (staysSilent(trace, step)) {
       return createFinding(step, `n${node} votes for n${from}, but sends no response.`, RULES.respond);
@@ -79,14 +81,18 @@ const detectRejectedVote: Detector = (step, trace) => {
       RULES.grantVote,
     );
   }
+
   if (state.votedFor === null) {
     if (readMessageField(step.sent[0], 'voteGranted') === true) return undefined;
     const comparison = isUpToDate(previousState, senderState) ? 'as up-to-date as' : 'more up-to-date than';
-    const text = `n${node} has not voted in term ${term}, and refuses its vote to n${from}, whose log ${formatLog(senderState)} is ${comparison} its own ${formatLog(previousState)}.`;
+    const logsText = `whose log ${formatLog(senderState)} is ${comparison} its own ${formatLog(previousState)}`;
+    const text = `n${node} has not voted in term ${term}, and refuses its vote to n${from}, ${logsText}.`;
     return createFinding(step, text, RULES.upToDate);
   }
+
   if (previousState.currentTerm === term || previousState.votedFor !== state.votedFor) return undefined;
-  const text = `n${node} enters term ${term} with votedFor n${state.votedFor}, a vote of an earlier term, and refuses n${from}.`;
+  const voteText = `votedFor n${state.votedFor}, a vote of an earlier term`;
+  const text = `n${node} enters term ${term} with ${voteText}, and refuses n${from}.`;
   return createFinding(step, text, RULES.votedFor);
 };
 
@@ -127,6 +133,7 @@ function findUncountedVotes(trace: Trace): Finding | undefined {
 function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | undefined {
   const node = nodes.find(({ timers, state }) => timers.size === 0 && state.role !== 'leader');
   if (node === undefined) return undefined;
+
   const ownSteps = trace.steps.filter((step) => step.node === node.id);
   const lastTimerEndStep = ownSteps.findLast(
     (step) =>
@@ -137,6 +144,7 @@ function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | un
   const stepDownStep = ownSteps.findLast(
     ({ previousState, state }) => previousState.role === 'leader' && state.role !== 'leader',
   );
+
   const text = `n${node.id} is a ${node.state.role} without a running timer, so it never starts an election.`;
   if (lastTimerEndStep?.input.kind === 'restart') {
     return createFinding(lastTimerEndStep, `${text} Its constructor set none.`, RULES.electionTimer);
@@ -148,6 +156,7 @@ function findMissingTimer(trace: Trace, nodes: readonly LabNode[]): Finding | un
       RULES.electionTimer,
     );
   }
+
   const input = lastTimerEndStep?.input;
   return createFinding(
     lastTimerEndStep,
@@ -189,6 +198,7 @@ function findNodeThatNeverCampaigns(trace: Trace, runningNodes: readonly LabNode
   if (mostUpToDateNode === undefined || mostUpToDateNode.state.role === 'leader' || ownSteps.some(isElectionAttempt)) {
     return undefined;
   }
+
   const rejection = faultFreeSteps.find(
     ({ node, state, receivedMessage }) =>
       node === mostUpToDateNode.id &&
@@ -198,9 +208,13 @@ function findNodeThatNeverCampaigns(trace: Trace, runningNodes: readonly LabNode
   const timeoutMinMs = 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0);
   const isTimerRestarted = rejection?.effects.some((each) => each.kind === 'setTimer' && each.delayMs >= timeoutMinMs);
   if (rejection !== undefined && (isTimerRestarted || faultFreeSteps.some(isElectionStart))) {
-    const text = `n${mostUpToDateNode.id} could win with its log, but starts no election${isTimerRestarted ? '. It restarts its timer when it refuses a vote, as in this step' : ', and it also refuses to vote for the other nodes'}.`;
+    const detail = isTimerRestarted
+      ? '. It restarts its timer when it refuses a vote, as in this step'
+      : ', and it also refuses to vote for the other nodes';
+    const text = `n${mostUpToDateNode.id} could win with its log, but starts no election${detail}.`;
     return createFinding(rejection, text, RULES.electionTimer);
   }
+
   const timeoutStep = faultFreeSteps.find(({ node, input }) => node === mostUpToDateNode.id && input.kind === 'timer');
   const text =
     timeoutStep === undefined
@@ -214,6 +228,7 @@ function findFailedElection(trace: Trace): Finding | undefined {
   const faultFreeSteps = listFaultFreeSteps(trace);
   const attempt = faultFreeSteps.find(isElectionAttempt);
   if (attempt === undefined) return undefined;
+
   const receivedResponses = faultFreeSteps.filter(
     ({ node, receivedMessage }) =>
       node === attempt.node && receivedMessage?.sendingStep.receivedMessage?.sendingStep === attempt,
@@ -225,10 +240,12 @@ function findFailedElection(trace: Trace): Finding | undefined {
       node === attempt.node && receivedMessage !== undefined && !isElectionAttempt(receivedMessage.sendingStep),
   );
   if (attempt.sent.length === 0 || (lastResponse === undefined && hasHeardFromPeers)) return undefined;
-  const outcome =
-    lastResponse === undefined
-      ? 'None of them responds'
-      : `After ${receivedResponses.length} responses it is a ${lastResponse.state.role} in term ${lastResponse.state.currentTerm}`;
+
+  let outcome = 'None of them responds';
+  if (lastResponse !== undefined) {
+    const { role, currentTerm } = lastResponse.state;
+    outcome = `After ${receivedResponses.length} responses it is a ${role} in term ${currentTerm}`;
+  }
   const text = `n${attempt.node} times out and sends requests to its peers. ${outcome}, and later attempts fail too.`;
   return createFinding(
     attempt,
@@ -259,18 +276,22 @@ const detectNeedlessElection: Detector = (step, trace) => {
   const hasSteppedDownInSameTerm =
     previousState.role === 'leader' && state.role !== 'leader' && state.currentTerm === previousState.currentTerm;
   if (hasSteppedDownInSameTerm || (previousState.role === 'leader' && isElectionStart(step))) {
+    const triggerText = input.kind === 'timer' ? ` when its timer "${input.name}" fires,` : '';
+    const changeText = `n${node} leads term ${previousState.currentTerm}, and becomes a ${state.role}`;
     return createFinding(
       step,
-      `n${node} leads term ${previousState.currentTerm}, and becomes a ${state.role}${input.kind === 'timer' ? ` when its timer "${input.name}" fires,` : ''} although it has heard of no later term.`,
+      `${changeText}${triggerText} although it has heard of no later term.`,
       input.kind === 'timer' ? RULES.electionTimer : RULES.higherTerm,
     );
   }
+
   if (input.kind !== 'timer' || !isElectionAttempt(step)) return undefined;
   const earlierSteps = listEarlierSteps(trace, step).filter(({ atMs }) => atMs !== undefined);
   const electionWinStep = earlierSteps.findLast(
     (each) => isElectionWin(each) && each.state.currentTerm === previousState.currentTerm,
   );
   if (electionWinStep === undefined || getElapsedMs(electionWinStep, step) <= 2 * LATENCY_MS) return undefined;
+
   const leader = electionWinStep.node;
   const timeoutText = `the timer "${input.name}" of n${node} fires, and it starts an election`;
   const lastHeardStep = earlierSteps.findLast(
@@ -280,9 +301,11 @@ const detectNeedlessElection: Detector = (step, trace) => {
       each.receivedMessage.senderState.currentTerm === previousState.currentTerm,
   );
   if (lastHeardStep === undefined) {
-    const text = `n${leader} becomes the leader, and sends n${node} no heartbeat in the ${getElapsedMs(electionWinStep, step)} ms until ${timeoutText}.`;
+    const silenceText = `sends n${node} no heartbeat in the ${getElapsedMs(electionWinStep, step)} ms`;
+    const text = `n${leader} becomes the leader, and ${silenceText} until ${timeoutText}.`;
     return createFinding(electionWinStep, text, RULES.heartbeat);
   }
+
   const msSinceLastHeard = getElapsedMs(lastHeardStep, step);
   const timeoutMinMs = 0.75 * (measureTimeouts(trace.simulation.program)?.shortestMs ?? 0);
   const timersSet = lastHeardStep.effects.filter((effect) => effect.kind === 'setTimer');
@@ -298,7 +321,9 @@ const detectNeedlessElection: Detector = (step, trace) => {
       RULES.electionTimer,
     );
   }
-  const text = `After this step, n${node} hears nothing from n${leader} for ${msSinceLastHeard} ms. Then ${timeoutText}.`;
+
+  const silenceText = `n${node} hears nothing from n${leader} for ${msSinceLastHeard} ms`;
+  const text = `After this step, ${silenceText}. Then ${timeoutText}.`;
   const silentSteps = earlierSteps.slice(earlierSteps.indexOf(lastHeardStep));
   const timerStepWithoutMessages = silentSteps.find(
     (each) => each.node === leader && each.input.kind === 'timer' && each.sent.length === 0,
@@ -348,23 +373,29 @@ export function explainNoLeader(trace: Trace, runningNodes: readonly LabNode[]):
 /** Explains why a command has not reached the log of a node, or has not been applied by it. */
 export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violation): Finding | undefined {
   const { command, index = 0 } = details;
-  const [node, leader] = [trace.simulation.node(at(nodes, 0)), trace.simulation.node(at(nodes, nodes.length - 1))];
+  const node = trace.simulation.node(at(nodes, 0));
+  const leader = trace.simulation.node(at(nodes, nodes.length - 1));
   const commandStep = trace.steps.findLast(({ input }) => input.kind === 'command' && input.command === command);
   if (commandStep === undefined) return undefined;
   if (leader.state.role !== 'leader') return explainLostLeader(trace);
+
   if (index === 0) {
+    const logText = `Its log is ${formatLog(leader.state)}.`;
     return createFinding(
       commandStep,
-      `n${leader.id} gets the command ${command} from a client, and adds no entry for it. Its log is ${formatLog(leader.state)}.`,
+      `n${leader.id} gets the command ${command} from a client, and adds no entry for it. ${logText}`,
       RULES.clientCommand,
     );
   }
+
+  // The command is followed along its way: into the node's log, to both commit indexes, and to the state machine.
   const laterSteps = trace.steps.slice(trace.steps.indexOf(commandStep));
   const requests = laterSteps.filter(
     (step) => step.node === node.id && step.receivedMessage?.purpose === 'append request',
   );
   const matchingEntryCount = countCommonEntries(leader.state.log, node.state.log);
   if (matchingEntryCount < index) return explainLag(leader, node, requests);
+
   if (leader.state.commitIndex < index) {
     const responses = laterSteps.filter((step) => step.node === leader.id);
     const lastResponse = responses.findLast((step) => step.receivedMessage?.senderState.log[index - 1] !== undefined);
@@ -375,18 +406,25 @@ export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violat
         RULES.respond,
       );
     }
+
     const peer = lastResponse.receivedMessage?.from ?? 0;
     const matchIndex = leader.state.matchIndex?.[peer];
-    const text = `All running nodes store ${command} at index ${index} and respond, but the commitIndex of their leader n${leader.id} stays ${leader.state.commitIndex}.`;
+    const commitText = `the commitIndex of their leader n${leader.id} stays ${leader.state.commitIndex}`;
+    const text = `All running nodes store ${command} at index ${index} and respond, but ${commitText}.`;
     if (matchIndex === undefined || matchIndex >= index) return createFinding(lastResponse, text, RULES.leaderCommit);
     return createFinding(lastResponse, `${text} Its matchIndex for n${peer} is ${matchIndex}.`, RULES.replicate);
   }
+
   if (node.state.commitIndex < index) {
-    const text = `n${node.id} stores ${command} and hears from n${leader.id}, whose commitIndex is ${leader.state.commitIndex}, but its own stays ${node.state.commitIndex}.`;
+    const leaderText = `n${leader.id}, whose commitIndex is ${leader.state.commitIndex}`;
+    const commitText = `its own stays ${node.state.commitIndex}`;
+    const text = `n${node.id} stores ${command} and hears from ${leaderText}, but ${commitText}.`;
     return createFinding(requests.at(-1), text, RULES.followerCommit);
   }
+
   const commitStep = laterSteps.find((step) => step.node === node.id && step.state.commitIndex >= index);
-  const text = `n${node.id} has commitIndex ${node.state.commitIndex}, but has applied ${node.appliedCount} commands since it started.`;
+  const appliedText = `has applied ${node.appliedCount} commands since it started`;
+  const text = `n${node.id} has commitIndex ${node.state.commitIndex}, but ${appliedText}.`;
   const hasAppliedNull = commitStep?.effects.some((effect) => effect.kind === 'apply' && effect.command === null);
   return createFinding(
     commitStep,
@@ -398,7 +436,10 @@ export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violat
 /** Explains why the requests of a leader do not bring the log of a follower up to date. */
 function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedStep[]): Finding {
   const matchingEntryCount = countCommonEntries(leader.state.log, node.state.log);
-  const logsText = `The log ${formatLog(node.state)} of n${node.id} matches the log ${formatLog(leader.state)} of n${leader.id} up to index ${matchingEntryCount}.`;
+  const nodeLogText = `The log ${formatLog(node.state)} of n${node.id}`;
+  const leaderLogText = `the log ${formatLog(leader.state)} of n${leader.id}`;
+  const logsText = `${nodeLogText} matches ${leaderLogText} up to index ${matchingEntryCount}.`;
+
   const requestsWithNextEntry = requests.filter(({ receivedMessage }) => {
     const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
     return (
@@ -416,6 +457,7 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
       ...(isRejected ? [RULES.consistencyCheck, RULES.replicate] : [RULES.conflict, RULES.append]),
     );
   }
+
   const lastRequest = requests.at(-1)?.receivedMessage;
   const prevLogIndex = readMessageField(lastRequest, 'prevLogIndex');
   const isPrevIndexTooHigh = typeof prevLogIndex === 'number' && prevLogIndex > matchingEntryCount;
@@ -437,15 +479,21 @@ export function explainMessageStorm(trace: Trace): Finding | undefined {
   );
   const step = (responseSteps.length > timerSteps.length ? responseSteps : timerSteps).at(-1);
   if (step === undefined) return undefined;
+
   const { node, input, receivedMessage: received } = step;
   if (received === undefined) {
-    const text = `n${node} sends messages whenever its timer${input.kind === 'timer' ? ` "${input.name}"` : ''} fires, and it fires very often.`;
+    const nameText = input.kind === 'timer' ? ` "${input.name}"` : '';
+    const text = `n${node} sends messages whenever its timer${nameText} fires, and it fires very often.`;
     return findBadTimeouts(trace) ?? createFinding(step, text, RULES.heartbeat);
   }
-  const text = `n${node} answers each message of n${received.from} with a new one at once, so the exchange never pauses.`;
+
+  const echoText = `n${node} answers each message of n${received.from} with a new one at once`;
+  const text = `${echoText}, so the exchange never pauses.`;
   if (readMessageField(received, 'success') !== false) return createFinding(step, text, RULES.replicate);
   const request = received.sendingStep.receivedMessage;
   const prevLogIndex = readMessageField(request, 'prevLogIndex');
-  const detail = `n${received.from} has the log ${formatLog(received.senderState)}, and keeps refusing requests${prevLogIndex === undefined ? '' : ` with prevLogIndex ${prevLogIndex}`}.`;
+  const indexText = prevLogIndex === undefined ? '' : ` with prevLogIndex ${prevLogIndex}`;
+  const logText = `n${received.from} has the log ${formatLog(received.senderState)}`;
+  const detail = `${logText}, and keeps refusing requests${indexText}.`;
   return createFinding(step, `${text} ${detail}`, RULES.replicate, RULES.consistencyCheck);
 }

@@ -71,6 +71,7 @@ export class StateReader {
     if (!Number.isInteger(vote)) {
       throw this.#createFieldError('votedFor', votedFor, 'Keep it the id of a node, or null.');
     }
+
     const state = {
       role: this.#readRole(role),
       currentTerm,
@@ -134,8 +135,10 @@ export class StateReader {
     if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm)) {
       throw this.#createFieldError('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
     }
+
     // Some solutions start with an empty array and store their first entry at index 1, which leaves a hole at index 0.
     const firstIndex = 0 in log ? this.#placeholderCount : 1;
+    // An unchanged log is returned as the same array, so a copy is made only from the first difference on.
     let entries: Entry[] | undefined;
     for (let i = firstIndex; i < log.length; i++) {
       const entry: unknown = log[i];
@@ -147,6 +150,7 @@ export class StateReader {
       entries ??= previousLog.slice(0, i - firstIndex);
       entries.push({ term: entry['term'], command });
     }
+
     const length = Math.max(0, log.length - firstIndex);
     return entries ?? (length === previousLog.length ? previousLog : previousLog.slice(0, length));
   }

@@ -94,6 +94,7 @@ export function createTrace(simulation: LabSimulation): Trace {
       position,
       receivedMessage: step.input.kind === 'message' ? messages[step.input.id] : undefined,
     };
+
     for (const message of step.sent) {
       messages[message.id] = {
         ...message,

@@ -17,6 +17,7 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
     restart: stage === 4 ? random.pick([0, 0.01, 0.04]) : 0,
     crashInStep: stage === 4 ? random.pick([0, 0.1, 0.3]) : 0,
   };
+
   const takeStep = (node: number, trigger: Trigger): void => {
     const idleShare = trigger.kind === 'timer' ? 0 : random.pick([0, 0, 0.5, 0.99]);
     const step = simulation.execute({ id: steps.length, node, trigger, randomValue: random.fraction(), idleShare });
@@ -26,6 +27,7 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
       takeStep(node, { kind: 'restart', callCount: random.int(1, lastWriteOffset + 1) });
     }
   };
+
   const inFlight: Message[] = [];
   const takeRandomStep = (): void => {
     const leaders = nodes.filter(({ state }) => state.role === 'leader');
@@ -34,11 +36,13 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
       return takeStep(random.pick(leaders).id, { kind: 'command', isRepeated });
     }
     if (random.chance(probabilities.restart)) return takeStep(random.pick(nodes).id, { kind: 'restart' });
+
     if (!random.chance(probabilities.earlyTimer)) {
       const isOld = sentMessages.length > 0 && random.chance(probabilities.redelivery);
       const [message] = isOld ? [random.pick(sentMessages)] : inFlight.splice(random.int(0, inFlight.length - 1), 1);
       if (message !== undefined) return takeStep(message.to, { kind: 'message', message });
     }
+
     // Of two nodes, the one whose timer is due sooner is chosen, so that leaders last. Half of the steps end after that
     // timer.
     const { id, remainingMs } = [random.pick(nodes), random.pick(nodes)]
@@ -46,7 +50,9 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
       .reduce((first, second) => (first.remainingMs <= second.remainingMs ? first : second));
     takeStep(id, { kind: 'timer', withinMs: random.pick([remainingMs + 1, Infinity]) });
   };
-  for (let remaining = random.pick([60, 120, 200]), seenCount = 0; remaining > 0; remaining--) {
+
+  let seenCount = 0;
+  for (let remaining = random.pick([60, 120, 200]); remaining > 0; remaining--) {
     inFlight.push(...sentMessages.slice(seenCount).filter(() => !random.chance(probabilities.loss)));
     seenCount = sentMessages.length;
     takeRandomStep();

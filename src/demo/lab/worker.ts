@@ -52,6 +52,7 @@ export function runWorker(path: string, seed: number, firstStage: Stage | undefi
     nextHeartbeatMs = nowMs + (isEventSlow ? SLOW_EVENT_MS : HEARTBEAT_INTERVAL_MS);
     sendReport({ kind: 'heartbeat', memoryBytes: process.memoryUsage.rss(), loop });
   };
+
   const loadedProgram = loadProgram(path, {
     onFile: (file) => sendReport({ kind: 'file', path: file }),
     onIteration(loop) {
@@ -65,6 +66,7 @@ export function runWorker(path: string, seed: number, firstStage: Stage | undefi
       const isFirstEvent = eventStartMs === 0;
       eventStartMs = performance.now();
       if (!isFirstEvent && (isEventSlow || eventStartMs > nextHeartbeatMs)) sendHeartbeat(eventStartMs, undefined);
+
       const reaction = loadedProgram.handle(node, event, randomValue, slot);
       if (reaction.kind === 'error' && isEventSlow) {
         slowErrorsMs += performance.now() - eventStartMs;
@@ -73,6 +75,7 @@ export function runWorker(path: string, seed: number, firstStage: Stage | undefi
       return reaction;
     },
   };
+
   const result = checkProgram(program, {
     seed,
     firstStage,

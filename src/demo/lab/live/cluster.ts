@@ -47,11 +47,13 @@ export class LiveCluster {
       detached: process.platform !== 'win32',
     });
     this.#child = child;
+
     this.network = new NetworkFaults((node, _, text) => {
       this.#send({ kind: 'links', faultyLinks: this.network.faultyLinks });
       onEvent({ node, text, tone: 'action' });
     });
     for (const id of NODE_IDS) this.network.add(id);
+
     let failure: CodeError | undefined;
     let stderr = '';
     child.stderr?.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
@@ -62,6 +64,7 @@ export class LiveCluster {
       failure ??= output.failure;
       if (failure !== undefined) child.kill('SIGKILL');
     });
+
     this.ended = new Promise((onClose) => child.on('close', onClose)).then(() => {
       discardPath(directory);
       return failure ?? (child.killed ? undefined : explainExit(stderr));

@@ -140,6 +140,7 @@ export class Supervisor {
     const { id } = node;
     const directory = join(this.#directory, `n${id}`);
     mkdirSync(directory, { recursive: true });
+
     const cells = new Int32Array(new SharedArrayBuffer(4 * (CELL.queued + 1 + NODE_IDS.length)));
     cells[CELL.entryCount] = this.#entryCount;
     cells[CELL.checkedStep] = node.checkedCount;
@@ -150,23 +151,29 @@ export class Supervisor {
       workerData: { ...shared, id, stateFile, cells, stepCount } satisfies ThreadConfig,
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX, maxYoungGenerationSizeMb: 16 },
     });
+
     for (const peer of this.#nodes) {
       if (peer.worker === undefined || peer === node) continue;
       const { port1, port2 } = new MessageChannel();
       worker.postMessage({ peer: peer.id, port: port1, peerCells: peer.cells } satisfies ThreadInput, [port1]);
       peer.worker.postMessage({ peer: id, port: port2, peerCells: cells } satisfies ThreadInput, [port2]);
     }
+
     Object.assign(node, { worker, cells, earlierStepCount: stepCount, busyTickCount: 0, slowLoop: undefined });
     worker.on('error', (error) => this.#fail(node, explainExit(inspect(error))));
     worker.on('message', (output: ThreadOutput) => {
       if ('error' in output) return this.#fail(undefined, output.error);
-      if ('slowLoop' in output) return void (node.slowLoop = output.slowLoop);
+      if ('slowLoop' in output) {
+        node.slowLoop = output.slowLoop;
+        return;
+      }
       if ('snapshot' in output) {
         this.#snapshot = output.snapshot;
         // Node.js has queued the inputs that arrived before this moment.
         process.on('message', (input: SupervisorInput) => this.#receive(input));
         return this.#nodes.forEach((each) => this.#start(each));
       }
+
       node.busyTickCount = 0;
       node.slowLoop = undefined;
       node.backlog.push(output);

@@ -164,8 +164,10 @@ export class NodeThread {
   #handle(event: NodeEvent, cause?: StepReport['cause']): void {
     Atomics.wait(this.#cells, CELL.isFrozen, 1);
     Atomics.wait(this.#cells, CELL.checkedStep, this.#step - UNCHECKED_STEPS_MAX);
+
     if (event.kind === 'timer') this.#timers.delete(event.name);
     const { effects, state: newState } = this.#execute(event);
+
     const saved = effects.findLast((effect) => effect.kind === 'persist');
     if (saved !== undefined) {
       // If a crash falls before the report, the next start reveals this step, and so it must wait for the same cause.
@@ -173,6 +175,7 @@ export class NodeThread {
       // ignored.
       this.#stateFile.write(encodeUtf8(`${JSON.stringify({ cause })}\n${saved.json}\n`), 0);
     }
+
     for (const effect of effects) {
       if (effect.kind !== 'setTimer' && effect.kind !== 'clearTimer') continue;
       const { name } = effect;
@@ -182,6 +185,7 @@ export class NodeThread {
       else this.#timers.set(name, setTimeout(fire, Math.min(effect.delayMs, TIMER_DELAY_MS_MAX)));
     }
     if (this.#timers.size > this.#getBurstMax()) this.#fail(TIMERS_ERROR);
+
     // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see
     // match-index.ts).
     const { log, matchIndex: _, ...fields } = newState;
@@ -191,6 +195,8 @@ export class NodeThread {
     this.#report({ ...step, fields, keptCount, newEntries: log.slice(keptCount), effects: shownEffects });
     this.#state = newState;
     this.#step += 1;
+
+    // Messages leave last, so that no peer can act on a step that is not yet saved and reported.
     for (const effect of effects) if (effect.kind === 'send') this.#send(effect.to, effect.json);
   }
 
