@@ -36,12 +36,14 @@ export function watchForDeadEnd(level: Level, executor: Executor): () => readonl
 }
 
 function findDeadEnd(level: Level, executor: Executor, progressMs: number): readonly number[] | undefined {
-  const [trace, quietMs] = [executor.time.trace(), executor.clock.nowMs() - progressMs];
+  const trace = executor.time.trace();
+  const quietMs = executor.clock.nowMs() - progressMs;
   const { servers = [], links = [], pending = [] } = trace.at(-1) ?? {};
   const delayMs = Math.max(0, ...pending.map(({ message: { sentMs, dueMs = sentMs } }) => dueMs - sentMs));
   if (quietMs < SETTLE_MS + 2 * delayMs || executor.isWaiting || links.some(({ fault }) => fault === 'lossy')) {
     return undefined;
   }
+
   const running = servers.filter(({ status }) => status === 'running');
   const heartbeats = trace
     .slice(trace.findLastIndex(({ atMs }) => atMs < progressMs + quietMs / 2) + 1)
@@ -51,6 +53,8 @@ function findDeadEnd(level: Level, executor: Executor, progressMs: number): read
     role === 'follower' &&
     heartbeats.some(({ to, term, sentMs }) => to === id && term === currentTerm && sentMs > progressMs);
   const leaderless = running.filter((each) => each.electionTimer !== undefined && !hasLeader(each));
+
+  // A node without a leader will start elections, which may still win or disturb a node that has a leader.
   const isOpen = (from: number, to: number): boolean =>
     !links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   const quorum =
@@ -60,10 +64,10 @@ function findDeadEnd(level: Level, executor: Executor, progressMs: number): read
     return peers.length >= quorum || peers.some((peer) => !leaderless.includes(peer));
   };
   if (leaderless.some(canHaveEffect)) return undefined;
+
   const ids = leaderless.map(({ id }) => id);
   const canBecomeTrue = (goal: string): boolean =>
     FAILED_ELECTION_CONDITION.test(goal) && ids.some((id) => !/n\d/.test(goal) || goal.includes(`n${id}`));
-  return parseGoals(level).some((goal) => !executor.isConditionMet(goal) && !canBecomeTrue(goal.text))
-    ? ids
-    : undefined;
+  const isUnreachable = parseGoals(level).some((goal) => !executor.isConditionMet(goal) && !canBecomeTrue(goal.text));
+  return isUnreachable ? ids : undefined;
 }

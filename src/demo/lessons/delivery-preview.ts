@@ -54,6 +54,7 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   if (lacksHandshake === true) {
     return createUndeliverablePreview(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
   }
+
   const checks: DeliveryPreview['checks'][number][] = [];
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
     checks.push({
@@ -65,6 +66,7 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   const rules = RULE_MUTANTS.find(({ name }) => name === context.mutantName)?.rules ?? RULES;
   const hasLeaderStickiness = context.extensions?.includes('stickiness') ?? true;
   const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
+
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined) {
     return createUndeliverablePreview(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
@@ -110,6 +112,7 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
   const { currentTerm, trustsLeaderUntilMs = -Infinity } = server;
   const isPreVote = message.rpc === 'PreVote';
   const rejectionText = isPreVote ? 'refuse the pre-vote' : 'refuse its vote';
+
   const isTermValid = isPreVote
     ? check(
         term > currentTerm,
@@ -118,12 +121,10 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
       )
     : checkTerm(message, server, check, 'candidate');
   if (!isTermValid) return rejectionText;
+
   // The receiver of a PreVote checks for a live leader even if leader stickiness is off (thesis §9.6).
-  if (
-    (hasLeaderStickiness || isPreVote) &&
-    term > currentTerm &&
-    !message.fields.some(({ name }) => name === 'transfer')
-  ) {
+  const isTransfer = message.fields.some(({ name }) => name === 'transfer');
+  if ((hasLeaderStickiness || isPreVote) && term > currentTerm && !isTransfer) {
     const hasLeader = server.role === 'leader' || frame.atMs < trustsLeaderUntilMs;
     const isRuleOn = rules.hasLiveLeader === RULES.hasLiveLeader;
     const noLeaderText = 'It has not heard from a leader within the minimum election timeout';
@@ -131,10 +132,10 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
       server.role === 'leader'
         ? 'It is the leader itself'
         : 'It has heard from the leader within the minimum election timeout';
-    if (!check(!hasLeader, noLeaderText, liveLeaderText, !hasLeader || !isRuleOn)) {
-      return isPreVote ? rejectionText : 'ignore the request';
-    }
+    const mayVote = check(!hasLeader, noLeaderText, liveLeaderText, !hasLeader || !isRuleOn);
+    if (!mayVote) return isPreVote ? rejectionText : 'ignore the request';
   }
+
   const prefix = isPreVote ? '' : describeNewTerm(message, server);
   const candidateLastEntry = {
     index: readField(message, 'lastLogIndex'),
@@ -142,35 +143,35 @@ function predictVote({ message, server, frame, rules, hasLeaderStickiness, check
   };
   const mayLackLostEntries =
     server.lostLog !== undefined && !rules.canVoteAfterLoss(server.lostLog, candidateLastEntry);
-  if (mayLackLostEntries && !check(false, '', 'It may have lost entries that the candidate lacks')) {
+  if (mayLackLostEntries) {
+    check(false, '', 'It may have lost entries that the candidate lacks');
     return prefix + rejectionText;
   }
+
   const votedFor = term > currentTerm ? 0 : (server.votedFor ?? 0);
   const canVoteText = votedFor === 0 ? `It has not voted in term ${term}` : `It has voted for n${from} before`;
   const alreadyVotedText = `It has already voted for n${votedFor} in term ${term}`;
-  if (
-    !isPreVote &&
-    !check(RULES.canGrantVote(votedFor, from), canVoteText, alreadyVotedText, rules.canGrantVote(votedFor, from))
-  ) {
-    return prefix + rejectionText;
+  if (!isPreVote) {
+    const hasVoteLeft = check(
+      RULES.canGrantVote(votedFor, from),
+      canVoteText,
+      alreadyVotedText,
+      rules.canGrantVote(votedFor, from),
+    );
+    if (!hasVoteLeft) return prefix + rejectionText;
   }
+
   const ownLastEntry = findLogEnd(server);
+  const indexesText = `${candidateLastEntry.index} versus ${ownLastEntry.index}`;
   const comparisonText =
     candidateLastEntry.term === ownLastEntry.term
-      ? `the last entries have the same term, and its last index is ${candidateLastEntry.index} versus ${ownLastEntry.index}`
+      ? `the last entries have the same term, and its last index is ${indexesText}`
       : `its last entry has term ${candidateLastEntry.term} versus ${ownLastEntry.term}`;
   const passText = `The candidate’s log is at least as up-to-date: ${comparisonText}`;
   const failText = `The candidate’s log is less up-to-date: ${comparisonText}`;
-  if (
-    !check(
-      RULES.isUpToDate(candidateLastEntry, ownLastEntry),
-      passText,
-      failText,
-      rules.isUpToDate(candidateLastEntry, ownLastEntry),
-    )
-  ) {
-    return prefix + rejectionText;
-  }
+  const isUpToDate = RULES.isUpToDate(candidateLastEntry, ownLastEntry);
+  const acceptsLog = check(isUpToDate, passText, failText, rules.isUpToDate(candidateLastEntry, ownLastEntry));
+  if (!acceptsLog) return prefix + rejectionText;
   return isPreVote ? 'grant the pre-vote' : `${prefix}grant its vote`;
 }
 
@@ -198,7 +199,8 @@ function predictHeartbeat({ message, server }: DeliveryContext): string {
 
 /** Predicts how a follower changes its log (Figure 2, AppendEntries RPC, steps 2 to 4). */
 function predictAppend({ message, server, rules, check }: DeliveryContext): string {
-  const [prevIndex, prevTerm] = [readField(message, 'prevLogIndex'), readField(message, 'prevLogTerm')];
+  const prevIndex = readField(message, 'prevLogIndex');
+  const prevTerm = readField(message, 'prevLogTerm');
   const snapshotIndex = server.snapshot?.lastIncludedIndex ?? 0;
   const entries = message.entries.filter(({ index }) => index > snapshotIndex);
   const conflict = entries.find(({ index, term }) => (findTerm(server, index) ?? term) !== term);
@@ -206,18 +208,18 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
     check(false, '', `It has committed another entry at index ${conflict.index}`);
     return 'stop rather than overwrite a committed entry';
   }
+
   const ownTerm = prevIndex < snapshotIndex ? prevTerm : findTerm(server, prevIndex);
-  const passText =
-    prevIndex === 0
-      ? 'The entries begin at the start of the log'
-      : prevIndex < snapshotIndex
-        ? `Its snapshot includes index ${prevIndex}`
-        : `It has an entry of term ${prevTerm} at index ${prevIndex}`;
+  let passText = `It has an entry of term ${prevTerm} at index ${prevIndex}`;
+  if (prevIndex === 0) passText = 'The entries begin at the start of the log';
+  else if (prevIndex < snapshotIndex) passText = `Its snapshot includes index ${prevIndex}`;
   const failText =
     ownTerm === undefined
       ? `It has no entry at index ${prevIndex}`
       : `Its entry at index ${prevIndex} is of term ${ownTerm}, not of term ${prevTerm}`;
-  if (!check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm))) return 'reject it';
+  const isConsistent = check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm));
+  if (!isConsistent) return 'reject it';
+
   const firstDeletedEntry = entries.find(({ index, term }) => {
     const termAtIndex = findTerm(server, index);
     return termAtIndex !== undefined && rules.mustTruncate({ index, term: termAtIndex }, term);
@@ -234,10 +236,10 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
     );
     if (firstDeletedEntry !== undefined) return `replace its entries from index ${firstDeletedEntry.index} on`;
   }
+
   const newEntryCount = entries.filter(({ index }) => findTerm(server, index) === undefined).length;
-  return newEntryCount === 0
-    ? 'accept it and leave its log as it is'
-    : `append ${newEntryCount === 1 ? 'the entry' : `${newEntryCount} entries`}`;
+  if (newEntryCount === 0) return 'accept it and leave its log as it is';
+  return newEntryCount === 1 ? 'append the entry' : `append ${newEntryCount} entries`;
 }
 
 /** Predicts whether a follower installs a snapshot (Figure 13, InstallSnapshot RPC). */
@@ -262,21 +264,24 @@ function predictReply(delivery: DeliveryContext, predictIfAccepted: (delivery: D
   const { message, server, rules, check } = delivery;
   const { term, rpc, kind } = message;
   // A granted pre-vote carries the term that was proposed, which is the next one.
-  const expectedTerm = server.currentTerm + (rpc === 'PreVote' && kind === 'accepted' ? 1 : 0);
-  if (term > server.currentTerm && !(rpc === 'PreVote' && kind === 'accepted')) {
+  const isGrantedPreVote = rpc === 'PreVote' && kind === 'accepted';
+  const expectedTerm = server.currentTerm + (isGrantedPreVote ? 1 : 0);
+  if (term > server.currentTerm && !isGrantedPreVote) {
     check(false, '', `The reply’s term ${term} is later than its own term ${server.currentTerm}`);
     return `${server.role === 'follower' ? 'move to' : 'become a follower in'} term ${term}`;
   }
+
   const passText = `The reply is of term ${term}, as expected`;
   const failText = `The reply is of term ${term}, not of term ${expectedTerm}`;
-  if (!check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm))) {
-    return 'ignore the reply';
-  }
-  const role = rpc === 'PreVote' ? 'preCandidate' : rpc === 'RequestVote' ? 'candidate' : 'leader';
+  const isCurrent = check(term === expectedTerm, passText, failText, rules.isCurrentReply(term, expectedTerm));
+  if (!isCurrent) return 'ignore the reply';
+
+  const campaignRole = rpc === 'PreVote' ? 'preCandidate' : 'candidate';
+  const role = rpc === 'PreVote' || rpc === 'RequestVote' ? campaignRole : 'leader';
   const roleText = { preCandidate: 'asking for pre-votes', candidate: 'a candidate', leader: 'the leader' }[role];
-  return check(server.role === role, `It is still ${roleText}`, `It is no longer ${roleText}`)
-    ? predictIfAccepted(delivery)
-    : 'ignore the reply';
+  const hasRole = check(server.role === role, `It is still ${roleText}`, `It is no longer ${roleText}`);
+  if (!hasRole) return 'ignore the reply';
+  return predictIfAccepted(delivery);
 }
 
 function createGrantedVote(from: number): { readonly from: number; readonly granted: boolean } {
@@ -285,21 +290,16 @@ function createGrantedVote(from: number): { readonly from: number; readonly gran
 
 function predictVoteCount({ message, server, frame, rules, check }: DeliveryContext): string {
   if (message.kind === 'rejected') return 'get no vote from this reply';
+
   const { from } = message;
   const isNewVoter = !server.votes.includes(from);
   // To find out whether the active rules count a voter twice, give them two votes from the same voter.
   const isCountingDuplicates =
     rules.electionResult([[1, 2, 3]], [createGrantedVote(1), createGrantedVote(1)]) === 'won';
-  if (
-    !check(
-      isNewVoter,
-      `It has not counted n${from} yet`,
-      `It has counted n${from} already`,
-      isNewVoter || isCountingDuplicates,
-    )
-  ) {
-    return 'ignore the reply';
-  }
+  const isCounted = isNewVoter || isCountingDuplicates;
+  check(isNewVoter, `It has not counted n${from} yet`, `It has counted n${from} already`, isCounted);
+  if (!isCounted) return 'ignore the reply';
+
   const voters = listVoters(frame);
   // The frame lists each voter only once, so the tally is unknown if duplicates are counted.
   if (voters === undefined || isCountingDuplicates) return 'count the vote';
@@ -307,9 +307,8 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
   const voteCountText = `With this reply it has received ${votes.length} of ${voters.length} votes`;
   const hasWon = rules.electionResult([voters], votes.map(createGrantedVote)) === 'won';
   const isMajority = votes.length >= majority(voters.length);
-  if (!check(isMajority, `${voteCountText}, a majority`, `${voteCountText}, not a majority`, hasWon)) {
-    return 'count the vote';
-  }
+  check(isMajority, `${voteCountText}, a majority`, `${voteCountText}, not a majority`, hasWon);
+  if (!hasWon) return 'count the vote';
   return message.rpc === 'PreVote' ? 'become a candidate' : 'become the leader';
 }
 
@@ -322,11 +321,15 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2)) return 'ignore the reply';
   if (rpc === 'heartbeat') return `note that n${from} still follows it`;
   if (kind === 'rejected') return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
+
   const matchIndex = readField(message, 'matchIndex');
   const isBeyondMatchIndex = matchIndex > progress.matchIndex;
-  const beyondText = `Index ${matchIndex} is ${isBeyondMatchIndex ? '' : 'not '}beyond matchIndex ${progress.matchIndex}`;
+  const relation = `${isBeyondMatchIndex ? '' : 'not '}beyond`;
+  const beyondText = `Index ${matchIndex} is ${relation} matchIndex ${progress.matchIndex}`;
   const isMatchIndexUpdated = rules.matchAfterAck(progress.matchIndex, matchIndex) !== progress.matchIndex;
-  if (!check(isBeyondMatchIndex, beyondText, beyondText, isMatchIndexUpdated)) return 'ignore the reply';
+  check(isBeyondMatchIndex, beyondText, beyondText, isMatchIndexUpdated);
+  if (!isMatchIndexUpdated) return 'ignore the reply';
+
   const updateText = `set matchIndex of n${from} to ${matchIndex}`;
   const voters = listVoters(frame);
   if (voters === undefined || matchIndex <= server.commitIndex) return updateText;
@@ -334,27 +337,22 @@ function predictFollowerReply({ message, server, frame, rules, check }: Delivery
     id === from
       ? matchIndex
       : (server.progress.find((each) => each.id === id)?.matchIndex ?? server.log.at(-1)?.index ?? 0);
+
   const replicatedIndex = rules.replicatedIndex([voters], getMatchIndex);
   const index = replicatedIndex > server.commitIndex ? replicatedIndex : matchIndex;
   const copyCount = voters.filter((id) => getMatchIndex(id) >= index).length;
   const copiesText = `Index ${index} is known to be on ${copyCount} of ${voters.length} servers`;
   const isMajority = copyCount >= majority(voters.length);
-  if (
-    !check(
-      isMajority,
-      `${copiesText}, a majority`,
-      `${copiesText}, not a majority`,
-      replicatedIndex > server.commitIndex,
-    )
-  ) {
-    return updateText;
-  }
+  const isReplicated = replicatedIndex > server.commitIndex;
+  check(isMajority, `${copiesText}, a majority`, `${copiesText}, not a majority`, isReplicated);
+  if (!isReplicated) return updateText;
+
   const term = findTerm(server, index) ?? 0;
   const passText = `That entry is of its current term ${term}`;
   const failText = `That entry is of term ${term}, not of its current term`;
-  return check(term === server.currentTerm, passText, failText, rules.canCommitByCounting(term, server.currentTerm))
-    ? `commit index ${index}`
-    : updateText;
+  const canCommit = rules.canCommitByCounting(term, server.currentTerm);
+  check(term === server.currentTerm, passText, failText, canCommit);
+  return canCommit ? `commit index ${index}` : updateText;
 }
 
 function checkTerm(

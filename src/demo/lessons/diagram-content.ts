@@ -92,11 +92,13 @@ export function buildDiagramContent(
   mutantName?: string,
 ): DiagramContent {
   if (violation === undefined) return summarizeRecentEvents(readHistory(trace));
+
   const { frameIndex, property, entry, text } = violation;
   const history = readHistory(trace.slice(0, frameIndex + 1));
   const servers = violation.servers.flatMap((id) => findServer(trace, frameIndex, id) ?? []);
   const analysis = ANALYZERS[property](history, servers, violation);
   const entries = analysis?.entries ?? (entry === undefined ? [] : [entry]);
+
   const violatingStep = analysis?.steps.findLast((step) => step.frameIndex === frameIndex);
   let steps: readonly Step[] = servers.slice(0, 1).map((server) => ({ frameIndex, server, label: 'violation', text }));
   if (analysis !== undefined && violatingStep !== undefined) {
@@ -115,6 +117,7 @@ export function buildDiagramContent(
     };
     steps = addSubjects(history, [...earlierSteps.toSorted((a, b) => a.frameIndex - b.frameIndex), finalStep]);
   }
+
   return {
     ...createDiagramContent(analysis?.title ?? `${property} is violated`, history, steps, entries),
     conflictIndexes: entries.map(({ index }) => index),
@@ -136,6 +139,7 @@ function createDiagramContent(
     .flatMap((entry) => listEvents(history, 'appended', entry))
     .flatMap((copy) => listTriggeringRequests(history, copy))
     .filter(({ sentFrame }) => sentFrame >= startFrame);
+
   return {
     title,
     steps,
@@ -274,6 +278,7 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
   const operations = allOperations.filter(({ id }) => requests.includes(id));
   const lastOperation = operations.at(-1);
   if (lastOperation === undefined) return undefined;
+
   const [first, second] =
     allOperations.map((each) => listExecutions(history, each)).findLast(({ length }) => length > 1) ?? [];
   if (first !== undefined && second !== undefined) {
@@ -292,6 +297,7 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
       conclusion: `**One request was executed twice,** at index ${first.index} and at index ${second.index}.`,
     };
   }
+
   const write = operations.findLast(
     (each) => each !== lastOperation && each.frameIndex <= lastOperation.sentFrame && each.entry !== undefined,
   );
@@ -323,6 +329,7 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
   const isCompacted = entry.index <= (server.snapshot?.lastIncludedIndex ?? 0);
   const isLost = isLeading(server) && !isDeposed && !hasEntry(server, entry) && !isCompacted;
   const breaksRule = isDeposed || isBehind;
+
   const reason = isBehind
     ? `has ${command} at index ${entry.index}, but its \`commitIndex\` is still ${server.commitIndex}. It `
     : '';
@@ -331,6 +338,7 @@ function analyzeMissedWrite(history: History, write: Step, entry: LogEntry, read
     .slice(-server.progress.length - 1)
     .flatMap((reply) => pairWithRequest(history, reply));
   const acknowledgements = describeCommit(history, entry).flatMap(({ deliveries = [] }) => deliveries);
+
   return {
     title: isLost ? 'An acknowledged write was lost' : 'A read returned a stale value',
     entries: [entry],

@@ -62,7 +62,9 @@ export function formatServers(ids: readonly number[], conjunction = 'and'): stri
 export function addSubjects(history: History, steps: readonly Step[]): readonly Step[] {
   return steps.map((step, i) => {
     const { frameIndex, server, deliveries = [] } = step;
-    const [name, previous, next] = [`n${server.id}`, steps[i - 1], steps[i + 1]];
+    const name = `n${server.id}`;
+    const previous = steps[i - 1];
+    const next = steps[i + 1];
     const hasCrashed = history.events.some(
       (event) =>
         event.kind === 'crashed' &&
@@ -71,6 +73,7 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
         event.frameIndex < (next?.frameIndex ?? 0),
     );
     const text = hasCrashed && next?.server.id !== server.id ? `${step.text} Then ${name} crashes.` : step.text;
+
     const election = findElection(history, server);
     // If the step is in the same frame as the election, the server is described as the leader only if the step concerns
     // a log entry.
@@ -78,12 +81,14 @@ export function addSubjects(history: History, steps: readonly Step[]): readonly 
       election !== undefined &&
       (election.frameIndex < frameIndex || (election.frameIndex === frameIndex && step.entry !== undefined));
     if (!isElected || !isLeading(server)) return { ...step, text: `${name} ${text}` };
+
     const termText = `term ${server.currentTerm}`;
     if (election.frameIndex > (previous?.frameIndex ?? frameIndex - 1)) {
       const votes = listVotes(history, election);
       return { ...step, text: `${name} wins ${termText}. It ${text}`, deliveries: [...votes, ...deliveries] };
     }
     if (previous?.server.id === server.id) return { ...step, text: `${name} ${text}` };
+
     const isDeposed = history.events.some(
       (event) =>
         event.kind === 'elected' && event.frameIndex < frameIndex && event.server.currentTerm > server.currentTerm,
@@ -116,6 +121,7 @@ function listVotes(history: History, election: ServerAtFrame): readonly Delivery
 export function describeElection(history: History, leader: ServerState): readonly Step[] {
   const election = findElection(history, leader);
   if (election === undefined) return [];
+
   const winText = `wins term ${leader.currentTerm}`;
   const step = { ...election, label: `n${leader.id} ${winText}`, deliveries: listVotes(history, election) };
   const leaderLastEntry = findLogEnd(findServer(history.trace, election.frameIndex - 1, leader.id));
@@ -125,9 +131,11 @@ export function describeElection(history: History, leader: ServerState): readonl
   }));
   const ids = [...new Set(voters.map(({ id }) => id))];
   if (ids.length === 0) return [{ ...step, text: `leads term ${leader.currentTerm}.` }];
+
   const votesText = `${winText} with votes from itself${ids.length === 1 ? ' and' : ','} ${formatServers(ids)}`;
   const minorityText = describeMinority(history, ids.length + 1);
   if (minorityText !== undefined) return [{ ...step, text: `${votesText}: ${minorityText}.`, breaksRule: true }];
+
   // The last terms decide which log is more up-to-date, and then the lengths (§5.4.1).
   const moreUpToDateVoter = voters.find(
     ({ term, index }) => (term - leaderLastEntry.term || index - leaderLastEntry.index) > 0,
@@ -141,6 +149,7 @@ export function describeElection(history: History, leader: ServerState): readonl
       },
     ];
   }
+
   const laterTermText = `${winText}: its last entry has a later term than that of ${formatServers(ids, 'or')}.`;
   return [
     {
@@ -189,7 +198,9 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
   const [commit] = listEvents(history, 'committed', entry);
   if (commit === undefined) return [];
   const { server } = commit;
-  const [step, command] = [{ ...commit, label: `commits ${entry.command}` }, formatInlineCode(entry.command)];
+  const step = { ...commit, label: `commits ${entry.command}` };
+  const command = formatInlineCode(entry.command);
+
   const followers = server.progress.filter(({ id, matchIndex }) => id !== server.id && matchIndex >= entry.index);
   if (followers.length === 0) {
     return [
@@ -200,6 +211,7 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
       },
     ];
   }
+
   const replies = listReplies(history, 'AppendEntries', commit);
   const deliveries = followers
     .flatMap(({ id }) => replies.findLast(({ message }) => message.from === id) ?? [])
@@ -211,10 +223,12 @@ export function describeCommit(history: History, entry: LogEntry): readonly Step
     .filter((copy) => copy.server.currentTerm === server.currentTerm)
     .map((copy) => copy.server.id);
   const copyText = laterRecipientIds.length > 0 ? `copies ${command} to ${formatServers(laterRecipientIds)}, ` : '';
+
   const minorityText = describeMinority(history, followers.length + 1);
   const replicasText = minorityText === undefined ? `${followers.length + 1} replicas` : `replicas on ${minorityText}`;
   const isOldTerm = (findEntry(server, server.commitIndex)?.term ?? Infinity) < server.currentTerm;
-  const text = `${copyText}counts ${replicasText} and **commits** ${isOldTerm ? `this entry of term ${entry.term}` : command}.`;
+  const entryText = isOldTerm ? `this entry of term ${entry.term}` : command;
+  const text = `${copyText}counts ${replicasText} and **commits** ${entryText}.`;
   return [{ ...step, text, deliveries, breaksRule: minorityText !== undefined || isOldTerm }];
 }
 
@@ -224,6 +238,7 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
     ({ server }) => findEntry(server, entry.index) === undefined,
   );
   if (loss === undefined) return [];
+
   const command = formatInlineCode(entry.command);
   const isLostInCrash = ({ frameIndex, server }: ServerAtFrame): boolean =>
     server.status === 'crashed' || findServer(history.trace, frameIndex - 1, server.id)?.status === 'crashed';
@@ -233,6 +248,7 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
     const text = `goes down, and ${command} is **missing** from its stable storage afterwards.${othersText}`;
     return [{ ...loss, label: `loses ${entry.command}`, text, breaksRule: true }];
   }
+
   const step = {
     ...loss,
     label: `deletes ${entry.command}`,
@@ -240,10 +256,13 @@ export function describeLoss(history: History, entry: LogEntry): readonly Step[]
   };
   const cause = step.deliveries.at(-1);
   if (cause === undefined) return [{ ...step, text: `**deletes** ${command}.` }];
+
   const before = findServer(history.trace, loss.frameIndex - 1, loss.server.id);
   const isDelayed = cause.sentFrame < (listEvents(history, 'appended', entry)[0]?.frameIndex ?? 0);
   const breaksRule = cause.message.entries.every((each) => hasEntry(before, each));
-  const text = `receives ${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${cause.message.from} and **deletes** ${command}${breaksRule ? ', although no entry conflicts' : ''}.`;
+  const requestText = `${isDelayed ? 'a delayed' : 'an'} AppendEntries from n${cause.message.from}`;
+  const objection = breaksRule ? ', although no entry conflicts' : '';
+  const text = `receives ${requestText} and **deletes** ${command}${objection}.`;
   return [{ ...step, text, breaksRule }];
 }
 
@@ -271,6 +290,7 @@ export function describeDoubleVote(history: History, elections: readonly ServerA
       .map((reply) => replies.filter(({ message }) => message.from === reply.message.from))
       .find((votes) => votes.length > 1) ?? [];
   if (first === undefined || second === undefined) return [];
+
   const { from, to, term } = second.message;
   const createFaultyStep = (frameIndex: number, id: number, label: string, text: string): readonly Step[] =>
     createStepAt(history, frameIndex, id, { label, text, breaksRule: true });
@@ -282,6 +302,7 @@ export function describeDoubleVote(history: History, elections: readonly ServerA
       `receives the same vote from n${from} more than once.`,
     );
   }
+
   const restartWithoutVote = history.events.find(
     ({ kind, frameIndex, server }) =>
       kind === 'restarted' &&

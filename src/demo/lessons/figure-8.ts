@@ -50,12 +50,14 @@ export function listFigureSteps(trace: Trace): readonly FigureStep[] {
     const verdict = c.leader.commitIndex >= oldEntry.index ? 'and has **committed** it' : 'still uncommitted';
     steps.push(createStep('c', c, `has ${command} on ${countCopies(c, oldEntry)} servers, ${verdict}.`));
   }
+
   const d = moments.findLast(({ leader }) => leader.currentTerm > rivalEntry.term && hasEntry(leader, rivalEntry));
   const overwritten = c?.servers.filter((each, i) => hasEntry(each, oldEntry) && hasEntry(d?.servers[i], rivalEntry));
   if (d !== undefined && overwritten !== undefined && overwritten.length > 0) {
     const overwritingEntries = new Map(overwritten.map(({ id }) => [id, [rivalEntry]]));
     steps.push({ ...createStep('d', d, `**overwrites** ${command}.`), overwritingEntries });
   }
+
   const e = replicatedMoments.findLast(isSafe);
   if (e !== undefined) steps.push(createStep('e', e, `secures ${command} with a newer entry.`));
   return steps;

@@ -28,11 +28,13 @@ const RETRY_MS_MAX = 40_000;
 export async function* checkLevel(level: Level, executor: Executor): AsyncGenerator<LevelCheckResult> {
   const { lineNumbers, prelude, solution, wrongAttempts } = level;
   yield* checkLengths(level);
+
   try {
     yield* checkCommandsAreAllowed(level, solution, lineNumbers.solution);
     const result = await playLevel(level, solution, executor);
     const unmetGoals = solution.length > 0 ? describeUnmetGoals(level, executor) : [];
     await waitForOutcomes(result.outcomes, executor);
+
     const [setupFailure] = describeFailures(result.outcomes, prelude, lineNumbers.prelude);
     if (setupFailure !== undefined) throw new OxideError('bad_request', setupFailure);
     const problems = [
@@ -40,6 +42,7 @@ export async function* checkLevel(level: Level, executor: Executor): AsyncGenera
       ...unmetGoals,
     ];
     for (const problem of problems) yield { hasPassed: false, text: `The solution fails: ${problem}` };
+
     // If the solution itself does not work, checking its variants would prove nothing.
     if (solution.length > 0 && problems.length === 0) {
       yield { hasPassed: true, text: `The solution ${describePlayResult(result)}` };

@@ -52,6 +52,7 @@ export async function playLevel(level: Level, lines: readonly string[], executor
       completion.then((failure) => Object.assign(outcome, { isPending: false, failure })),
     );
   };
+
   await startLesson({ ...level, prelude: [] }, executor);
   for (const line of level.prelude) await playLine(line, (action) => performAction(action, executor));
   const goals = parseGoals(level);
@@ -61,6 +62,7 @@ export async function playLevel(level: Level, lines: readonly string[], executor
       `the goals (line ${level.lineNumbers.goals.join(', ')}) are met before the student does anything`,
     );
   }
+
   const startMs = executor.clock.nowMs();
   for (const [i, line] of [...lines, `run ${FINAL_RUN_MS}ms`].entries()) {
     const isLast = !lines.slice(i).some(actsOnCluster);
@@ -117,6 +119,7 @@ async function tryAction(
   const nodeNames = formatAction(action).match(action.kind === 'request' ? /(?<= via )n\d+$/ : /\bn\d+\b/g);
   const missingNode = nodeNames?.find((name) => !nodes.some(({ id }) => name === `n${id}`));
   if (missingNode !== undefined && action.kind !== 'runFor') return `there is no ${missingNode}`;
+
   try {
     await perform(resolveLeader(action, leader));
     return undefined;

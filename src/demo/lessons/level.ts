@@ -91,6 +91,7 @@ export function parseLevel(source: string): Level {
   const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
   const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
   if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
+
   const parts = groupLines(lines);
   const getLines = (part: Part): readonly Line[] => parts.get(part) ?? [];
   const getValues = (part: Part): readonly string[] => getLines(part).map(({ value }) => value);
@@ -100,6 +101,7 @@ export function parseLevel(source: string): Level {
     if (invalidLine !== undefined) throw createSyntaxError(invalidLine.lineNumber, `${name}: ${requiredValue}`);
     return parts.has(name);
   };
+
   const missingHeader = REQUIRED_HEADERS.find((name) => !parts.has(name));
   if (missingHeader !== undefined) {
     throw new ScriptFailure(
@@ -107,6 +109,7 @@ export function parseLevel(source: string): Level {
       `The line "# ${missingHeader}${missingHeader === 'solution' ? '' : ': …'}" is missing`,
     );
   }
+
   const mutantNames = MUTANTS.map(({ name }) => name);
   const [mutantName] = getLines('broken').map((line) => parseWord(line, 'broken rule', mutantNames));
   const question = parseQuestion(getLines('question'), getLines('answer'));
@@ -143,6 +146,7 @@ export function parseLevel(source: string): Level {
       wrongAttempts: getLineNumbers('try'),
     },
   };
+
   checkPrelude(level, lines.length);
   return level;
 }

@@ -47,17 +47,21 @@ export function findMessageStop(
   events: readonly string[],
   variant: RaftVariant,
 ): MessageStop | undefined {
-  for (let i = Math.max(1, trace.findLastIndex(({ atMs }) => atMs <= afterMs) + 1); i < trace.length; i++) {
-    const [previousFrame, frame] = [at(trace, i - 1), at(trace, i)];
+  const firstFrameIndex = Math.max(1, trace.findLastIndex(({ atMs }) => atMs <= afterMs) + 1);
+  for (let i = firstFrameIndex; i < trace.length; i++) {
+    const previousFrame = at(trace, i - 1);
+    const frame = at(trace, i);
     for (const message of frame.received) {
       const [before, after] = [previousFrame, frame].map(({ servers }) => servers.find(({ id }) => id === message.to));
       // The preview cannot foresee a handshake that arrives together with the message.
       const { lacksHandshake } = previousFrame.pending.find((each) => each.message.id === message.id) ?? {};
       if (before === undefined || after === undefined || lacksHandshake === true) continue;
+
       const preview = previewDelivery(message, previousFrame, variant);
       const replyKind = frame.sent.find(({ to, rpc }) => to === message.from && rpc === message.rpc)?.kind;
       const event = events.find((each) => STOP_EVENTS[each]?.({ ...message, ...preview, before, after, replyKind }));
       if (event === undefined) continue;
+
       const failedCheck = preview.checks.findLast(({ isMet }) => !isMet);
       const text = `The selected **${message.name}** from n${message.from} is about to arrive. ${preview.summary}.`;
       const atMs = Math.max(previousFrame.atMs, (message.dueMs ?? 0) - LEAD_MS);

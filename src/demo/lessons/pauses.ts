@@ -61,14 +61,17 @@ export function watchForPause(
       .filter(isLeading)
       .map(({ id, currentTerm }) => `${id} ${currentTerm}`),
   );
+
   let feedback = findFeedback(level, executor, commands);
   let checkedState: readonly unknown[] = [];
   const knownText = feedback?.actions ? feedback.text : (oldText ?? feedback?.text);
   const moveMs = commands.at(-1)?.atMs ?? 0;
   const wasSolutionWaiting = findNextSolutionStep(level, commands, executor) === 'wait';
   const findDeadEnd = watchForDeadEnd(level, executor);
+
   return () => {
-    const [servers, nowMs] = [getServers(), executor.clock.nowMs()];
+    const servers = getServers();
+    const nowMs = executor.clock.nowMs();
     const newLeader = servers.find(
       (each) => isLeading(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`),
     );
@@ -77,16 +80,19 @@ export function watchForPause(
       return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
     }
     if (electionText !== undefined) return electionText;
+
     // Conditions are slow to evaluate, and most slices of playback change nothing that they depend on.
     const state = [servers, executor.time.trace().length, executor.lastRequestStatus];
     if (state.some((each, i) => each !== checkedState[i])) feedback = findFeedback(level, executor, commands);
     checkedState = state;
     const isDue = feedback?.actions !== undefined && startMs < moveMs + 1 && nowMs >= moveMs + FEEDBACK_DELAY_MS;
     if (isDue || (feedback?.text ?? knownText) !== knownText) return CONTINUE_HINT;
+
     const candidates = findDeadEnd()?.map((id) => `n${id}`);
     if (candidates === undefined) return nowMs - startMs >= RUN_MS_MAX ? LONG_RUN_REASON : undefined;
     if (candidates.length === 0) return DEAD_END_REASON;
-    return `${new Intl.ListFormat('en-GB').format(candidates)} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
+    const names = new Intl.ListFormat('en-GB').format(candidates);
+    return `${names} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
   };
 }
 
@@ -172,11 +178,9 @@ function findNextSolutionStep(
       if (matchedCount === commands.length) return 'act';
       if (!matchesLine(commands, matchedCount, line)) return undefined;
       matchedCount += 1;
-    } else if (
-      matchedCount === commands.length &&
-      (step.until === undefined ? elapsedMs < step.ms : !executor.isConditionMet(step.until))
-    ) {
-      return 'wait';
+    } else if (matchedCount === commands.length) {
+      const isStillRunning = step.until === undefined ? elapsedMs < step.ms : !executor.isConditionMet(step.until);
+      if (isStillRunning) return 'wait';
     }
   }
   return undefined;

@@ -82,16 +82,10 @@ async function runUntilTime(atMs: number, { time }: Executor): Promise<void> {
 function findPreventedStep(steps: readonly ServerStep[], trace: Trace): RuleEffect | undefined {
   const replayedSteps = listSteps(trace);
   for (const { serverId, key, atMs: stepMs, explain } of steps) {
-    if (
-      replayedSteps.some(
-        (replayedStep) =>
-          replayedStep.serverId === serverId &&
-          replayedStep.key === key &&
-          Math.abs(replayedStep.atMs - stepMs) <= TIME_TOLERANCE_MS,
-      )
-    ) {
-      continue;
-    }
+    const isSameStep = (other: ServerStep): boolean =>
+      other.serverId === serverId && other.key === key && Math.abs(other.atMs - stepMs) <= TIME_TOLERANCE_MS;
+    if (replayedSteps.some(isSameStep)) continue;
+
     const pastFrames = trace.filter(({ atMs }) => atMs <= stepMs + TIME_TOLERANCE_MS);
     // Several frames may have the same timestamp as the step, because the student's next command, such as a crash, can
     // follow at the same instant.
@@ -138,6 +132,7 @@ function* listChanges(before: ServerState, after: ServerState): Generator<[key: 
       (voter, frame, trace) => explainVote(voter, findServer(frame, votedFor), term, trace),
     ];
   }
+
   if (role === 'leader' && before.role !== 'leader') {
     yield [`leads ${term}`, (candidate, frame) => explainElection(candidate, term, frame)];
   }
@@ -145,17 +140,15 @@ function* listChanges(before: ServerState, after: ServerState): Generator<[key: 
   if (role === 'leader' && commitIndex > before.commitIndex && committedEntry !== undefined) {
     yield [`commits ${commitIndex}`, (leader, frame) => explainCommit(leader, committedEntry, frame)];
   }
+
   const previousLastEntry = before.log.at(-1);
   if (previousLastEntry === undefined || after.log === before.log) return;
   if (previousLastEntry.index > (after.log.at(-1)?.index ?? 0)) {
     yield [`deletes ${previousLastEntry.index}`, (server) => explainKeptEntry(server, previousLastEntry, after)];
   }
   const appendedTerm = findTerm(after, previousLastEntry.index + 1);
-  if (
-    role === 'follower' &&
-    appendedTerm !== undefined &&
-    findTerm(after, previousLastEntry.index) === previousLastEntry.term
-  ) {
+  const keepsLastEntry = findTerm(after, previousLastEntry.index) === previousLastEntry.term;
+  if (role === 'follower' && appendedTerm !== undefined && keepsLastEntry) {
     yield [
       `appends ${appendedTerm} after ${previousLastEntry.index} of ${previousLastEntry.term}`,
       (_, frame) => explainRejection(id, previousLastEntry, frame),
@@ -170,18 +163,24 @@ function explainVote(
   trace: Trace,
 ): string | undefined {
   if (candidate === undefined || voter.votedFor === candidate.id) return undefined;
+
   const isWiped = trace.some(({ events }) =>
     events.some((each) => each.kind === 'command' && each.text === `wipe n${voter.id}`),
   );
   if (isWiped) {
-    return `n${voter.id} has lost its persistent state, so the others no longer accept it as a member. n${candidate.id} does not get its vote.`;
+    const wipeText = `n${voter.id} has lost its persistent state, so the others no longer accept it as a member.`;
+    return `${wipeText} n${candidate.id} does not get its vote.`;
   }
+
   if (voter.currentTerm !== term) return undefined;
   const rejectionText = `n${voter.id} refuses to vote for n${candidate.id}`;
   if (voter.votedFor !== undefined) {
-    return `${rejectionText}: it has already voted for n${voter.votedFor} in term ${term}, and \`votedFor\` is on stable storage.`;
+    const voteText = `it has already voted for n${voter.votedFor} in term ${term}`;
+    return `${rejectionText}: ${voteText}, and \`votedFor\` is on stable storage.`;
   }
-  const [voterLastEntry, candidateLastEntry] = [voter.log.at(-1), candidate.log.at(-1)];
+
+  const voterLastEntry = voter.log.at(-1);
+  const candidateLastEntry = candidate.log.at(-1);
   if (voterLastEntry === undefined || candidateLastEntry === undefined) return undefined;
   const reason = `${rejectionText}, because its own log is more up-to-date`;
   if (voterLastEntry.term > candidateLastEntry.term) {
@@ -190,7 +189,8 @@ function explainVote(
   if (voterLastEntry.term < candidateLastEntry.term || voterLastEntry.index <= candidateLastEntry.index) {
     return undefined;
   }
-  return `${reason}: both end in term ${voterLastEntry.term}, but its own last index is ${voterLastEntry.index} and the candidate’s is ${candidateLastEntry.index}.`;
+  const indexesText = `its own last index is ${voterLastEntry.index} and the candidate’s is ${candidateLastEntry.index}`;
+  return `${reason}: both end in term ${voterLastEntry.term}, but ${indexesText}.`;
 }
 
 function explainElection(candidate: ServerState, term: number, { servers }: Frame): string | undefined {

@@ -69,11 +69,14 @@ function listChanges(before: ServerState | undefined, server: ServerState, frame
   };
   const listEntriesBetween = (from: number, to: number): readonly LogEntry[] =>
     from < to ? server.log.filter(({ index }) => index > from && index <= to) : [];
+
   const isNewRole = server.role !== before?.role || server.currentTerm !== before.currentTerm;
-  const [isDown, wasDown] = [server.status === 'crashed', before?.status === 'crashed'];
+  const isDown = server.status === 'crashed';
+  const wasDown = before?.status === 'crashed';
   if (isDown !== wasDown) events.push({ kind: isDown ? 'crashed' : 'restarted', frameIndex, server });
   if (isNewRole && server.role === 'candidate') events.push({ kind: 'campaigned', frameIndex, server });
   if (isNewRole && isLeading(server)) events.push({ kind: 'elected', frameIndex, server });
+
   if (server.log !== before?.log) {
     const snapshotIndex = server.snapshot?.lastIncludedIndex ?? 0;
     addEvents('removed', before?.log.filter((entry) => entry.index > snapshotIndex && !hasEntry(server, entry)) ?? []);
