@@ -26,7 +26,10 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
   const { scene, trace, nowMs, isPlaying } = view;
   const [dialog, setDialog] = useState<DialogName>();
-  const [lessonName, isSolved, answer] = [scene?.name ?? '', view.isSolved && view.isOwnRun, view.answer];
+
+  const { answer } = view;
+  const lessonName = scene?.name ?? '';
+  const isSolved = view.isSolved && view.isOwnRun;
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
   const { isWithheld, vote } = useClassroom(progress, [lessonName])(lessonName);
   useEffect(() => {
@@ -62,6 +65,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const frameIndex = findFrameIndex(trace, nowMs);
   const frame = trace[frameIndex];
   if (scene === undefined || frame === undefined) return <Placeholder errorMessage={view.notice} />;
+
   const panelProps = { player, view, scene, frame, solvedLessons: progress.solvedLessons, onDialogChange: setDialog };
   const viewToggle = (
     <button className="view-toggle" onClick={() => setDiagramShown(diagram === undefined)}>
@@ -69,6 +73,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     </button>
   );
   const hiddenParts = listHiddenParts(scene).join(' ');
+
   return (
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
@@ -105,6 +110,7 @@ function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefin
   const shouldShow =
     choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : finalViolation !== undefined;
   const isVisible = shouldShow && !isPlaying && trace.length > 0;
+
   const mutantName = scene?.lesson.mutantName;
   const diagram = useMemo(
     () => (isVisible ? buildDiagramContent(trace, violation, mutantName) : undefined),
@@ -158,6 +164,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
     const movable = servers.find((each) => listServerActions(scene, frame, each, 0).some(isOffered));
     return { kind: 'server', id: (movable ?? servers[0])?.id ?? 1 };
   });
+
   // A stop at a message selects that message. When playback continues, the selection moves on to its receiver.
   const [stop, setStop] = useState<PlayerView['stop']>();
   if (stop !== view.stop) {
@@ -170,6 +177,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
     if (newSelection?.kind === 'message') player.setPlaying(false);
     setSelection(newSelection);
   };
+
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   // The key `m` selects held messages first, because they wait for the student.
   const messages = frame.pending
@@ -180,12 +188,14 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
     ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),
     ...(message === undefined ? [] : listMessageActions(frame, message.id)),
   ].filter(isOffered);
+
   const nextMessage = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
   useKeys({
     ...Object.fromEntries(frame.servers.map(({ id }) => [id, () => select({ kind: 'server', id })])),
     ...Object.fromEntries(actions.map(({ key = '', command }) => [key, () => void player.runCommand(command)])),
     m: () => nextMessage && select({ kind: 'message', id: nextMessage.id }),
   });
+
   return (
     <>
       <main className="stage">
@@ -221,18 +231,17 @@ export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
     // Windows reports AltGr as Ctrl and Alt together, and macOS types brackets with Alt alone.
     const isModifierForTyping = event.getModifierState('AltGraph') || (altKey && /^[^\w ]$/.test(key));
     if (event.defaultPrevented || metaKey || ((ctrlKey || altKey) && !isModifierForTyping)) return;
-    const keyConsumerSelector = `dialog, select, input:not([type=range])${key === ' ' ? ', button, summary, [role=button]' : ''}`;
+
+    const spaceConsumers = key === ' ' ? ', button, summary, [role=button]' : '';
+    const keyConsumerSelector = `dialog, select, input:not([type=range])${spaceConsumers}`;
     const handler = Object.hasOwn(handlers, key) ? handlers[key] : undefined;
-    if (
-      key === '' ||
-      handler === undefined ||
-      (target instanceof Element && target.closest(keyConsumerSelector) !== null)
-    ) {
-      return;
-    }
+    const isConsumed = target instanceof Element && target.closest(keyConsumerSelector) !== null;
+    if (key === '' || handler === undefined || isConsumed) return;
+
     event.preventDefault();
     handler();
   });
+
   useEffect(() => {
     const listener = (event: KeyboardEvent): void => onKey(event);
     addEventListener('keydown', listener);

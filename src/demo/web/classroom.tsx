@@ -54,6 +54,7 @@ function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boole
     if (body !== undefined) return shouldRepeat(body) ? POLL_INTERVAL_MS : undefined;
     return state.failureCount < FAILURES_MAX ? POLL_INTERVAL_MS : 4 * POLL_INTERVAL_MS;
   });
+
   useEffect(() => {
     let isCurrent = true;
     const poll = async (): Promise<void> => {
@@ -62,14 +63,19 @@ function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boole
       const response = await fetch(`${url}&student=${getStudentId()}`, options).catch(() => undefined);
       const body: T | undefined = response?.ok ? await response.json().catch(() => undefined) : undefined;
       if (!isCurrent) return;
+
       if (body !== undefined) setState({ body, failureCount: 0 });
       else setState((old) => ({ ...old, failureCount: old.failureCount + 1, isDenied: response?.status === 403 }));
       const delayMs = getDelayMs(body);
       if (delayMs !== undefined) setTimeout(() => void poll(), delayMs);
     };
+
     void poll();
-    return () => void (isCurrent = false);
+    return () => {
+      isCurrent = false;
+    };
   }, [url]);
+
   return state;
 }
 
@@ -112,9 +118,11 @@ export function TeacherView(): ReactNode {
   const token = getOrSetStoredValue('teacher', TEACHER_FRAGMENT.exec(location.hash)?.[1]) ?? '';
   // The token is removed from the address bar, where the class could read it on the projector.
   useEffect(() => history.replaceState(null, '', '#teacher'), []);
+
   const viewUrl = encodeURIComponent(location.origin + location.pathname);
   const url = [`class?token=${token}&view=${viewUrl}`, ...revealedLessons].join('&reveal=');
   const { body: summary = EMPTY_SUMMARY, failureCount, isDenied } = usePolling<ClassSummary>(url, () => true);
+
   return (
     <div className="teacher">
       <section className="teacher-join" aria-label="Join the class">
@@ -156,6 +164,7 @@ function SlideChooser(props: {
 }): ReactNode {
   const { lesson, onChoose } = props;
   const index = lesson === undefined ? -1 : SLIDES.indexOf(lesson);
+
   return (
     <nav aria-label="Lessons">
       <select
@@ -200,7 +209,9 @@ function JoinAddress({ url, qrCode: { size, path } }: NonNullable<ClassSummary['
 function Progress({ kind, summary }: { kind: 'Section' | 'Level'; summary: ClassSummary }): ReactNode {
   const { openCountByLesson, solvedCountByLesson, studentCount } = summary;
   const isEssay = kind === 'Section';
-  const [heading, counts] = isEssay ? ['Essay', openCountByLesson] : ['Levels', solvedCountByLesson];
+  const heading = isEssay ? 'Essay' : 'Levels';
+  const counts = isEssay ? openCountByLesson : solvedCountByLesson;
+
   return (
     <section aria-label={heading}>
       <h2>

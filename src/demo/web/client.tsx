@@ -18,11 +18,13 @@ export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; no
   const lastEvent = events.at(-1);
   const request = events.find(({ id }) => id === lastEvent?.id);
   if (request === undefined) return undefined;
+
   const response = lastEvent?.kind === 'response' ? lastEvent : undefined;
   // The trace has only the responses of servers. The client may have timed out before the response was sent.
   const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
   const responseText = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
   const label = `The client sent ${request.text} to n${request.server}: ${responseText}`;
+
   return (
     <PositionedGroup point={[71, 30]} role="img" aria-label={label}>
       <title>{label}</title>

@@ -45,8 +45,13 @@ const ALTERNATIVE_OFFSETS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -2
 /** Places the servers clockwise, with the first one at the top. */
 export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const isCrowded = ids.length > 6;
-  const [width, rx, ry] = isPhone ? [390, 155, isCrowded ? 160 : ids.length > 5 ? 120 : 88] : [480, 186, 196];
-  const radius = isPhone ? 27 : isCrowded ? 31 : 35;
+  let phoneRy = 88;
+  if (isCrowded) phoneRy = 160;
+  else if (ids.length > 5) phoneRy = 120;
+  const [width, rx, ry] = isPhone ? [390, 155, phoneRy] : [480, 186, 196];
+  const wideRadius = isCrowded ? 31 : 35;
+  const radius = isPhone ? 27 : wideRadius;
+
   const height = isPhone ? 2 * ry + ([3, 5].includes(ids.length) ? 110 : 130) : 540;
   // On a phone, a crowded ring leaves room for the client above it.
   const top = isPhone && isCrowded ? 20 : 0;
@@ -62,7 +67,8 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
 
 /** Measures the line from one server to another. */
 export function measureLink(ring: Ring, from: number, to: number): { center: Point; length: number; degrees: number } {
-  const [[x, y], [u, v]] = [ring.centers.get(from) ?? [0, 0], ring.centers.get(to) ?? [0, 0]];
+  const [x, y] = ring.centers.get(from) ?? [0, 0];
+  const [u, v] = ring.centers.get(to) ?? [0, 0];
   const degrees = (Math.atan2(v - y, u - x) * 180) / Math.PI;
   return { center: [(x + u) / 2, (y + v) / 2], length: Math.hypot(u - x, v - y), degrees };
 }
@@ -99,11 +105,15 @@ export function placeMessages(
         Math.abs(x - u) > halfWidth + 6 || Math.abs(y - v) > halfHeight + 9,
     ) &&
     occupiedPoints.every(([u, v]) => (x - u) ** 2 + (y - v) ** 2 >= MESSAGE_SPACING ** 2);
+
   return limitMessagesPerLink(pending, selectedId).flatMap((each) => {
-    const [from, to] = [ring.centers.get(each.message.from), ring.centers.get(each.message.to)];
+    const from = ring.centers.get(each.message.from);
+    const to = ring.centers.get(each.message.to);
     if (from === undefined || to === undefined || from === to) return [];
     const { length, degrees } = measureLink(ring, each.message.from, each.message.to);
-    const [dx, dy] = [(to[0] - from[0]) / length, (to[1] - from[1]) / length];
+    const dx = (to[0] - from[0]) / length;
+    const dy = (to[1] - from[1]) / length;
+
     const clearance = ring.radius + 17;
     const entryCapacity = Math.max(0, Math.floor((length - 2 * clearance) / MESSAGE_SPACING) - 1);
     const drawnEntryCount = Math.min(each.message.entries.length, 3, entryCapacity);
@@ -111,9 +121,11 @@ export function placeMessages(
     const minDistance = Math.min(maxDistance, clearance + drawnEntryCount * MESSAGE_SPACING);
     const preferredDistance = minDistance + measureProgress(each, nowMs) * (maxDistance - minDistance);
     const locate = ([forwardOffset, sidewaysOffset]: Point, slot = 0): Point => {
-      const [along, right] = [preferredDistance + forwardOffset - slot * MESSAGE_SPACING, 8 + sidewaysOffset];
+      const along = preferredDistance + forwardOffset - slot * MESSAGE_SPACING;
+      const right = 8 + sidewaysOffset;
       return [from[0] + dx * along - dy * right, from[1] + dy * along + dx * right];
     };
+
     // A slot is a distance behind the message, in units of `MESSAGE_SPACING`. All slots must be free. The first slot is
     // for the arrowhead, and the others are for the message, its entries and its "+N" label.
     const slots = [
@@ -126,6 +138,7 @@ export function placeMessages(
       slots.every((slot) => isFree(locate(offset, slot)));
     const offset = ALTERNATIVE_OFFSETS.find(fits) ?? [0, 0];
     occupiedPoints.push(...slots.map((slot) => locate(offset, slot)));
+
     const entryOffsets = slots
       .slice(2, 2 + drawnEntryCount)
       .map((slot): Point => [-dx * slot * MESSAGE_SPACING, -dy * slot * MESSAGE_SPACING]);
@@ -164,6 +177,7 @@ function limitMessagesPerLink(
     const key = `${each.message.from}>${each.message.to}`;
     links.set(key, [...(links.get(key) ?? []), each]);
   }
+
   const keptMessages = [...links.values()].flatMap((linkMessages) => {
     const overflowMessages = linkMessages.slice(MESSAGES_PER_LINK_MAX - 1);
     const ids = overflowMessages.map(({ message }) => message.id);
@@ -174,6 +188,7 @@ function limitMessagesPerLink(
       ...overflowMessages.slice(shownIndex, shownIndex + 1).map((each) => ({ ...each, hiddenIds })),
     ];
   });
+
   return keptMessages.toSorted(
     (a, b) => Number(b.status === 'held') - Number(a.status === 'held') || a.message.id - b.message.id,
   );

@@ -45,6 +45,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
   const ids = frame.servers.map(({ id }) => id);
   const ring = layOutRing(ids, useIsPhone() || onSelect === undefined);
   const fullArcMs = useMemo(() => findLongestTimeoutMs(trace), [trace]);
+
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
   const labelAreas = [
     ...frame.servers.map((server) => layOutLabel(server, ring).area),
@@ -53,6 +54,7 @@ export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterPro
       .map(({ from, to }) => ({ center: measureLink(ring, from, to).center, halfWidth: 18, halfHeight: 7 })),
   ];
   const messages = placeMessages(frame.pending, ring, labelAreas, prefersReducedMotion ? undefined : nowMs, messageId);
+
   return (
     <>
       <svg
@@ -103,6 +105,7 @@ function createButtonProps(
   { selection, onSelect }: SelectionProps,
 ): SVGProps<SVGGElement> {
   if (onSelect === undefined) return {};
+
   const isSelected = selection?.kind === item.kind && selection.id === item.id;
   return {
     role: 'button',
@@ -129,10 +132,12 @@ function Link({ a, b, frame, ring }: { a: number; b: number; frame: Frame; ring:
   const faults = listFaults(a).filter(({ from, to }) => from === b || to === b);
   const cuts = faults.filter(({ fault }) => fault === 'cut');
   const isDown = frame.servers.some(({ id, status }) => (id === a || id === b) && status === 'crashed');
+
   const [tail, head] = cuts[0]?.from === a ? [b, a] : [a, b];
   const { center, length, degrees } = measureLink(ring, tail, head);
   const halfLength = length / 2 - ring.radius - 12;
   const cutX = Math.sign(listFaults(head).length - listFaults(tail).length) * Math.max(0, halfLength - 24);
+
   return (
     <PositionedGroup point={center}>
       <g transform={`rotate(${degrees})`} strokeWidth={1.7}>
@@ -185,6 +190,7 @@ function Server(
   const { roleText, notes, area } = layOutLabel(server, ring);
   const badge = chooseBadge(server);
   const timeLeftFraction = timer && status === 'running' ? (timer.deadlineMs - nowMs) / fullArcMs : 0;
+
   return (
     <PositionedGroup
       point={[x, y]}
@@ -223,6 +229,7 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
   const { id, name, from, to, term, rpc, kind, entries } = message;
   const tailLength = MESSAGE_SPACING * entryOffsets.length;
   const arrowheadX = rpc === 'heartbeat' && kind === 'request' ? 8.5 : 11.5;
+
   return (
     <g className={`message is-${status}`}>
       <PositionedGroup point={point} term={term} {...createButtonProps({ kind: 'message', id }, props)}>

@@ -63,6 +63,7 @@ export function Dialogs({ name, ...props }: PanelProps & { readonly name: Dialog
 export function Dialog(props: { name: DialogName | 'contents'; onClose: () => void; children: ReactNode }): ReactNode {
   const { name, onClose, children } = props;
   const title = name === 'contents' ? 'Contents' : DIALOGS[name][0];
+
   return (
     <dialog
       ref={showModal}
@@ -70,12 +71,9 @@ export function Dialog(props: { name: DialogName | 'contents'; onClose: () => vo
       aria-label={title}
       onClose={onClose}
       onClick={({ target, currentTarget }) => {
-        if (
-          target === currentTarget ||
-          (target instanceof Element && target.closest('.levels a, .contents a, .close') !== null)
-        ) {
-          currentTarget.close();
-        }
+        const isOnBackdrop = target === currentTarget;
+        const isOnExit = target instanceof Element && target.closest('.levels a, .contents a, .close') !== null;
+        if (isOnBackdrop || isOnExit) currentTarget.close();
       }}
     >
       <div className="dialog-title">
@@ -137,6 +135,7 @@ function Glossary(): ReactNode {
 function Share({ player }: PanelProps): ReactNode {
   const [link, setLink] = useState('');
   const [status, setStatus] = useState('');
+
   useEffect(() => {
     const share = async (): Promise<void> => {
       player.setPlaying(false);
@@ -150,6 +149,7 @@ function Share({ player }: PanelProps): ReactNode {
     // The clipboard API is unavailable to pages that are served over plain HTTP.
     share().catch(() => setStatus('Select the link and copy it.'));
   }, [player]);
+
   return (
     <section>
       <p>This link contains the lesson and the whole run. Nothing is uploaded.</p>

@@ -99,19 +99,22 @@ function Place(props: {
   const { name, title, text } = at(ESSAY, index);
   const ref = useRef<HTMLElement>(null);
   const isHere = useIsInView(ref, '-50% 0px');
+
   useEffect(() => {
     const enter = (): void => {
       // A link may have been followed a moment ago, before the page has reacted to it.
       const { top = 0, bottom = 0 } = ref.current?.getBoundingClientRect() ?? {};
       if (top > innerHeight / 2 || bottom < innerHeight / 2) return;
-      if (location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1))) {
-        history.replaceState(null, '', `#${name}`);
-      }
+
+      const mayRewriteAddress = location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1));
+      if (mayRewriteAddress) history.replaceState(null, '', `#${name}`);
       onEnter(name);
     };
+
     const timer = isHere ? setTimeout(enter, SETTLE_MS) : undefined;
     return () => clearTimeout(timer);
   }, [isHere, name, onEnter]);
+
   const Title = index === 0 ? 'h1' : 'h2';
   return (
     <section ref={ref} id={name} aria-label={title}>
@@ -151,6 +154,7 @@ function Experiment(props: ExperimentProps): ReactNode {
   // A reader who has skipped the prediction can still vote when a class comes to the question.
   const hasActed = vote !== undefined || (!isWithheld && (hasActedInThisVisit || isUncovered));
   const isDone = isUncovered && !isWithheld;
+
   // The key is empty if the reader starts the run without a prediction.
   const choose = (key: string): void => {
     if (hasActed) return;
@@ -159,6 +163,7 @@ function Experiment(props: ExperimentProps): ReactNode {
     if (key === '') outcomeRef.current?.focus({ preventScroll: true });
     else onVote(name, key);
   };
+
   const choices = [...(question?.choices ?? [])].map(([key, choice]) => {
     const isRight = isDone && key === question?.correctKey;
     const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
@@ -172,6 +177,7 @@ function Experiment(props: ExperimentProps): ReactNode {
   const correctChoice = question?.choices.get(question.correctKey);
   const verdict = vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
   const waitingText = isWithheld ? 'Your teacher will reveal the answer.' : 'Watch what happens.';
+
   return (
     <>
       <Figure

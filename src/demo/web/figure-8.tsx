@@ -10,6 +10,7 @@ export function FigureSteps({ steps }: { readonly steps: readonly FigureStep[] }
     .filter((index) => steps.some(({ servers }) => servers.some(({ log }) => log.length >= index)))
     .map((index) => ({ first: index, last: index, isCollapsed: false }));
   const rowProps = { columns, leader: undefined, hasStateMachines: false, isSelected: false, removedEntries: [] };
+
   return (
     <section className="figure-steps" aria-label="The logs at each step of Figure 8">
       {steps.map(({ letter, caption, servers, overwritingEntries }) => (

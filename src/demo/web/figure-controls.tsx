@@ -20,6 +20,8 @@ export function Transport(props: {
   const { stills, index, lastIndex, isPlaying, onSeek } = props;
   const disabled = lastIndex === 0;
   const marks = stills.flatMap((each, i) => (!disabled && each.caption !== stills[i - 1]?.caption ? i : []));
+  const pausedIcon = index > 0 && index === lastIndex ? 'restart' : 'play';
+
   const showPrevious = (): void => onSeek(marks.filter((i) => i <= index).at(-2) ?? 0, false);
   const showNext = (): void => onSeek(marks.find((i) => i > index) ?? lastIndex, false);
   const toggle = (): void => onSeek(index === lastIndex ? 0 : index, !isPlaying);
@@ -37,7 +39,7 @@ export function Transport(props: {
         <Icon name="back" />
       </button>
       <button className="quiet" disabled={disabled} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
-        <Icon name={isPlaying ? 'pause' : index > 0 && index === lastIndex ? 'restart' : 'play'} />
+        <Icon name={isPlaying ? 'pause' : pausedIcon} />
       </button>
       <button className="quiet" disabled={disabled} aria-label="Next caption" onClick={showNext}>
         <Icon name="step" />
@@ -81,6 +83,7 @@ export function TakeOverLink(props: {
       history.replaceState(null, '', `#${section.name}`);
     }
   };
+
   return (
     <a className="button" href={fragment && `#${fragment}`} title="Open this moment in free play" onClick={leave}>
       Take over
@@ -127,6 +130,7 @@ export function useCrashRun(): ReaderRun {
     clearTimeout(timerRef.current);
     timerRef.current = setTimeout(() => void show(run, run.settle(), false), computeReadingMs(next.caption));
   };
+
   const toggle = (id: number, fragment: string): void => {
     runRef.current ??= new CrashRun(fragment);
     void show(runRef.current, runRef.current.toggle(id), true);

@@ -35,6 +35,7 @@ export function Figure(props: {
   useEffect(() => {
     if (isWanted) recordSection(section).then(setRecording, (cause: unknown) => setError(getErrorMessage(cause)));
   }, [section, isWanted]);
+
   const stills = recording?.stills ?? [];
   const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
   const { index, isPlaying, seek } = usePlayback(section, lastIndex, useIsInView(ref, '0px'), startsAtEnd, onEnd);
@@ -120,6 +121,7 @@ function usePlayback(
     setPosition({ index: newIndex, startMs: shouldPlay ? performance.now() - newIndex * STILL_MS : undefined });
     if (!shouldPlay && lastIndex > 0) onEnd?.();
   };
+
   const begin = useEffectEvent(() => {
     if (lastIndex === 0) return seek(0, false);
     const restingIndex = departureIndexes.get(section) ?? (prefersReducedMotion || startsAtEnd ? lastIndex : undefined);
@@ -128,6 +130,7 @@ function usePlayback(
   });
   // This runs before the browser paints, or a figure that opens at a later still would flash its first one.
   useLayoutEffect(() => begin(), [lastIndex]);
+
   const end = useEffectEvent(() => seek(lastIndex, false));
   useEffect(() => {
     if (startMs === undefined) return undefined;
@@ -143,6 +146,7 @@ function usePlayback(
       clearTimeout(timer);
     };
   }, [startMs, lastIndex, isInView]);
+
   return { index: Math.min(index, lastIndex), isPlaying: startMs !== undefined, seek };
 }
 

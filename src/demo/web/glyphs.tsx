@@ -128,6 +128,7 @@ export function RpcGlyph({ rpc, kind }: Pick<Message, 'rpc' | 'kind'>): ReactNod
     other: <circle r={smallSize / 2} {...colorProps} />,
   };
   const iconSize = rpc === 'RequestVote' || rpc === 'AppendEntries' ? 13 : 10;
+
   return (
     <>
       {shapes[rpc]}

@@ -13,6 +13,7 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
   const showSafety = (): void => onDialogChange('safety');
   const disabledRule = mutantName === undefined ? undefined : describeRule(mutantName);
   const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
+
   return (
     <header>
       <Navigation current={scene.kind} levelNumber={levelNumber} onShowLevels={() => onDialogChange('levels')} />

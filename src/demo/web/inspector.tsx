@@ -28,6 +28,7 @@ export function Inspector(props: InspectorProps): ReactNode {
   const { frame, selection, deliveryPreview, actions = [], onCommand, isStudentCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(({ message }) => selection?.kind === 'message' && message.id === selection.id);
+
   return (
     <>
       {server !== undefined && <ServerDetails {...props} server={server} />}
@@ -75,6 +76,7 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
     lastLogTerm: logEnd.term,
     ...snapshot,
   };
+
   return (
     <>
       <h2>
@@ -95,24 +97,31 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
 function describeSituation(server: ServerState, frame: Frame, hasPreVote: boolean): string {
   const { id, status, role, membership, votes, commitIndex, progress } = server;
   if (status === 'crashed') {
-    return 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log. The rest is volatile (Figure 2).';
+    const survivors = 'Only what it wrote to stable storage survives: `currentTerm`, `votedFor` and the log.';
+    return `${survivors} The rest is volatile (Figure 2).`;
   }
   if (status === 'frozen') return 'It is paused, and will resume with the same state when it is thawed.';
+
   if (role === 'preCandidate') {
     return 'Before it increments its term, it asks the others whether it could win an election.';
   }
   if (role === 'candidate') {
-    return `It has counted the votes of ${votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet'}, and needs a majority. So far it has ${describeAgreement(frame, id, votes)}.`;
+    const votersText = votes.map((voter) => `n${voter}`).join(', ') || 'nobody yet';
+    const tallyText = `So far it has ${describeAgreement(frame, id, votes)}.`;
+    return `It has counted the votes of ${votersText}, and needs a majority. ${tallyText}`;
   }
   if (role === 'follower') {
     if (membership === 'learner') return 'A learner receives the log, but does not count towards a majority.';
     if (membership === 'none') return 'It is not in the configuration of the cluster.';
-    return `It ${hasPreVote ? 'asks for pre-votes' : 'becomes a candidate'} if its election timeout elapses before it hears from a leader or grants a vote.`;
+    const actionText = hasPreVote ? 'asks for pre-votes' : 'becomes a candidate';
+    return `It ${actionText} if its election timeout elapses before it hears from a leader or grants a vote.`;
   }
+
   const { index, term } = findLogEnd(server);
   if (index <= commitIndex) return 'Its whole log is committed. It sends heartbeats to prevent new elections.';
   const replicas = [id, ...progress.filter(({ matchIndex }) => matchIndex >= index).map((each) => each.id)];
-  return `As far as n${id} knows, index ${index} (term ${term}) is on ${describeAgreement(frame, id, replicas)}. It cannot be marked as committed yet.`;
+  const copiesText = `index ${index} (term ${term}) is on ${describeAgreement(frame, id, replicas)}`;
+  return `As far as n${id} knows, ${copiesText}. It cannot be marked as committed yet.`;
 }
 
 /** Counts the servers that have granted a vote or stored an entry, in each group of voters that must agree. */
@@ -135,6 +144,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
     // Figure 2 lists the entries before leaderCommit, which is the last argument.
     fields.splice(-1, 0, ['entries', text]);
   }
+
   return (
     <>
       <h2>

@@ -25,6 +25,7 @@ interface LabPanelProps {
 export function LabPanel(props: LabPanelProps): ReactNode {
   const { stage, property, definition, text, cause, reread, error, steps } = props.failure;
   const causePosition = cause?.step !== undefined && steps[cause.step] ? cause.step + 1 : undefined;
+
   return (
     <article className="lesson level" aria-label="Report">
       <hgroup>
@@ -89,17 +90,21 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
   const messageId = step?.input.kind === 'message' ? step.input.id : undefined;
   const message = earlierSteps.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
   const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
+
   const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
-  const shownSteps = position === 0 ? start : step === undefined ? [] : [step];
+  const boundaryTitle = position === 0 ? 'The start' : 'The end of the run';
+  const currentSteps = step === undefined ? [] : [step];
+  const shownSteps = position === 0 ? start : currentSteps;
   const printedLines = shownSteps.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
   const timerLines = end.map(({ node, isDown, timers: runningTimers }) => {
     const texts = runningTimers.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
     return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;
   });
+
   return (
     <>
       <small>
-        {step ? `Step ${position} of ${stepCount}${time}` : position === 0 ? 'The start' : 'The end of the run'}
+        {step ? `Step ${position} of ${stepCount}${time}` : boundaryTitle}
         <kbd aria-hidden="true">← →</kbd>
       </small>
       {position === 0 && <p>The nodes have run their constructors.</p>}

@@ -98,7 +98,8 @@ export function LabView({ failure }: { readonly failure: EmbeddedFailure }): Rea
 }
 
 function formatPosition({ steps }: EmbeddedFailure, position: number): string {
-  return position === 0 ? 'start' : position > steps.length ? 'end' : `step ${position}`;
+  if (position === 0) return 'start';
+  return position > steps.length ? 'end' : `step ${position}`;
 }
 
 /**
@@ -115,13 +116,15 @@ function ClusterPane(props: {
   const [userSelection, onSelect] = useState<Selection>();
   const selection = userSelection ?? { kind: 'server', id: props.activeNodeId };
   const frame = trace[frameIndex];
+
   const messageIds = frame?.pending.map(({ message }) => message.id) ?? [];
-  const nextMessageId =
-    messageIds[(messageIds.indexOf(userSelection?.kind === 'message' ? userSelection.id : -1) + 1) % messageIds.length];
+  const selectedId = userSelection?.kind === 'message' ? userSelection.id : -1;
+  const nextMessageId = messageIds[(messageIds.indexOf(selectedId) + 1) % messageIds.length];
   useKeys({
     ...Object.fromEntries((frame?.servers ?? []).map(({ id }) => [id, () => onSelect({ kind: 'server', id })])),
     m: () => nextMessageId !== undefined && onSelect({ kind: 'message', id: nextMessageId }),
   });
+
   if (frame === undefined) return undefined;
   return (
     <>
@@ -154,6 +157,7 @@ function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number)
     deliveries.at(-DIAGRAM_MESSAGES_MAX)?.receivedFrame ?? 0,
     events.at(-DIAGRAM_EVENTS_MAX)?.frameIndex ?? 0,
   );
+
   const createMarker = (markedPosition: number, symbol: string, label: string): DiagramContent['steps'] => {
     const frameIndex = findFrameIndex(trace, markedPosition * STEP_MS);
     const server = findServer(trace, frameIndex, steps[markedPosition - 1]?.node ?? 0);
@@ -163,6 +167,7 @@ function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number)
   // A liveness failure is detected by a timeout, so the last step of such a run is not marked as the failing step.
   const isFailingStep = isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
   const causePosition = (cause?.step ?? Infinity) + 1;
+
   const appendedEntries = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
   const entries = new Map(appendedEntries.map((entry) => [JSON.stringify(entry), entry]));
   return {

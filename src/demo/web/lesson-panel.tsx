@@ -24,6 +24,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
   const isDiagramShown = diagram !== undefined;
   const isWon = isSolved && scene.kind === 'level';
+
   const feedbackRef = useRef<HTMLDivElement>(null);
   useEffect(() => {
     // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been
@@ -34,6 +35,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
       feedbackRef.current?.scrollIntoView({ block: 'nearest' });
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);
+
   const { kind, lesson } = scene;
   const { question, hints, explanation } = lesson;
   const isDone = isSolved || scene.isRuleRestored === true;
@@ -45,6 +47,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const text = isDone && explanation !== '' ? solvedText : lesson.text;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
   const hasTools = !isDiagramShown && (kind === 'free' || !isDone);
+  const solvedCount = LEVELS.filter(({ name }) => solvedLessons.includes(name)).length;
+
   return (
     <article className={`lesson ${kind}`} aria-label="Lesson">
       <hgroup>
@@ -73,7 +77,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && !isDiagramShown && (
         <div className="level-progress wide-only">
-          <small>{`${LEVELS.filter(({ name }) => solvedLessons.includes(name)).length} of ${LEVELS.length} levels solved`}</small>
+          <small>{`${solvedCount} of ${LEVELS.length} levels solved`}</small>
           <LevelProgressMarks {...props} />
         </div>
       )}
@@ -121,6 +125,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
   const { text, choices, correctKey } = question;
   const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
   const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
+
   return (
     <div className="prediction" role="group" aria-label="Prediction">
       <b>{formatText(text)}</b>
@@ -136,10 +141,15 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
 }
 
 function LevelProgressMarks({ scene, solvedLessons }: PanelProps): ReactNode {
+  const getClassName = (name: string): string => {
+    if (name === scene.name) return 'here';
+    return solvedLessons.includes(name) ? 'done' : '';
+  };
+
   return (
     <span className="progress-marks">
       {LEVELS.map(({ name }) => (
-        <i key={name} className={name === scene.name ? 'here' : solvedLessons.includes(name) ? 'done' : ''} />
+        <i key={name} className={getClassName(name)} />
       ))}
     </span>
   );
@@ -154,11 +164,13 @@ function listButtons({ player, view, scene, onDialogChange }: PanelProps): reado
   const { kind, name, lesson } = scene;
   const index = LEVELS.findIndex((level) => level.name === name);
   const next = index === -1 ? undefined : LEVELS[index + 1]?.name;
+
   const reset: LessonButton = ['Reset', () => player.reset()];
   const undo: LessonButton = ['Undo', () => player.undo()];
   const share: LessonButton = ['Share', () => onDialogChange('share')];
   const play: LessonButton = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
   if (kind === 'free') return [share, undo, reset];
+
   const nextButton: LessonButton = next === undefined ? ['Free play', FREE_PLAY_NAME] : ['Next level', next];
   if (scene.isRuleRestored === true) return [nextButton, play, reset];
   if (!isSolved) {

@@ -72,6 +72,8 @@ export function chooseColumns(
   const shownIndexes = new Set(
     [lastIndex, ...boundaries, ...conflictIndexes, ...markedIndexes].filter((index) => index > 0),
   );
+
+  // The remaining room goes to the newest indexes. A collapsed range takes half a column.
   const oldestIndex = Math.min(lastIndex, ...servers.map(({ log }) => log[0]?.index ?? lastIndex));
   const countCollapsedRanges = (): number =>
     [...shownIndexes].filter((index) => index > 1 && !shownIndexes.has(index - 1)).length;
@@ -79,6 +81,7 @@ export function chooseColumns(
     if (lastIndex > capacity && shownIndexes.size + 1 + countCollapsedRanges() / 2 > capacity) break;
     shownIndexes.add(index);
   }
+
   return [...shownIndexes]
     .toSorted((a, b) => a - b)
     .flatMap((index, i, all) => {

@@ -182,12 +182,14 @@ function MessageInFlight({
   const { from, to, term, entries } = message;
   const route = routeLink(from, to);
   const length = measureRoute(route);
+
   // A request starts where the arcs of its sender have parted. A lost one gets as far as the cut.
   const requestStart = Math.max(length * (hasHeadStart ? 0.5 : 0.25), entries.length * 30);
   const start = message.kind === 'request' && !isLost ? requestStart : 11;
   const end = isLost ? length / 2 - 10 : length - 14;
   const distance = isStatic ? Math.min(end, length * 0.53) : start + (end - start) * progress;
   const { point, degrees } = followRoute(route, distance);
+
   return (
     <g className={isLost ? 'message is-lost' : 'message'} data-from={from} data-to={to}>
       {entries.map((entry, i) => (
@@ -225,6 +227,7 @@ function Client({ call, progress }: { call: ClientCall; progress: number }): Rea
     answered: <b className={kind}>{answer?.text}</b>,
     unanswered: <b className="rejected">no answer</b>,
   };
+
   return (
     <>
       <div className="client">

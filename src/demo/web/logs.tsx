@@ -35,6 +35,7 @@ export function Logs(props: LogsProps): ReactNode {
   const removedEntries = useMemo(() => findRemovedEntries(trace, frameIndex), [frame]);
   const ballots = useMemo(() => findSplitVote(trace, frameIndex), [frame]);
   if (frame === undefined) return undefined;
+
   const { servers, pending } = frame;
   const selectedServer = selection?.kind === 'server' ? servers.find(({ id }) => id === selection.id) : undefined;
   const leader =
@@ -42,6 +43,7 @@ export function Logs(props: LogsProps): ReactNode {
   const selectedMessage = pending.find(
     ({ message }) => selection?.kind === 'message' && message.id === selection.id,
   )?.message;
+
   // Collapsed logs still show where the removed entries of each server begin.
   const markedEntries = isExpanded
     ? [...removedEntries, ...servers.flatMap(({ log }) => log)]
@@ -49,15 +51,19 @@ export function Logs(props: LogsProps): ReactNode {
         ({ server }, i) => server !== removedEntries[i - 1]?.server || i === removedEntries.length - 1,
       );
   const columns = chooseColumns(servers, [...new Set(markedEntries.map(({ index }) => index))], capacity);
+
   const hasStateMachines = servers.some(({ stateMachine }) => stateMachine !== undefined);
   const crowdedClass = isPhone ? 'rows-smallest' : 'rows-small';
-  const sizeClass = ballots.length > 0 ? 'rows-smallest' : servers.length > 5 ? crowdedClass : '';
+  const rowsClass = servers.length > 5 ? crowdedClass : '';
+  const sizeClass = ballots.length > 0 ? 'rows-smallest' : rowsClass;
+  const lengthClass = columns.length > 3 || hasStateMachines ? 'long' : '';
+
   return (
     <>
       <Title />
       <div className="logs-scroll">
         <table
-          className={`logs ${sizeClass} ${columns.length > 3 || hasStateMachines ? 'long' : ''} ${isExpanded ? 'unfolded' : ''}`}
+          className={`logs ${sizeClass} ${lengthClass} ${isExpanded ? 'unfolded' : ''}`}
           aria-label="The logs, aligned by index"
         >
           <Heading {...{ columns, hasStateMachines }} onExpand={() => setExpanded(true)} />
@@ -161,6 +167,7 @@ export function Row(props: RowProps): ReactNode {
     const cell = props.comparedCells?.findLast((each) => each.index === index);
     return cell && (cell.hasFailed ? 'failed' : 'true');
   };
+
   return (
     <tr data-log={id} className={`is-${status}`}>
       <th scope="row" className={getCommitClass(0)}>
@@ -208,12 +215,14 @@ function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { 
   const index = column.first;
   const entry = findEntry(server, index);
   if (column.isCollapsed) return entry && <div className="folded">⋯</div>;
+
   const removedEntry = removedEntries.find((each) => each.index === index);
   const outlineClass = incomingEntries.some((each) => each.index === index) ? 'arriving' : '';
   const isCommitted = index <= server.commitIndex && server.status !== 'crashed';
   if (entry === undefined && removedEntry === undefined) {
     return <div className={`cell ${outlineClass}`}>{outlineClass && <span>in flight</span>}</div>;
   }
+
   return (
     <>
       {entry !== undefined && (

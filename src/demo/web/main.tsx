@@ -30,6 +30,7 @@ function openCurrentUrl(): void {
     root.render(<TeacherView key={location.hash} />);
     return;
   }
+
   const fragment = readFragment();
   // The lab embeds a failing run in a copy of this page.
   const failureJson = rootElement.getAttribute('data-failure');
@@ -37,12 +38,14 @@ function openCurrentUrl(): void {
     root.render(<LabView failure={JSON.parse(failureJson)} />);
     return;
   }
+
   const section = ESSAY.find(({ name }) => name === fragment || fragment === '');
   if (section !== undefined) {
     flushSync(() => root.render(<Essay initialName={section.name} />));
     document.querySelector(`#${section.name}`)?.scrollIntoView();
     return;
   }
+
   root.render(<App player={player} />);
   void player.open(fragment, !matchMedia('(prefers-reduced-motion: reduce)').matches);
   scrollTo(0, 0);

@@ -57,8 +57,12 @@ export class AsyncLocalStorage<T> {
 }
 
 /** The page uses neither sockets nor certificates. */
-export const [connect, isIP, types] = [undefined, undefined, undefined];
-export const [createSecureContext, createPrivateKey, X509Certificate] = [undefined, undefined, undefined];
+export const connect = undefined;
+export const isIP = undefined;
+export const types = undefined;
+export const createSecureContext = undefined;
+export const createPrivateKey = undefined;
+export const X509Certificate = undefined;
 
 /** The page saves no backups. */
 export const encodeBoltFile = undefined;

@@ -27,7 +27,8 @@ const SKIP_MARGIN_MS = 30;
 
 /** Returns the index of the last frame at or before `atMs`, or 0 if there is none. */
 export function findFrameIndex(trace: Trace, atMs: number): number {
-  let [low, high] = [0, trace.length - 1];
+  let low = 0;
+  let high = trace.length - 1;
   while (low < high) {
     const middle = Math.ceil((low + high) / 2);
     if ((trace[middle]?.atMs ?? 0) <= atMs) low = middle;
@@ -57,7 +58,9 @@ export function isNotable({ events, received, sent, servers }: Frame, previousFr
 /** Whether only heartbeats flow, apart from the elections of servers that were already failing to win them before. */
 function isRepeating(trace: Trace, atMs: number): boolean {
   const getServers = (agoMs: number): Frame['servers'] => trace[findFrameIndex(trace, atMs - agoMs)]?.servers ?? [];
-  const [present, recent, earlier] = [getServers(0), getServers(SKIP_AFTER_MS), getServers(2 * SKIP_AFTER_MS)];
+  const present = getServers(0);
+  const recent = getServers(SKIP_AFTER_MS);
+  const earlier = getServers(2 * SKIP_AFTER_MS);
   const frames = trace.slice(findFrameIndex(trace, atMs - SKIP_AFTER_MS) + 1, findFrameIndex(trace, atMs) + 1);
   if (summarizeProgress(present) !== summarizeProgress(recent) || frames.some(({ events }) => events.length > 0)) {
     return false;
@@ -73,6 +76,7 @@ function isRepeating(trace: Trace, atMs: number): boolean {
 /** Returns the speed at a moment: slow while messages are in flight, and fast while nothing happens. */
 export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): number {
   if (isRepeating(trace, atMs)) return chosenSpeed * SKIP_FACTOR;
+
   const index = findFrameIndex(trace, atMs);
   const { pending = [], servers = [] } = trace[index] ?? {};
   // A leader keeps sending entries to a crashed server. Those messages are not worth waiting for.
@@ -80,6 +84,7 @@ export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): nu
   const messagesInFlight = pending
     .filter(({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) > atMs && !isDown(message.to))
     .map(({ message }) => message);
+
   const chooseFactor = (messages: readonly Message[]): number => {
     const flightMs = Math.min(...messages.map(({ dueMs = 0, sentMs }) => Math.max(2, dueMs - sentMs)));
     return Math.min(EMPTY_NETWORK_FACTOR, flightMs / FLIGHT_MS / DEFAULT_SPEED);
@@ -87,6 +92,7 @@ export function chooseSpeed(trace: Trace, atMs: number, chosenSpeed: number): nu
   if (!messagesInFlight.every(isRoutine)) {
     return chosenSpeed * chooseFactor(messagesInFlight.filter((each) => !isRoutine(each)));
   }
+
   const recentFrames = trace.slice(findFrameIndex(trace, atMs - QUIET_AFTER_MS), index + 1);
   // A message counts when it arrives, so that retries across a cut link do not slow playback down.
   const isQuiet = !recentFrames.some((frame, i) => i > 0 && isNotable({ ...frame, sent: [] }, recentFrames[i - 1]));

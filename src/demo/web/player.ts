@@ -174,16 +174,20 @@ export class Player {
           'You cannot act during the setup of the lesson. Time has moved to the end of the setup',
         );
       }
+
+      // A move in the past discards the later moves, so the run is replayed up to the shown moment.
       const commands = currentRun.commands.filter(({ atMs }) => atMs <= nowMs);
       if (commands.length >= COMMANDS_MAX) {
         throw new OxideError('too_large', 'This run has reached its limit of moves. Reset it to continue');
       }
       const run = nowMs < currentRun.nowMs ? await this.#load(scene, { commands, endMs: nowMs }) : currentRun;
       this.#update({ lastOutcome: '' });
+
       const level = isLevel(scene.lesson) && !this.view.isSolved ? scene.lesson : undefined;
       const oldFeedback = (level && findFeedback(level, run.executor, run.commands)?.text) ?? '';
       await this.#perform(run, action);
       this.#findPauseReason = level && watchForPause(level, run.executor, run.commands, oldFeedback);
+
       const notice = isPlaying ? '' : await this.#advanceToEffect(run, scene, action);
       // The student may have pressed Run while the move was being simulated.
       this.#showLatestState(run, isPlaying || this.view.isPlaying ? { isPlaying: true, notice: '' } : { notice });
@@ -216,9 +220,10 @@ export class Player {
       const { hints, solution } = scene.lesson;
       const hintCount = this.view.hintCount + 1;
       if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
-      const run = await this.#load((await parseUrlFragment(scene.urlFragment)).scene, EMPTY_PLAYTHROUGH, {
-        hintCount,
-      });
+
+      const { scene: originalScene } = await parseUrlFragment(scene.urlFragment);
+      const run = await this.#load(originalScene, EMPTY_PLAYTHROUGH, { hintCount });
+
       const hasMetGoals = (): boolean => this.#meetsGoals(run, scene);
       for (const action of [...solution, 'run 3s'].map(parseAction)) {
         if (hasMetGoals() || (action.kind !== 'runFor' && run.commands.length >= hintCount - hints.length)) break;
@@ -231,6 +236,7 @@ export class Player {
           );
         }
       }
+
       const moves = run.commands.map(({ text }) => `\`${text}\``).join(', ');
       this.#showLatestState(run, { notice: `The solution begins: ${moves}.` });
     });
@@ -305,6 +311,7 @@ export class Player {
       };
       const stopMs = findStopMs();
       if (direction === -1 || stopMs !== undefined) return this.seek(stopMs ?? 0);
+
       this.#update({ nowMs: endMs, notice: '' });
       const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
       this.#showLatestState(run, {
@@ -349,6 +356,7 @@ export class Player {
     if (nowMs + STEP_MS_MAX >= RUN_MS_MAX) {
       return this.#update({ isPlaying: false, notice: 'This run has reached its time limit. Reset it to continue.' });
     }
+
     if (isLevel(scene.lesson) && !isSolved) {
       this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
     }
@@ -362,7 +370,9 @@ export class Player {
         reason !== undefined || (mayBeSolved() && this.#meetsGoals(run, scene)) || this.#findStop(run) !== undefined
       );
     });
-    if (this.#stopAtMessage(run)) return;
+
+    const hasStopped = this.#stopAtMessage(run);
+    if (hasStopped) return;
     this.#showLatestState(
       run,
       reason === undefined ? {} : { isPlaying: false, notice: this.#describePause(run, scene, reason) },
@@ -429,12 +439,14 @@ export class Player {
     const view = { ...this.view, ...changes };
     const { scene } = view;
     if (scene === undefined) return;
+
     const isSolved = view.isSolved || this.#meetsGoals(run, scene);
     const violation = run.executor.time.violation();
     const isNewViolation = violation !== undefined && view.violation === undefined;
     const shouldPause = isSolved !== view.isSolved || (isNewViolation && !runsOnAfterViolation(scene.lesson));
     const isPlaying = view.isPlaying && !shouldPause;
     if (!isPlaying) this.#findPauseReason = undefined;
+
     const timeline = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
     const isOtherViolation = !isSolved && scene.kind === 'level';
     const pauseNotice = isOtherViolation

@@ -81,6 +81,7 @@ export class Run {
         isManual: true,
       }),
     );
+
     const stop = (): void => void run.#cluster.stop();
     signal.addEventListener('abort', stop);
     try {
@@ -160,6 +161,7 @@ export class Run {
         position: { ...recording.position, atMs, hash },
       });
     }
+
     const advanceTo = async (atMs: number): Promise<void> => {
       while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted) {
         await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
@@ -181,8 +183,10 @@ export class Run {
 
 /** Whether the frames show the effect of a command. The first frame is the one in which the command was given. */
 function showsEffect(action: Action, frames: Trace): boolean {
-  const [start, { servers, pending }] = [at(frames, 0), at(frames, frames.length - 1)];
+  const start = at(frames, 0);
+  const { servers, pending } = at(frames, frames.length - 1);
   const { kind } = action;
+
   if (kind === 'restartAll') return servers.every(({ status }) => status !== 'crashed');
   if (kind === 'restart') {
     const isUp = (id: number): boolean => servers.some((server) => server.id === id && server.status !== 'crashed');
@@ -196,6 +200,7 @@ function showsEffect(action: Action, frames: Trace): boolean {
     return !pending.some(({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) <= start.atMs);
   }
   if (kind !== 'request' && kind !== 'change') return true;
+
   if (frames.some(({ events }) => events[0]?.kind === 'response')) return true;
   // A read adds no entry. The server asks the leader, or the leader asks the followers.
   if (kind === 'request' && action.request.kind === 'get') {

@@ -64,6 +64,7 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
     : fragment.split(RUN_SEPARATOR, 3);
   const scene = await findScene(sceneFragment);
   if (runText === undefined) return { scene };
+
   const recordedRun = await decodeRun(runText);
   const commands = recordedRun.actions.flatMap(({ action, position }) =>
     action.kind === 'command' ? [{ atMs: position.atMs, text: action.text }] : [],
@@ -72,12 +73,14 @@ export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene
   if (commands.length > COMMANDS_MAX || endMs > RUN_MS_MAX) {
     throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
   }
+
   if (!isRunWithoutScene) {
     return {
       scene: recordedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
       sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment),
     };
   }
+
   const { extensions: _, ...freePlay } = FREE_PLAY;
   const { position: _end, ...runSetup } = recordedRun;
   const lesson = { ...freePlay, ...runSetup, title: 'A shared run' };

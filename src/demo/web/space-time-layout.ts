@@ -3,6 +3,7 @@
  * that explain a run. Each server has a lane along the time axis. The axis preserves only the order of events: each
  * event gets the space that its label needs, regardless of how much time has passed. Lengths are in SVG units.
  */
+import { at } from '../../lib/assert.ts';
 import type { Frame, LogEntry } from '../../sim/time-travel/trace.ts';
 import { type Delivery, isLeading, listEvents } from '../lessons/run-history.ts';
 import type { Step } from '../lessons/diagram-steps.ts';
@@ -76,9 +77,10 @@ export function formatTerms({ firstTerm, lastTerm }: Band): string {
  */
 function listCuts({ links }: Frame, id: number): readonly number[] {
   const cuts = links.filter(({ fault }) => fault === 'cut');
-  const listPeers = (serverId: number): readonly number[] => [
-    ...new Set(cuts.flatMap(({ from, to }) => (from === serverId ? [to] : to === serverId ? [from] : []))),
-  ];
+  const listPeers = (serverId: number): readonly number[] => {
+    const ownCuts = cuts.filter(({ from, to }) => from === serverId || to === serverId);
+    return [...new Set(ownCuts.map(({ from, to }) => (from === serverId ? to : from)))];
+  };
   return listPeers(id).filter((peer, _, { length }) => (length - listPeers(peer).length || peer - id) > 0);
 }
 
@@ -99,56 +101,74 @@ function collectLaneEvents(
     laneEvents.set(`${frameIndex} ${serverId}`, laneEvent);
     return laneEvent;
   };
+
   // The arrows come first, so that a sender precedes its receiver within a frame.
   const arrows = deliveries.map((each) => ({
     ...each,
     from: getOrCreateEvent(each.sentFrame, each.message.from),
     to: getOrCreateEvent(each.receivedFrame, each.message.to),
   }));
+
   const termsWithActivity = new Set([
     ...deliveries.map(({ message }) => message.term),
     ...steps.map(({ server }) => server.currentTerm),
   ]);
-  const [bands, cuts] = [new Map<number, Band>(), new Map<number, string>()];
+  const bands = new Map<number, Band>();
+  const cuts = new Map<number, string>();
   for (const [frameIndex, frame] of [...history.trace.entries()].slice(Math.max(0, startFrame - 1))) {
     for (const server of frame.servers) {
       const { id, currentTerm: firstTerm } = server;
       const cutPeers = listCuts(frame, id);
       if (cutPeers.join() !== (cuts.get(id) ?? '')) getOrCreateEvent(frameIndex, id).cutPeers = cutPeers;
       cuts.set(id, cutPeers.join());
-      const kind = server.status === 'crashed' ? 'crashed' : isLeading(server) ? 'leader' : 'follower';
+
+      const kindIfUp = isLeading(server) ? 'leader' : 'follower';
+      const kind = server.status === 'crashed' ? 'crashed' : kindIfUp;
       const band = bands.get(id);
       if (band?.kind === kind && (kind === 'crashed' || band.lastTerm === firstTerm)) continue;
       const canExtendBand =
         band?.kind === 'follower' && !termsWithActivity.has(firstTerm) && !termsWithActivity.has(band.lastTerm);
-      if (canExtendBand && kind === 'follower' && firstTerm > band.lastTerm) band.lastTerm = firstTerm;
-      else bands.set(id, (getOrCreateEvent(frameIndex, id).band = { kind, firstTerm, lastTerm: firstTerm }));
+      if (canExtendBand && kind === 'follower' && firstTerm > band.lastTerm) {
+        band.lastTerm = firstTerm;
+      } else {
+        const newBand: Band = { kind, firstTerm, lastTerm: firstTerm };
+        getOrCreateEvent(frameIndex, id).band = newBand;
+        bands.set(id, newBand);
+      }
     }
   }
+
   for (const entry of entries) {
     for (const { frameIndex, server } of listEvents(history, 'appended', entry)) {
       if (frameIndex >= startFrame) getOrCreateEvent(frameIndex, server.id).entryBoxes.push({ entry, position: 0 });
     }
   }
+
   const serverIds = [...bands.keys()].toSorted((a, b) => a - b);
-  const callouts = steps.map((step, i) => {
-    const nearestSide = Math.sign(serverIds.indexOf(step.server.id) - (serverIds.length - 1) / 2);
-    // A callout goes on the side that is nearest to its lane. Callouts of the middle lane alternate between the two
-    // sides. Callouts that share a frame alternate too, because they could otherwise overlap.
-    const shouldAlternate =
-      nearestSide === 0 || steps.some((other) => other !== step && other.frameIndex === step.frameIndex);
-    return {
-      ...step,
-      laneEvent: getOrCreateEvent(step.frameIndex, step.server.id),
-      side: shouldAlternate ? ((steps.length - i) % 2) * 2 - 1 : nearestSide,
-    };
-  });
+  const callouts = steps.map((step, i) => ({
+    ...step,
+    laneEvent: getOrCreateEvent(step.frameIndex, step.server.id),
+    side: chooseCalloutSide(steps, i, serverIds),
+  }));
+
   return {
     serverIds,
     arrows,
     callouts,
     laneEvents: [...laneEvents.values()].toSorted((a, b) => a.frameIndex - b.frameIndex),
   };
+}
+
+/**
+ * A callout goes on the side that is nearest to its lane, -1 or 1. Callouts of the middle lane alternate between the
+ * two sides. Callouts that share a frame alternate too, because they could otherwise overlap.
+ */
+function chooseCalloutSide(steps: DiagramContent['steps'], stepIndex: number, serverIds: readonly number[]): number {
+  const step = at(steps, stepIndex);
+  const nearestSide = Math.sign(serverIds.indexOf(step.server.id) - (serverIds.length - 1) / 2);
+  const sharesFrame = steps.some((other) => other !== step && other.frameIndex === step.frameIndex);
+  if (nearestSide !== 0 && !sharesFrame) return nearestSide;
+  return ((steps.length - stepIndex) % 2) * 2 - 1;
 }
 
 function measureBandLabel(band: Band, isVertical: boolean): number {
@@ -168,8 +188,10 @@ function placeLaneEvents(
 ): number {
   // For each lane and for each side with callouts, these maps hold the position on the axis at which the free space
   // begins.
-  const [laneEnds, sideEnds] = [new Map<number, number>(), new Map<number, number>()];
+  const laneEnds = new Map<number, number>();
+  const sideEnds = new Map<number, number>();
   let latestEnd = 0;
+
   for (const laneEvent of laneEvents) {
     const { frameIndex, serverId, band, entryBoxes } = laneEvent;
     const eventCallouts = callouts.filter((callout) => callout.laneEvent === laneEvent);
@@ -182,13 +204,16 @@ function placeLaneEvents(
       ...arrows.filter(({ to }) => to === laneEvent).map(({ from }) => from.end + 6 + gap * 2),
       ...eventCallouts.map((callout) => (sideEnds.get(callout.side) ?? -50) + measureLabel(callout, true)),
     );
+
     laneEvent.end = laneEvent.start;
     if (band !== undefined) laneEnds.set(serverId, laneEvent.start + measureBandLabel(band, isVertical) + gap);
     for (const box of entryBoxes) {
       const halfLength = isVertical ? 12 : measureCommand(box.entry.command) / 2 + 2;
-      box.position = laneEvent.end = Math.max(laneEvent.end, (laneEnds.get(serverId) ?? 0) + halfLength);
+      laneEvent.end = Math.max(laneEvent.end, (laneEnds.get(serverId) ?? 0) + halfLength);
+      box.position = laneEvent.end;
       laneEnds.set(serverId, laneEvent.end + halfLength + 2);
     }
+
     for (const callout of eventCallouts) sideEnds.set(callout.side, laneEvent.end + measureLabel(callout, false));
     latestEnd = Math.max(latestEnd, laneEvent.end);
   }

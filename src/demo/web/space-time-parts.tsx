@@ -29,7 +29,8 @@ export interface DiagramGeometry extends Layout {
 
 /** A rectangle between two opposite corners. */
 function Area({ from, to, className }: { from: Point; to: Point; className: string }): ReactNode {
-  const [width, height] = [Math.max(0, to[0] - from[0]), Math.max(0, to[1] - from[1])];
+  const width = Math.max(0, to[0] - from[0]);
+  const height = Math.max(0, to[1] - from[1]);
   return <rect x={from[0]} y={from[1]} width={width} height={height} className={className} />;
 }
 
@@ -57,6 +58,7 @@ export function Lane({ geometry, id }: { geometry: DiagramGeometry; id: number }
   const entryBoxes = laneEvents.flatMap((laneEvent) => laneEvent.entryBoxes);
   const findEnd = (i: number, part: 'band' | 'cutPeers'): number =>
     laneEvents.find((laneEvent, j) => j > i && laneEvent[part] !== undefined)?.start ?? length;
+
   return (
     <g>
       <Label at={toPoint(id, -22)} className="name">
@@ -73,7 +75,8 @@ export function Lane({ geometry, id }: { geometry: DiagramGeometry; id: number }
       {laneEvents.map(({ cutPeers = [], start }, i) => {
         if (cutPeers.length === 0) return undefined;
         const end = findEnd(i, 'cutPeers');
-        const text = `cut off from ${cutPeers.length === serverIds.length - 1 && serverIds.length > 2 ? 'all' : formatServers(cutPeers)}`;
+        const isIsolated = cutPeers.length === serverIds.length - 1 && serverIds.length > 2;
+        const text = `cut off from ${isIsolated ? 'all' : formatServers(cutPeers)}`;
         return (
           <g key={i}>
             <title>{`n${id} is ${text}`}</title>
@@ -123,11 +126,15 @@ function LaneBand(props: {
       </g>
     );
   }
-  const [isLeader, isRange, terms] = [band.kind === 'leader', band.firstTerm !== band.lastTerm, formatTerms(band)];
+
+  const isLeader = band.kind === 'leader';
+  const isRange = band.firstTerm !== band.lastTerm;
+  const terms = formatTerms(band);
   const offset = (isLeader ? 23 : 7) + (isPhone ? 4 : 0);
   const fullLabel = `${isRange ? 'terms' : 'term'} ${terms}`;
   const halfThickness = isPhone ? Math.max(12, terms.length * 4 + 2) : 12;
   const className = `${isPhone ? '' : 'start'} ${isLeader ? 'on-fill' : 'in-color'}`;
+
   return (
     <g style={createTermStyle(isRange ? 0 : band.firstTerm)}>
       <Area
@@ -147,21 +154,21 @@ function LaneBand(props: {
 export function Arrows({ toPoint, serverIds, laneSpacing, arrows }: DiagramGeometry): ReactNode {
   return arrows.map(({ message, from, to }, i) => {
     const laneDistance = serverIds.indexOf(message.to) - serverIds.indexOf(message.from);
-    const [edgeOffset, hasEntries] = [Math.sign(laneDistance) * 13, message.entries.length > 0];
+    const edgeOffset = Math.sign(laneDistance) * 13;
+    const hasEntries = message.entries.length > 0;
+    const requestClass = hasEntries ? 'has-entries' : '';
     const [x, y] = toPoint(message.from, from.end, edgeOffset);
     const [toX, toY] = toPoint(message.to, hasEntries ? to.end : to.start, -edgeOffset);
     const angle = (Math.atan2(toY - y, toX - x) * 180) / Math.PI;
+
     // The message's symbol is drawn in the gap before the receiver's lane, where no band hides it.
     const glyphFraction = 1 - (laneSpacing / 2 - 11) / (Math.abs(laneDistance) * laneSpacing - 26);
     const glyphPoint: Point = [x + (toX - x) * glyphFraction, y + (toY - y) * glyphFraction];
+
     return (
       <g key={i} style={createTermStyle(message.term)}>
         <title>{`${message.name}, n${message.from} → n${message.to}, term ${message.term}`}</title>
-        <Line
-          from={[x, y]}
-          to={[toX, toY]}
-          className={message.kind !== 'request' ? 'reply' : hasEntries ? 'has-entries' : ''}
-        />
+        <Line from={[x, y]} to={[toX, toY]} className={message.kind === 'request' ? requestClass : 'reply'} />
         <path d="M1 0l-9-4v8z" fill="var(--c)" transform={`translate(${toX} ${toY}) rotate(${angle})`} />
         {message.kind !== 'accepted' && <SmallGlyph {...message} at={glyphPoint} />}
       </g>
@@ -179,6 +186,7 @@ export function Callouts({ content, callouts, length, serverIds, toPoint, isPhon
     const isFailure = isLast && content.violatedProperty !== undefined;
     const [dotX, dotY] = toPoint(serverId, end, side * 14);
     const [x, y] = toPoint(serverIds.at(side < 0 ? 0 : -1), end, side * 48);
+
     return (
       <g key={i} className={`callout ${isFailure ? 'is-failure' : ''}`}>
         {isFailure && (
@@ -204,23 +212,17 @@ export function Callouts({ content, callouts, length, serverIds, toPoint, isPhon
 }
 
 /** Draws the final log of each server at the end of its lane. */
-export function FinalLogs({
-  content,
-  length,
-  serverIds,
-  laneSpacing,
-  logIndexes,
-  cellLength,
-  toPoint,
-  isPhone,
-}: DiagramGeometry): ReactNode {
+export function FinalLogs(geometry: DiagramGeometry): ReactNode {
+  const { content, length, serverIds, laneSpacing, logIndexes, cellLength, toPoint, isPhone } = geometry;
   const { trace } = content.history;
-  const [firstIndex = 1, lastIndex = 0] = [logIndexes[0], logIndexes.at(-1)];
+  const firstIndex = logIndexes[0] ?? 1;
+  const lastIndex = logIndexes.at(-1) ?? 0;
   const getCellPosition = (index: number): number => length + 26 + (index - firstIndex + 0.5) * cellLength;
   const width = isPhone ? Math.min(60, laneSpacing - 6) : cellLength - 8;
   const padding = isPhone ? width / 2 + 4 : 24;
   const symbol = content.steps.at(-1)?.symbol ?? STEP_LETTERS[content.steps.length - 1];
   const caption = content.violatedProperty === undefined ? 'logs now' : `logs at (${symbol})`;
+
   return (
     <g>
       {!isPhone && lastIndex > 0 && (
@@ -255,7 +257,8 @@ export function FinalLogs({
               <Label at={toPoint(id, getCellPosition(lastIndex + 0.5) + 9)}>⋯</Label>
             )}
             {logIndexes.map((index) => {
-              const [entry, point] = [findEntry(server, index), toPoint(id, getCellPosition(index))];
+              const entry = findEntry(server, index);
+              const point = toPoint(id, getCellPosition(index));
               if (entry === undefined) {
                 return (
                   index <= snapshotIndex && (

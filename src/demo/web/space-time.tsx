@@ -24,6 +24,7 @@ function computeGeometry(
 ): DiagramGeometry {
   const size = isPhone ? PHONE_SIZE : WIDE_SIZE;
   const entries = content.history.trace.at(-1)?.servers.flatMap(({ log }) => log) ?? [];
+
   // The final logs show their last three indexes. If the logs conflict, they show up to five indexes around the
   // conflicts.
   const maxIndex = entries.reduce((max, { index }) => Math.max(max, index), Math.max(0, ...content.conflictIndexes));
@@ -32,14 +33,14 @@ function computeGeometry(
   const logIndexes = Array.from({ length: hasFinalLogs ? last - first + 1 : 0 }, (_, i) => first + i);
   const shownEntries = entries.filter(({ index }) => logIndexes.includes(index));
   const cellLength = isPhone ? 46 : Math.max(52, ...shownEntries.map(({ command }) => measureCommand(command))) + 4;
+
   const margins = 100 + logIndexes.length * cellLength;
   const layout = layOutDiagram(content, deliveries, size.length - margins, isPhone);
   const gapCount = Math.max(1, layout.serverIds.length - 1);
   const laneSpacing = Math.max(46, Math.min(120, size.laneSpan / gapCount));
-  const [length, breadth] = [
-    layout.length + margins,
-    size.breadth + Math.max(0, laneSpacing * gapCount - size.laneSpan),
-  ];
+  const length = layout.length + margins;
+  const breadth = size.breadth + Math.max(0, laneSpacing * gapCount - size.laneSpan);
+
   const toPoint: DiagramGeometry['toPoint'] = (serverId, time, laneOffset = 0) => {
     const crossPosition =
       (breadth - laneSpacing * gapCount) / 2 + layout.serverIds.indexOf(serverId ?? 0) * laneSpacing + laneOffset;
@@ -62,9 +63,13 @@ export function SpaceTimeDiagram(props: { content: DiagramContent; hasFinalLogs?
     const deliveries = new Set([...content.deliveries, ...(isShowingAll ? allDeliveries.slice(-MESSAGES_MAX) : [])]);
     return computeGeometry(content, [...deliveries], isPhone, hasFinalLogs);
   }, [content, allDeliveries, isShowingAll, isPhone, hasFinalLogs]);
+
   // A diagram that is much too long scrolls, instead of shrinking to an unreadable size.
   const stretch = geometry.bottomRight[0] / WIDE_SIZE.length;
-  const [tabIndex, minWidth] = stretch > 1.25 ? [0, `${stretch * 90}%`] : [];
+  const isScrollable = stretch > 1.25;
+  const tabIndex = isScrollable ? 0 : undefined;
+  const minWidth = isScrollable ? `${stretch * 90}%` : undefined;
+
   return (
     <div className="space-time">
       <div className="space-time-scroll" role="group" aria-label="Space-time diagram" tabIndex={tabIndex}>
@@ -111,6 +116,7 @@ function SymbolLegend({ arrows, laneEvents }: DiagramGeometry): ReactNode {
   if (laneEvents.some(({ cutPeers }) => cutPeers !== undefined)) {
     symbols.set('cut links', <path d="M-10 0H10" className="line cut" />);
   }
+
   return Array.from(symbols, ([name, symbol]) => (
     <span key={name}>
       <InlineSvg>{symbol}</InlineSvg>

@@ -74,6 +74,7 @@ export async function* checkAsStudent(
       return { hasPassed: false, text: `On the page, ${subject()} ${error.message}` };
     }
   };
+
   try {
     yield await check(
       () => 'the solution',
@@ -85,6 +86,7 @@ export async function* checkAsStudent(
         () => playScript(player, level, actions, text),
       );
     }
+
     const random = new Random(level.name);
     await player.open(fragment);
     const sample = <T>(items: readonly T[], part: number): T[] => items.filter(() => random.chance(part));
@@ -102,6 +104,7 @@ export async function* checkAsStudent(
     }
     // The moves of an empty sequence are chosen at random while it is played.
     chosen.push(...Array.from({ length: Math.ceil(share * RANDOM_RUN_COUNT) }, () => []));
+
     let failureCount = 0;
     for (const [i, moves] of chosen.entries()) {
       onProgress?.(`Playing sequence ${i + 1} of ${chosen.length}`);
@@ -109,9 +112,15 @@ export async function* checkAsStudent(
         () => `"${moves.join('; ')}"`,
         () => playMoves(player, level, moves, random),
       );
-      if (!result.hasPassed && ++failureCount <= FAILURES_SHOWN_MAX) yield result;
+      if (result.hasPassed) continue;
+      failureCount += 1;
+      if (failureCount <= FAILURES_SHOWN_MAX) yield result;
     }
-    const text = `On the page, ${chosen.length - failureCount} of ${chosen.length} sequences of offered moves end in a win or in advice. In the texts, only statements like "n2 leads term 2", "n1 is down" and "n3 has \`x=1\`" were checked`;
+
+    const countText = `${chosen.length - failureCount} of ${chosen.length} sequences of offered moves`;
+    const examples = '"n2 leads term 2", "n1 is down" and "n3 has `x=1`"';
+    const scopeText = `In the texts, only statements like ${examples} were checked`;
+    const text = `On the page, ${countText} end in a win or in advice. ${scopeText}`;
     yield { hasPassed: failureCount === 0, text };
   } finally {
     await player.close();
@@ -130,6 +139,7 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
         await checkDeadEnd(player, level);
         throw new StudentProblem(`ends without ${expectation}: "${player.view.notice || 'Solved'}"`);
       }
+
       waitMs += await pressRun(player, pauseAtMs);
       if (waitMs > WAIT_MS_MAX) {
         throw new StudentProblem(`makes the student wait more than ${WAIT_MS_MAX / 1000} s for ${expectation}`);
@@ -138,6 +148,7 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
       checkNotice(player, level);
     }
   };
+
   for (const line of lines) {
     const action = parseAction(line);
     const { view } = player;
@@ -157,10 +168,12 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
       );
     }
   }
+
   if (feedback === undefined) await runUntil(() => player.view.isSolved, 'a win');
   else await runUntil(() => player.view.notice.includes(feedback), 'its feedback');
   if (hasEnded(player)) await checkDeadEnd(player, level);
-  return `${feedback === undefined ? 'wins' : 'gets its feedback'}, with waits of at most ${(longestWaitMs / 1000).toFixed(1)} s`;
+  const verdict = feedback === undefined ? 'wins' : 'gets its feedback';
+  return `${verdict}, with waits of at most ${(longestWaitMs / 1000).toFixed(1)} s`;
 }
 
 /**
@@ -169,16 +182,21 @@ async function playScript(player: Player, level: Level, lines: readonly string[]
  */
 async function playMoves(player: Player, level: Level, moves: string[], random: Random): Promise<string> {
   const runOnce = async (): Promise<void> => {
-    if ((await pressRun(player)) > SILENCE_MS_MAX) {
+    const silenceMs = await pressRun(player);
+    if (silenceMs > SILENCE_MS_MAX) {
       throw new StudentProblem(`runs for ${SILENCE_MS_MAX / 1000} s without a word`);
     }
     checkNotice(player, level);
   };
+
   const count = moves.length > 0 ? moves.length : random.pick([4, 6, 8, 10]);
   for (let i = 0; i < count && !player.view.isSolved; i++) {
-    const move = (moves[i] ??= random.pick([RUN_ONCE, random.pick([RUN_ONCE, ...listOfferedCommands(player.view)])]));
-    await (move === RUN_ONCE ? runOnce() : makeMove(player, level, move));
+    const move = moves[i] ?? random.pick([RUN_ONCE, random.pick([RUN_ONCE, ...listOfferedCommands(player.view)])]);
+    moves[i] = move;
+    if (move === RUN_ONCE) await runOnce();
+    else await makeMove(player, level, move);
   }
+
   for (let i = 0; !player.view.isSolved && !hasEnded(player); i++) {
     if (i === PAUSES_MAX) {
       throw new StudentProblem(`pauses ${PAUSES_MAX} times without ending: "${player.view.notice}"`);
@@ -223,6 +241,7 @@ export function checkNotice(
 ): void {
   // At a stop, the notice is the inspector's preview of a message, and the view is a moment behind the run.
   if (isPlaying || stop !== undefined) return;
+
   const shownText = isSolved ? level.explanation : notice;
   for (const [, id, rest = ''] of shownText.replaceAll(/\*\*| (?:still|now)\b/g, '').matchAll(STATEMENT)) {
     const server = trace.at(-1)?.servers.find((each) => each.id === Number(id));
@@ -233,6 +252,7 @@ export function checkNotice(
     }
   }
   if (isSolved) return;
+
   const feedback = [...level.wrongAttempts, ...level.nearMisses].filter(({ text }) => notice.includes(text));
   if (needsAdvice && feedback.length === 0 && !/\bmove\b/.test(notice) && !notice.endsWith(GOOD_MOMENT_HINT)) {
     throw new StudentProblem(`pauses without saying what to do next: "${notice}"`);
@@ -246,6 +266,7 @@ export function checkNotice(
 /** If the page has announced a dead end, runs on, and checks that the goals stay unmet and that nobody is elected. */
 async function checkDeadEnd({ view: { notice }, executor }: Player, level: Level): Promise<void> {
   if (!notice.endsWith(DEAD_END_REASON)) return;
+
   const goals = parseGoals(level);
   const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
   const describeState = (): string =>
@@ -253,13 +274,13 @@ async function checkDeadEnd({ view: { notice }, executor }: Player, level: Level
       .map(({ role, log, commitIndex }) => [role === 'leader', log.length, commitIndex])
       .join();
   const state = describeState();
+
   const isSolved = (): boolean => goals.every((goal) => executor.isConditionMet(goal));
   // Evaluating goals is slow, so it is done only during elections and at the end.
   const isElecting = (): boolean => getServers().some(({ role }) => role === 'candidate');
-  if (
-    (await executor.time.runFor(RUN_ON_MS, () => describeState() !== state || (isElecting() && isSolved()))) ||
-    isSolved()
-  ) {
+  const hasMovedOn = (): boolean => describeState() !== state || (isElecting() && isSolved());
+  const hasStoppedEarly = await executor.time.runFor(RUN_ON_MS, hasMovedOn);
+  if (hasStoppedEarly || isSolved()) {
     throw new StudentProblem(
       `shows "${notice}", but running on ${isSolved() ? 'solves the level' : 'changes a leader or a log'}`,
     );

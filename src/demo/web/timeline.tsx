@@ -82,6 +82,7 @@ function formatSeconds(ms: number): string {
 function Track(props: TimelineProps): ReactNode {
   const { trace, nowMs, endMs, violation, onSeek, formatTime = formatSeconds } = props;
   const { terms, markers } = useMemo(() => summarizeTrace(trace), [trace, trace.at(-1)]);
+
   // Nothing happens before the first election, so the track leaves out most of that time.
   const startMs = Math.max(trace[0]?.atMs ?? 0, Math.min(nowMs, (terms[0]?.atMs ?? 0) - 20));
   const spanMs = (Math.floor((endMs - startMs) / TRACK_GROWTH_STEP_MS) + 1) * TRACK_GROWTH_STEP_MS;
@@ -89,9 +90,11 @@ function Track(props: TimelineProps): ReactNode {
     left: `${(100 * (fromMs - startMs)) / spanMs}%`,
     width: toMs && `${(100 * (toMs - fromMs)) / spanMs}%`,
   });
+
   const violationMs = violation && trace[violation.frameIndex]?.atMs;
   const markersInSpan = markers.filter(({ atMs }) => atMs >= startMs);
   const shownMarkers = spreadMarkers(markersInSpan, spanMs / (useIsPhone() ? 14 : 42), startMs + spanMs);
+
   return (
     <div className="track">
       {terms.map(({ term, atMs }, i) => (
@@ -143,6 +146,7 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
     const faultCountChange = links.length - (previousFrame?.links ?? links).length;
     if (faultCountChange > 0) markers.push({ atMs, icon: 'cut', text: 'Links fail' });
     if (faultCountChange < 0) markers.push({ atMs, icon: 'check', text: 'Links are repaired' });
+
     for (const server of servers === previousFrame?.servers ? [] : servers) {
       const { id, role, status, currentTerm: term } = server;
       const previousState = previousFrame?.servers.find((each) => each.id === id) ?? server;
@@ -150,6 +154,7 @@ function summarizeTrace(trace: Trace): { terms: { term: number; atMs: number }[]
       if (role === 'leader' && previousState.role !== 'leader') {
         markers.push({ atMs, icon: 'leader', text: `n${id} becomes the leader of term ${term}` });
       }
+
       if (status === previousState.status) continue;
       if (status === 'crashed') markers.push({ atMs, icon: 'cross', text: `n${id} crashes` });
       else if (status === 'frozen') markers.push({ atMs, icon: 'pause', text: `n${id} freezes` });

@@ -20,6 +20,7 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
   const chosenIds = clickedIds.filter((id) => ids.includes(id));
   const toggle = (id: number): void =>
     setClickedIds(chosenIds.includes(id) ? chosenIds.filter((each) => each !== id) : [...chosenIds, id]);
+
   const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, command);
   const drawButtons = (actions: readonly ToolAction[], isEnabled = true): ReactNode =>
     actions.filter(isActionAllowed).map(({ label, command }) => (
@@ -32,6 +33,7 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
         {label}
       </button>
     ));
+
   const [from = 1, to = 2] = chosenIds.length === 2 ? chosenIds : ids;
   const isValidPartition = chosenIds.length > 0 && chosenIds.length < ids.length;
   const partition = {
@@ -42,6 +44,7 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
     ...(isActionAllowed(partition) ? ['one side of a partition'] : []),
     ...(listLinkActions(from, to).some(isActionAllowed) ? ['the sender and then the receiver of a link'] : []),
   ];
+
   return (
     <div className="toolbox">
       <div role="group" aria-label="Clients and cluster">

@@ -58,11 +58,11 @@ function listRequests(scene: Scene, commandCount: number): readonly ToolAction[]
     ...new Set([...levelRequests.map((command) => command.replace(/ via n\d$/, '')), ...missingDefaults]),
   ];
   const [write, read] = ['set', 'get'].map((name) => commands.find((each) => each.startsWith(name)));
-  return commands.map((command) => ({
-    label: command,
-    command,
-    key: command === write ? 'w' : command === read ? 'g' : undefined,
-  }));
+  const getKey = (command: string): string | undefined => {
+    if (command === write) return 'w';
+    return command === read ? 'g' : undefined;
+  };
+  return commands.map((command) => ({ label: command, command, key: getKey(command) }));
 }
 
 /**
@@ -78,7 +78,9 @@ export function listServerActions(
   const { id, status, role, membership } = server;
   const cuts = frame.links.filter(({ from, to, fault }) => fault === 'cut' && (from === id || to === id));
   const isIsolated = cuts.length > 0 && cuts.length === 2 * (frame.servers.length - 1);
-  const [isUp, isRunning] = [status !== 'crashed', status === 'running'];
+  const isUp = status !== 'crashed';
+  const isRunning = status === 'running';
+
   const candidates: readonly (readonly [isPossible: boolean, label: string, key?: string])[] = [
     [isUp, 'Crash', 'c'],
     [!isUp || scene.kind === 'level', 'Restart', 'r'],
@@ -94,6 +96,7 @@ export function listServerActions(
     [scene.kind === 'level', 'Replace'],
     [scene.kind === 'level' && role !== 'leader', 'Transfer'],
   ];
+
   const hardwareFaults = (isLevel(scene.lesson) ? scene.lesson.allowedCommands : [])
     .filter(({ syntax }) => /^(?:disk|clock) /.test(syntax))
     .map(({ syntax }) => ({ label: syntax.replace(' n1', ''), command: syntax.replace('n1', `n${id}`) }));
@@ -103,6 +106,7 @@ export function listServerActions(
     if (!listRetriedRequests(scene).includes(label)) return [{ label, command, key }];
     return listLevelCommands(scene).includes(command) ? [{ label: command, command, key }] : [];
   });
+
   return [
     ...candidates.flatMap(([isPossible, label, key]) =>
       isPossible ? [{ label, command: `${label.toLowerCase()} n${id}`, key }] : [],
@@ -186,12 +190,14 @@ export function listOfferedCommands(view: {
   trace: Trace;
   moveCount: number;
 }): readonly string[] {
-  const [scene, frame] = [defined(view.scene, 'scene'), at(view.trace, view.trace.length - 1)];
+  const scene = defined(view.scene, 'scene');
+  const frame = at(view.trace, view.trace.length - 1);
   const ids = frame.servers.map(({ id }) => id);
   // Each bit mask selects one side of a partition. The last server is always on the other side.
   const sides = Array.from({ length: 2 ** (ids.length - 1) - 1 }, (_, bits) =>
     ids.filter((_id, i) => ((bits + 1) >> i) % 2 === 1),
   );
+
   const commands = [
     ...listClusterActions(scene),
     ...frame.servers.flatMap((server) => listServerActions(scene, frame, server, view.moveCount)),

@@ -18,6 +18,7 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[
   const newestTerm = Math.max(...(trace[frameIndex]?.servers ?? []).map(({ currentTerm }) => currentTerm));
   const tallies = new Map<string, Tally>();
   let oldestTerm = Math.max(1, newestTerm - 1);
+
   for (let i = frameIndex; i >= 0; i--) {
     const servers = trace[i]?.servers.filter(({ currentTerm }) => currentTerm >= oldestTerm) ?? [];
     if (servers.length === 0) break;
@@ -29,6 +30,7 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[
       tallies.set(`${term}/${candidate}`, tally);
     }
   }
+
   const undecidedTallies = [...tallies.values()]
     .filter(({ term }) => term >= oldestTerm)
     .toSorted((a, b) => a.term - b.term || a.candidate - b.candidate);
@@ -41,7 +43,8 @@ export function findSplitVote(trace: Trace, frameIndex: number): readonly Tally[
  */
 export function listVoterGroups(servers: readonly ServerState[], id: number): [string, readonly number[]][] {
   const groups = servers.find((each) => each.id === id)?.voterGroups ?? [servers.map((each) => each.id)];
-  return groups.map((members, i) => [groups.length === 1 ? '' : i === 0 ? 'C-old' : 'C-new', members]);
+  if (groups.length === 1) return groups.map((members) => ['', members]);
+  return groups.map((members, i) => [i === 0 ? 'C-old' : 'C-new', members]);
 }
 
 /**
@@ -56,6 +59,7 @@ export function Votes(props: { tallies: readonly Tally[]; servers: readonly Serv
     }),
   );
   const majorities = new Set(rows.map(({ majority, members }) => `${majority} of ${members.length}`));
+
   return (
     <>
       <h2>

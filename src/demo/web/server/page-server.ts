@@ -110,6 +110,7 @@ export class PageServer {
     };
     const html = readFileSync(resolvePackageFile('#page'), 'utf8');
     const hosts = await listHosts(options.host);
+
     let failure: unknown;
     for (const port of options.port === undefined ? DEFAULT_PORTS : [options.port]) {
       const server = createHttp1Server(httpOptions).setTimeout(idleMs);
@@ -138,7 +139,10 @@ export class PageServer {
     // A response has no socket while it waits behind another one. Browsers do not pipeline their requests, and a client
     // that does could make the server hold thousands of responses.
     const isPipelined = response.socket === null;
-    if (isPipelined) return void socket.destroy();
+    if (isPipelined) {
+      socket.destroy();
+      return;
+    }
     if (hasTooManyHeaders(request)) return reject(response, 431, 'This request has too many headers');
 
     const [path, search] = url.split('?');
@@ -149,10 +153,12 @@ export class PageServer {
     if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0') {
       return reject(response, 413, 'This server accepts only requests without a body');
     }
+
     switch (`${method} ${path}`) {
       case 'GET /': {
         const contentHeaders = { 'Content-Type': 'text/html; charset=utf-8', 'Content-Encoding': 'gzip' };
-        return void response.writeHead(200, { ...HEADERS, ...contentHeaders }).end(this.#gzippedPage);
+        response.writeHead(200, { ...HEADERS, ...contentHeaders }).end(this.#gzippedPage);
+        return;
       }
       case 'PUT /report':
         return this.#acceptReport(query, socket.remoteAddress ?? '', response);
@@ -171,7 +177,8 @@ export class PageServer {
   }
 
   #acceptTeacher(query: URLSearchParams, response: ServerResponse): void {
-    const [requestToken, token] = [Buffer.from(query.get('token') ?? ''), Buffer.from(this.teacherToken)];
+    const requestToken = Buffer.from(query.get('token') ?? '');
+    const token = Buffer.from(this.teacherToken);
     if (requestToken.length !== token.length || !timingSafeEqual(requestToken, token)) {
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
     }
