@@ -31,7 +31,8 @@ export function buildCasOperation(
   options: SetOptions | undefined,
 ): Put {
   const lease = options === undefined ? 0n : parseLeaseOption(options, 'cas()');
-  const [storedKey, newValue] = [parseData(key, 'key'), parseData(value, 'value')];
+  const storedKey = parseData(key, 'key');
+  const newValue = parseData(value, 'value');
   const mustBeAbsent = expected === undefined || expected === null;
   return createCas(storedKey, mustBeAbsent ? undefined : parseData(expected, 'expected value'), newValue, lease);
 }

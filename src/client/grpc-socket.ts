@@ -117,18 +117,17 @@ export class GrpcSocket {
   readonly #detectProtocol = (chunk: Buffer): void => {
     const receivedBytes = Buffer.concat([this.#firstBytes ?? chunk.subarray(0, 0), chunk]);
     this.#firstBytes = receivedBytes;
-    if (
+    const isSettingsFrame =
       receivedBytes.length > FRAME_TYPE_OFFSET &&
       receivedBytes[FRAME_TYPE_OFFSET] === SETTINGS_FRAME_TYPE &&
-      receivedBytes[0] === 0
-    ) {
+      receivedBytes[0] === 0;
+    const canNameProtocol =
+      receivedBytes[0] === TLS_ALERT || receivedBytes.includes(LINE_END) || receivedBytes.length > FIRST_BYTES_MAX;
+
+    if (isSettingsFrame) {
       this.#firstBytes = undefined;
       this.#socket.off('data', this.#detectProtocol);
-    } else if (
-      receivedBytes[0] === TLS_ALERT ||
-      receivedBytes.includes(LINE_END) ||
-      receivedBytes.length > FIRST_BYTES_MAX
-    ) {
+    } else if (canNameProtocol) {
       this.#closeForWrongProtocol(receivedBytes);
     }
   };

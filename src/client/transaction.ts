@@ -394,7 +394,9 @@ export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange)
 function checkDisjoint(readRange: KeyRange, writtenRange: KeyRange): void {
   if (!contains(readRange, writtenRange.start) && !contains(writtenRange, readRange.start)) return;
   const key = describeValue(decodeUtf8Lossy(fromLatin1(readRange.start)));
-  const message = `A transaction that reads ${key} cannot commit if its function also writes that key directly through the client: use the transaction's own methods`;
+  const cause = 'its function also writes that key directly through the client';
+  const remedy = `use the transaction's own methods`;
+  const message = `A transaction that reads ${key} cannot commit if ${cause}: ${remedy}`;
   throw new OxideError('bad_request', message);
 }
 

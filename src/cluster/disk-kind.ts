@@ -48,7 +48,9 @@ export function readMountId(path: string): string {
 /** Returns a warning if the disk of `path` cannot sync directories. The path must exist. */
 export function checkDirectorySync(path: string): string | undefined {
   if (syncDirectory(path)) return undefined;
-  return `The disk of "${path}" cannot sync directories, which is common for network drives and shared folders: a power cut may lose new files, including acknowledged writes`;
+  const problem = 'cannot sync directories, which is common for network drives and shared folders';
+  const consequence = 'a power cut may lose new files, including acknowledged writes';
+  return `The disk of "${path}" ${problem}: ${consequence}`;
 }
 
 function isLocal(path: string, device: number): boolean {

@@ -89,7 +89,6 @@ export async function compactHistory(client: StoreClient, revision?: number): Pr
   const result = await client.executeOperation({ kind: 'compact', revision: targetRevision });
   if (result.kind !== 'rejected') return targetRevision;
   if (revision === undefined && result.reason === 'compacted') return result.compactedRevision;
-  return throwBadRequest(
-    `Cannot compact to revision ${targetRevision}: the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`,
-  );
+  const reason = `the store is at revision ${result.revision}, and is compacted to ${result.compactedRevision}`;
+  return throwBadRequest(`Cannot compact to revision ${targetRevision}: ${reason}`);
 }

@@ -167,7 +167,10 @@ export class WorkerHandle {
 
   /** Terminates the thread. Its memory and connections are lost, but its data on disk stays. */
   async terminate(reason: string): Promise<void> {
-    if (this.#hasExited) return void (await this.exited);
+    if (this.#hasExited) {
+      await this.exited;
+      return;
+    }
     this.#exitReason = reason;
     this.#isTerminated = true;
     await this.#worker.terminate();

@@ -34,7 +34,10 @@ export class InFlightMap<T> {
   }
 
   set(key: number, item: T): void {
-    if (this.#longLivedItems.has(key)) return void this.#longLivedItems.set(key, item);
+    if (this.#longLivedItems.has(key)) {
+      this.#longLivedItems.set(key, item);
+      return;
+    }
     const slot = key & (this.#keys.length - 1);
     const occupant = this.#keys[slot] ?? FREE_SLOT;
     if (occupant === FREE_SLOT) {

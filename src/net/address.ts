@@ -49,7 +49,8 @@ export function isWildcardHost(host: string): boolean {
 export function resolveReportedAddress(dialledEndpoint: string, reportedText: string): string {
   const { isEtcd, address } = splitEndpoint(dialledEndpoint);
   if (isEtcd) return ETCD_PREFIX + resolveReportedAddress(address, reportedText);
-  const [dialledAddress, reportedAddress] = [tryParseAddress(dialledEndpoint), tryParseAddress(reportedText)];
+  const dialledAddress = tryParseAddress(dialledEndpoint);
+  const reportedAddress = tryParseAddress(reportedText);
   if (dialledAddress === undefined || reportedAddress === undefined || !isWildcardHost(reportedAddress.host)) {
     return reportedText;
   }

@@ -203,7 +203,10 @@ export class PeerCall {
     // The message is copied because the decoded log entries are long-lived views of it. Without the copy, they would
     // keep the whole received buffer alive.
     const envelopes = decodeBatch(new Uint8Array(message));
-    if (envelopes === undefined) return void this.socket.destroy();
+    if (envelopes === undefined) {
+      this.socket.destroy();
+      return;
+    }
     if (this.#splitter.bytesMax < MESSAGE_BYTES_MAX && envelopes.some(isHello)) {
       this.#splitter.bytesMax = MESSAGE_BYTES_MAX;
     }

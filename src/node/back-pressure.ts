@@ -71,7 +71,8 @@ export class BackPressure {
     if (isLeader && appliedIndex < this.#awaitedIndex) return;
     // A follower has not counted the entries in its log. If it becomes leader, they must be applied before it admits a
     // write.
-    const unappliedBytes = appliedIndex === lastIndex ? 0 : isLeader ? this.#admittedBytes : Infinity;
+    const bytesIfBehind = isLeader ? this.#admittedBytes : Infinity;
+    const unappliedBytes = appliedIndex === lastIndex ? 0 : bytesIfBehind;
     this.#memoryBudgetBytes = computeInFlightBytes(spareBytes) - unappliedBytes;
     this.#awaitedIndex = lastIndex;
     this.#admittedBytes = 0;

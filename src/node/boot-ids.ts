@@ -64,9 +64,8 @@ export class BootIds {
     const isSuperseded =
       bootIdsOnDisk.some((bootId) => bootId.runId === runId) && bootIdsOnDisk.at(-1)?.runId !== runId;
     if (!isSuperseded) return bootIdsOnDisk.at(-1)?.runId === runId;
-    throw new StorageError(
-      `Another process has started on "${this.#directory}", whose lock was removed. This process stops, because only one process may write to the directory`,
-    );
+    const problem = `Another process has started on "${this.#directory}", whose lock was removed`;
+    throw new StorageError(`${problem}. This process stops, because only one process may write to the directory`);
   }
 
   /**

@@ -32,9 +32,11 @@ export function readCorruptionAlarm(fs: FileSystem, directory: string): string |
 export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
   const reason = readCorruptionAlarm(fs, directory);
   if (reason === undefined) return;
-  throw new CorruptionAlarmError(
-    `Cannot open "${directory}", whose data contradict those of other nodes: ${reason}. To keep the data of the other nodes, save the keys that only this node has ` +
-      `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, and add it again on an empty directory. ` +
-      `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`,
-  );
+  const problem = `Cannot open "${directory}", whose data contradict those of other nodes: ${reason}`;
+  const keepOthersAdvice =
+    'To keep the data of the other nodes, save the keys that only this node has ' +
+    `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, ` +
+    'and add it again on an empty directory';
+  const keepOwnAdvice = `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`;
+  throw new CorruptionAlarmError(`${problem}. ${keepOthersAdvice}. ${keepOwnAdvice}`);
 }

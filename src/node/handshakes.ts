@@ -278,10 +278,11 @@ export class Handshakes {
     const { voters } = this.#config;
     const wipedVoters = voters.filter((id) => this.getRejectReason(id) === this.#describeWiped(id));
     if (wipedVoters.length === 0 || voters.length - wipedVoters.length >= majority(voters.length)) return [];
-    return [
-      `Too many voters have lost their data, so members cannot be changed: start ${formatNodeNames(wipedVoters)} on their old directories; if ` +
-        `those directories are lost, start a new cluster from a backup, or from the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`,
-    ];
+    const problem = 'Too many voters have lost their data, so members cannot be changed';
+    const remedy = `start ${formatNodeNames(wipedVoters)} on their old directories`;
+    const ownKeys = `the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`;
+    const lastResort = `if those directories are lost, start a new cluster from a backup, or from ${ownKeys}`;
+    return [`${problem}: ${remedy}; ${lastResort}`];
   }
 
   /**
@@ -473,7 +474,8 @@ export class Handshakes {
     const { id, getEngineKind } = this.#options;
     const ownEngineKind = getEngineKind();
     const [nodeToRestart, requiredEngine] = isVoter(this.#config, id) ? [from, ownEngineKind] : [id, engine];
-    return `n${from} uses the storage engine "${engine}", but n${id} uses "${ownEngineKind}": start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
+    const remedy = `start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
+    return `n${from} uses the storage engine "${engine}", but n${id} uses "${ownEngineKind}": ${remedy}`;
   }
 
   #describeWiped(id: NodeId): string {
@@ -490,10 +492,9 @@ export class Handshakes {
   }
 
   #describeOutdated(id: NodeId): string {
-    return (
-      `n${id} runs on an old copy of its data directory, or two processes use its id. An old copy lacks its latest votes and acknowledgements: ` +
-      `stop it, and if there is no newer copy, ${this.#describeRemedy(id)}`
-    );
+    const problem = `n${id} runs on an old copy of its data directory, or two processes use its id`;
+    const remedy = `stop it, and if there is no newer copy, ${this.#describeRemedy(id)}`;
+    return `${problem}. An old copy lacks its latest votes and acknowledgements: ${remedy}`;
   }
 
   #describeRemedy(id: NodeId): string {
@@ -506,12 +507,9 @@ export class Handshakes {
   /** Returns the notice for a member that was removed, or undefined for any other node. */
   #describeRemoval(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const wasMember = hello.addedAtIndex > 0 || hello.initialMembers.includes(from);
-    if (
-      !this.#isConfigCommitted ||
-      peer.addedAtIndex !== undefined ||
-      !wasMember ||
-      hello.addedAtIndex > this.#configIndex
-    ) {
+    const isRemoved = this.#isConfigCommitted && wasMember && peer.addedAtIndex === undefined;
+    const wasAddedAgain = hello.addedAtIndex > this.#configIndex;
+    if (!isRemoved || wasAddedAgain) {
       return undefined;
     }
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;

@@ -80,7 +80,8 @@ export class LogWriter {
     if (raft.leader !== 0 || 2 * this.#lastSyncMs < electionMs || options.slowDiskRemedy === undefined) {
       return undefined;
     }
-    return `a disk sync took ${Math.round(this.#lastSyncMs)} ms, which is too slow for an election timeout of ${electionMs} ms; ${options.slowDiskRemedy}`;
+    const syncText = `a disk sync took ${Math.round(this.#lastSyncMs)} ms`;
+    return `${syncText}, which is too slow for an election timeout of ${electionMs} ms; ${options.slowDiskRemedy}`;
   }
 
   /**

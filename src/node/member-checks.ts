@@ -88,6 +88,7 @@ function findAdditionConflict(
 
 /** Returns whether two addresses have the same host and port. An invalid address equals nothing. */
 function isSameAddress(first: string | undefined, second: string): boolean {
-  const [a, b] = [tryParseAddress(first ?? ''), tryParseAddress(second)];
+  const a = tryParseAddress(first ?? '');
+  const b = tryParseAddress(second);
   return a !== undefined && b !== undefined && formatAddress(a) === formatAddress(b);
 }

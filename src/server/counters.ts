@@ -146,7 +146,9 @@ class ClientTraffic {
 
   /** The traffic of all clients since the server was opened. */
   get total(): Traffic {
-    let [connectionCount, receivedBytes, sentBytes] = [0, this.#forgottenReceivedBytes, this.#forgottenSentBytes];
+    let connectionCount = 0;
+    let receivedBytes = this.#forgottenReceivedBytes;
+    let sentBytes = this.#forgottenSentBytes;
     for (const client of this.clients.values()) {
       connectionCount += client.connectionCount;
       receivedBytes += client.receivedBytes;

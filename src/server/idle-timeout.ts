@@ -39,7 +39,8 @@ export class IdleTimeout {
     const sentBytes = bytesWritten - writableLength;
     const hasClientRead = sentBytes !== this.#sentBytes;
     if (hasClientRead || bytesRead !== this.#readBytes) this.#activeAtMs = nowMs;
-    [this.#sentBytes, this.#readBytes] = [sentBytes, bytesRead];
+    this.#sentBytes = sentBytes;
+    this.#readBytes = bytesRead;
     if (writableLength === 0) {
       this.#stalledSinceMs = undefined;
       return nowMs - this.#activeAtMs > idleMs ? 'idle' : undefined;

@@ -190,7 +190,10 @@ export class NodeServer {
   }
 
   #accept(socket: Socket): void {
-    if (this.#closePromise !== undefined) return void socket.destroy();
+    if (this.#closePromise !== undefined) {
+      socket.destroy();
+      return;
+    }
     const { connectionsMax, connectionsPerAddressMax } = this.#host.limits;
     this.#makeRoom(socket);
     if (this.#connections.size >= connectionsMax) return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
@@ -238,7 +241,10 @@ export class NodeServer {
    */
   #reject(socket: Socket, reason: string): void {
     this.#host.metrics.traffic.rejectedConnectionCount += 1;
-    if (this.#rejectedConnections.size >= this.#host.limits.rejectedConnectionsMax) return void socket.destroy();
+    if (this.#rejectedConnections.size >= this.#host.limits.rejectedConnectionsMax) {
+      socket.destroy();
+      return;
+    }
     const connection = new JsonConnection(socket, this.#host);
     this.#rejectedConnections.add(connection);
     socket.once('close', () => {

@@ -41,7 +41,10 @@ export class SliceScheduler {
   #runTurn(): void {
     let bytes = 0;
     for (const [output, jobs] of this.#jobsByOutput) {
-      if (bytes >= SLICE_BYTES) return void setImmediate(() => this.#runTurn());
+      if (bytes >= SLICE_BYTES) {
+        setImmediate(() => this.#runTurn());
+        return;
+      }
       while (jobs.length > 0 && bytes < SLICE_BYTES) {
         const step = output.isEnded ? undefined : at(jobs, 0).steps.next();
         if (step === undefined || step.done === true) jobs.shift()?.onEnd(step);

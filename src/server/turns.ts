@@ -194,7 +194,10 @@ export class FairSocket extends Duplex {
   readonly #pushSlice = (): void => {
     const input = this.#input;
     this.#wantsInput = false;
-    if (input.length === 0) return void this.push(null);
+    if (input.length === 0) {
+      this.push(null);
+      return;
+    }
     const isLast = input.length <= SLICE_BYTES;
     const slice = isLast ? input : input.subarray(0, SLICE_BYTES);
     this.#input = isLast ? EMPTY_BUFFER : input.subarray(SLICE_BYTES);

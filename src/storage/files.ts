@@ -175,10 +175,11 @@ export function describeNewerFormat(foundFormat: number, supportedFormat: number
  */
 export class OtherFormatError extends StorageError {
   constructor(path: string, foundFormat: number, supportedFormat: number) {
+    const olderText = `it has format ${foundFormat} of an older oxide-kv, and this one needs format ${supportedFormat}`;
     const reason =
       foundFormat > supportedFormat
         ? describeNewerFormat(foundFormat, supportedFormat)
-        : `it has format ${foundFormat} of an older oxide-kv, and this one needs format ${supportedFormat}; choose another directory`;
+        : `${olderText}; choose another directory`;
     super(`Cannot read "${path}": ${reason}`);
   }
 }

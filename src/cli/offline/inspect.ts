@@ -116,11 +116,8 @@ function findMembers(
 ): MembersReport | undefined {
   const entry = log.replay.entries.findLast(({ kind }) => kind === 'config');
   const config = entry === undefined ? undefined : decodeConfig(entry.payload);
-  if (
-    entry !== undefined &&
-    config !== undefined &&
-    (checkpointConfig === undefined || entry.index > checkpointIndex)
-  ) {
+  const isEntryNewest = entry !== undefined && (checkpointConfig === undefined || entry.index > checkpointIndex);
+  if (isEntryNewest && config !== undefined) {
     return { index: entry.index, text: describeConfig(config) };
   }
   return checkpointConfig && { index: checkpointIndex, text: describeConfig(checkpointConfig) };

@@ -97,7 +97,8 @@ export class EtcdConnection implements NodeConnection {
     this.#closeReason = reason;
     this.#calls?.close();
     this.#options.onClosed(reason);
-    const [sentRequests, queuedAttempts] = [[...this.#sentRequests], this.#queuedAttempts];
+    const sentRequests = [...this.#sentRequests];
+    const queuedAttempts = this.#queuedAttempts;
     this.#queuedAttempts = [];
     for (const [id] of sentRequests) this.#reportOutcome(id, { kind: 'lost', cause: reason });
     for (const { id } of queuedAttempts) this.#options.onOutcome(id, { kind: 'unsent', cause: reason });

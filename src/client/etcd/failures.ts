@@ -76,7 +76,8 @@ export function translateFailure({ code, message }: CallFailure, isRead: boolean
   if (message.startsWith('grpc: received message larger')) return 'rangeTooLarge';
   const { code: knownCode, remedy = message } = KNOWN_ERRORS.get(message.replace(/^etcdserver: /, '')) ?? {};
   if (knownCode !== undefined) return createErrorReply(knownCode, remedy);
-  return createErrorReply(PERMANENT_CODES.has(code) ? 'bad_request' : isRead ? 'unavailable' : 'unknown', message);
+  if (PERMANENT_CODES.has(code)) return createErrorReply('bad_request', message);
+  return createErrorReply(isRead ? 'unavailable' : 'unknown', message);
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */

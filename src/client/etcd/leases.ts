@@ -35,7 +35,8 @@ interface LeasedWrite<O> {
  */
 export function assignLeases<O extends Operation | TxnStep>(operation: O): LeasedWrite<O> {
   if (operation.kind === 'txn') {
-    const [success, failure] = [operation.success.map(assignLeases), operation.failure.map(assignLeases)];
+    const success = operation.success.map(assignLeases);
+    const failure = operation.failure.map(assignLeases);
     return {
       grants: [...success, ...failure].flatMap(({ grants }) => grants),
       operation: {

@@ -99,7 +99,10 @@ export function buildLeaseHolderPuts(key: string, { writes }: ReadWriteSet): rea
 export function buildLockPut(id: TransactionId, key: string, { reads, writes }: ReadWriteSet): Put {
   const { coordinator, number, home } = id;
   const put = writes.get(key);
-  const action = !writes.has(key) ? 'read' : put === undefined ? 'delete' : put.ignoreLease ? 'update' : 'put';
+  let action: Lock['action'] = 'read';
+  if (put !== undefined) action = put.ignoreLease ? 'update' : 'put';
+  else if (writes.has(key)) action = 'delete';
+
   const hasTtl = put !== undefined && put.lease !== 0n ? true : undefined;
   const header = JSON.stringify({ coordinator, number, home, action, revision: reads.get(key), hasTtl });
   return createPut(LOCK_PREFIX + key, `${header}\n${put?.value ?? ''}`);
@@ -167,6 +170,7 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
 
 /** Throws for a lock or a coordinator record that cannot be parsed, which means that another program wrote it. */
 export function throwUnreadableKey({ key }: Pick<KeyValue, 'key'>): never {
-  const message = `Cannot read ${describeValue(key)}, which another program has written: connect directly to the shard that stores this key, and delete it`;
+  const remedy = 'connect directly to the shard that stores this key, and delete it';
+  const message = `Cannot read ${describeValue(key)}, which another program has written: ${remedy}`;
   throw new OxideError('unavailable', message);
 }

@@ -99,7 +99,8 @@ function inferShardsFromMarkers<T>(
 
 async function agreeOnShards(tx: TransactionAttempt, numbers: readonly number[], shardList: string): Promise<void> {
   const markers = await Promise.all(numbers.map((number) => tx.getText(SHARD_MARKER_PREFIX + number)));
-  const [unmarkedIndex, mismatchIndex] = [markers.indexOf(''), markers.findIndex((marker) => marker !== shardList)];
+  const unmarkedIndex = markers.indexOf('');
+  const mismatchIndex = markers.findIndex((marker) => marker !== shardList);
   if (markers.every((marker) => marker === '')) {
     for (const number of numbers) tx.set(SHARD_MARKER_PREFIX + number, shardList);
   } else if (unmarkedIndex >= 0) {

@@ -277,10 +277,12 @@ class Diagram {
 
   /** Draws the lanes of one row: an arrow between two nodes, a dot on one node, or only the vertical lines. */
   #drawLanes(to = 0, from = to): string {
-    const [headColumn, tailColumn] = [(to - 1) * LANE_WIDTH, (from - 1) * LANE_WIDTH];
+    const headColumn = (to - 1) * LANE_WIDTH;
+    const tailColumn = (from - 1) * LANE_WIDTH;
     const length = (this.#failure.end.length - 1) * LANE_WIDTH + 1;
     return Array.from({ length }, (_, x) => {
-      if (x === headColumn) return headColumn === tailColumn ? '●' : headColumn > tailColumn ? '▶' : '◀';
+      if (x === headColumn && x === tailColumn) return '●';
+      if (x === headColumn) return headColumn > tailColumn ? '▶' : '◀';
       if (x === tailColumn) return '○';
       if (x > Math.min(headColumn, tailColumn) && x < Math.max(headColumn, tailColumn)) return '─';
       return x % LANE_WIDTH === 0 ? '│' : ' ';

@@ -136,7 +136,8 @@ function toTraceMessage(message: SentMessage, senderTerm: number): Omit<Message,
 
 function guessRpcAndKind(type: string, body: Readonly<Record<string, unknown>>): Pick<Message, 'rpc' | 'kind'> {
   const isAccepted = Object.entries(body).find(([name]) => /grant|success|^ok$/i.test(name))?.[1];
-  const kind = isAccepted === true ? 'accepted' : isAccepted === false ? 'rejected' : 'request';
+  const replyKind = isAccepted === true ? 'accepted' : 'rejected';
+  const kind = typeof isAccepted === 'boolean' ? replyKind : 'request';
   if (kind === 'request' && /reply|resp|result|ack/i.test(type)) return { rpc: 'other', kind };
   if (/vote/i.test(type)) return { rpc: /^pre/i.test(type) ? 'PreVote' : 'RequestVote', kind };
   return { rpc: /append/i.test(type) ? 'AppendEntries' : 'other', kind };

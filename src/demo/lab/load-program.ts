@@ -193,11 +193,8 @@ class LoadedProgram implements StudentProgram {
  */
 function checkCommandField(log: unknown, command: string): void {
   const entry: unknown = Array.isArray(log) ? log.at(-1) : undefined;
-  if (
-    isObject(entry) &&
-    typeof entry['command'] !== 'string' &&
-    JSON.stringify(entry).includes(`:${JSON.stringify(command)}`)
-  ) {
+  const lacksCommandField = isObject(entry) && typeof entry['command'] !== 'string';
+  if (lacksCommandField && JSON.stringify(entry).includes(`:${JSON.stringify(command)}`)) {
     throw createConventionError(
       `The new log entry is ${formatValue(entry)}.`,
       'Store an entry as { term, command }, with the command as onCommand got it.',

@@ -251,7 +251,8 @@ export const detectAppendFromOtherTerm: Detector = (step) => {
   if (term === state.currentTerm && term >= previousState.currentTerm) return undefined;
   const hasChanged = formatLog(previousState) !== formatLog(state) || previousState.commitIndex !== state.commitIndex;
   if (!hasChanged && readMessageField(step.sent[0], 'success') !== true) return undefined;
-  const text = `n${node} is in term ${previousState.currentTerm}, and accepts a request that n${receivedMessage.from} sent as the leader of term ${term}`;
+  const requestText = `a request that n${receivedMessage.from} sent as the leader of term ${term}`;
+  const text = `n${node} is in term ${previousState.currentTerm}, and accepts ${requestText}`;
   return term < previousState.currentTerm
     ? createFinding(step, `${text}.`, RULES.staleAppendRequest)
     : createFinding(step, `${text}, but stays in its term.`, RULES.higherTerm);

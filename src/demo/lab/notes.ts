@@ -29,7 +29,8 @@ function createResponse(program: StudentProgram, id: number, term: number, reque
 function createCandidate(program: StudentProgram): { node: IsolatedNode; requestToN2?: string; requestToN3?: string } {
   const node = new IsolatedNode(program, 1);
   node.awaitCandidacy(1);
-  const [requestToN2, requestToN3] = [node.takeMessage(2), node.takeMessage(3)];
+  const requestToN2 = node.takeMessage(2);
+  const requestToN3 = node.takeMessage(3);
   const isCandidate = node.state?.currentTerm === 1 && requestToN2 !== undefined && requestToN3 !== undefined;
   return isCandidate ? { node, requestToN2, requestToN3 } : { node };
 }
@@ -80,7 +81,8 @@ function keepsTimerOnGrantedVote(program: StudentProgram): boolean {
 }
 
 function resetsTimerOnRejectedVote(program: StudentProgram): boolean {
-  const [firstRequest, secondRequest] = [createVoteRequest(program, 2), createVoteRequest(program, 3)];
+  const firstRequest = createVoteRequest(program, 2);
+  const secondRequest = createVoteRequest(program, 3);
   const prepare = (): IsolatedNode => {
     const node = new IsolatedNode(program, 1);
     node.receive(2, firstRequest);
@@ -95,10 +97,8 @@ function resetsTimerOnRejectedVote(program: StudentProgram): boolean {
 
 function resetsTimerOnHigherTerm(program: StudentProgram): boolean {
   const { requestToN2, requestToN3 } = createCandidate(program);
-  const [term2Response, term3Response] = [
-    createResponse(program, 2, 2, requestToN2),
-    createResponse(program, 3, 3, requestToN3),
-  ];
+  const term2Response = createResponse(program, 2, 2, requestToN2);
+  const term3Response = createResponse(program, 3, 3, requestToN3);
   const prepare = (): IsolatedNode => {
     const { node } = createCandidate(program);
     node.receive(2, term2Response);

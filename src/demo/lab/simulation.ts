@@ -269,7 +269,8 @@ export class LabSimulation {
     node.savedStateAtCrash = lastCall.kind === 'persist' ? lastCall.json : step.sent.at(-1)?.savedState;
     // The state at the end of the step was neither reached nor shown to a peer, so a report must not show it either.
     if (step.sent.length === 0 && node.savedStateAtCrash !== node.savedState) {
-      node.state = step.state = step.previousState;
+      step.state = step.previousState;
+      node.state = step.previousState;
     }
     return `${lastCall.kind}() number ${count(lastCall.kind)}`;
   }

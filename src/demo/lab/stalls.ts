@@ -120,7 +120,8 @@ function findUncountedVotes(trace: Trace): Finding | undefined {
     const voters = (votersByCampaign.get(`${node} ${term}`) ?? new Set([node])).add(receivedMessage.from);
     votersByCampaign.set(`${node} ${term}`, voters);
     if (voters.size < trace.simulation.majority) continue;
-    const text = `n${node} has the votes of ${voters.size} of ${trace.simulation.nodes.length} nodes in term ${term} (${formatNodes(voters)}), and stays a candidate.`;
+    const votesText = `the votes of ${voters.size} of ${trace.simulation.nodes.length} nodes`;
+    const text = `n${node} has ${votesText} in term ${term} (${formatNodes(voters)}), and stays a candidate.`;
     return createFinding(step, text, RULES.majority);
   }
   return undefined;
@@ -177,14 +178,16 @@ function findBadTimeouts(trace: Trace): Finding | undefined {
     .toSorted((a, b) => a - b);
   if (gapsMs.length < 3) return undefined;
   const step = at(sameNodeAttempts, 1);
-  const [medianMs, longestMs] = [at(gapsMs, gapsMs.length >> 1), at(gapsMs, gapsMs.length - 1)];
+  const medianMs = at(gapsMs, gapsMs.length >> 1);
+  const longestMs = at(gapsMs, gapsMs.length - 1);
   if (medianMs <= 2 * LATENCY_MS) {
     const text = `n${step.node} starts a new election after about ${medianMs} ms, but a request and its response take ${2 * LATENCY_MS} ms.`;
     return createFinding(step, text, RULES.timing);
   }
   const competingAttempts = electionAttempts.filter((other) => Math.abs(getElapsedMs(other, step)) <= LATENCY_MS);
   if (longestMs - at(gapsMs, 0) > LATENCY_MS || competingAttempts.length < 2) return undefined;
-  const text = `${formatNodes(competingAttempts.map(({ node }) => node))} start their elections together, every ${longestMs} ms, and split the vote each time.`;
+  const names = formatNodes(competingAttempts.map(({ node }) => node));
+  const text = `${names} start their elections together, every ${longestMs} ms, and split the vote each time.`;
   return createFinding(step, text, RULES.splitVote);
 }
 
@@ -338,11 +341,9 @@ const detectNeedlessElection: Detector = (step, trace) => {
 /** A candidate hears from the leader of its term, but stays a candidate. */
 const detectCandidateIgnoringLeader: Detector = (step) => {
   const { node, state, receivedMessage } = step;
-  if (
-    receivedMessage?.purpose !== 'append request' ||
-    state.role !== 'candidate' ||
-    receivedMessage.senderState.currentTerm !== state.currentTerm
-  ) {
+  const isFromOwnLeader =
+    receivedMessage?.purpose === 'append request' && receivedMessage.senderState.currentTerm === state.currentTerm;
+  if (!isFromOwnLeader || state.role !== 'candidate') {
     return undefined;
   }
   return createFinding(

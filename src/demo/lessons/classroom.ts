@@ -149,10 +149,14 @@ export class Classroom {
 /** Returns the items of the IP address that has the most items, in their original order. */
 export function findLargestGroup<T>(items: Iterable<T>, getIpAddress: (item: T) => string): readonly T[] {
   const counts: Counts = {};
-  let [largestAddress, highestCount] = ['', 0];
+  let largestAddress = '';
+  let highestCount = 0;
   for (const item of items) {
     const count = increment(counts, getIpAddress(item));
-    if (count >= highestCount) [largestAddress, highestCount] = [getIpAddress(item), count];
+    if (count >= highestCount) {
+      largestAddress = getIpAddress(item);
+      highestCount = count;
+    }
   }
   return [...items].filter((item) => getIpAddress(item) === largestAddress);
 }

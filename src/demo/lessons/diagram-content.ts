@@ -188,7 +188,8 @@ const analyzeTwoLeaders: Analyzer = (history, [secondLeader]) => {
 
 const analyzeChangedLeaderLog: Analyzer = (history, [server], { entry, frameIndex }) => {
   if (server === undefined || entry === undefined) return undefined;
-  const text = `**${findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites'}** ${formatInlineCode(entry.command)} at index ${entry.index}`;
+  const verb = findEntry(server, entry.index) === undefined ? 'deletes' : 'overwrites';
+  const text = `**${verb}** ${formatInlineCode(entry.command)} at index ${entry.index}`;
   const deliveries = listTriggeringRequests(history, { frameIndex, server });
   return {
     title: 'A leader changed its own log',
@@ -211,11 +212,12 @@ const analyzeDivergedLogs: Analyzer = (history, [server, other], { frameIndex })
   const breaksRule = deliveries.length > 0;
   const cause = breaksRule ? `accepts an AppendEntries from n${deliveries[0]?.message.from}. It ` : '';
   const text = `${cause}now has an entry of term ${sharedEntry.term} at index ${sharedEntry.index}, like n${other.id}.`;
+  const commandsText = `${formatInlineCode(ownEntry.command)} and ${formatInlineCode(otherEntry.command)}`;
   return {
     title: 'Two logs differ before a shared entry',
     entries: [ownEntry, otherEntry],
     steps: [{ frameIndex, server, label: `logs differ at index ${ownEntry.index}`, text, deliveries, breaksRule }],
-    conclusion: `**But their logs differ at index ${ownEntry.index}:** ${formatInlineCode(ownEntry.command)} and ${formatInlineCode(otherEntry.command)}.`,
+    conclusion: `**But their logs differ at index ${ownEntry.index}:** ${commandsText}.`,
   };
 };
 
@@ -265,7 +267,8 @@ function listOperations({ trace }: History): readonly Operation[] {
         requests.set(each.id, { command, sentFrame: firstAttemptFrames.get(command) ?? frameIndex });
       }
       if (each.kind !== 'response') return [];
-      const [request, server] = [requests.get(each.id), findServer(trace, frameIndex, each.server)];
+      const request = requests.get(each.id);
+      const server = findServer(trace, frameIndex, each.server);
       if (request === undefined || server === undefined) return [];
       const text = `answers a client’s ${formatInlineCode(request.command)} with ${formatInlineCode(each.text)}.`;
       return [{ ...each, ...request, frameIndex, server, label: `${request.command}: ${each.text}`, text }];

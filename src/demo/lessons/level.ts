@@ -220,13 +220,11 @@ export function countSolutionActions({ solution }: Pick<Level, 'solution'>): num
 function parseCluster({ value, lineNumber }: Line): Pick<Level, 'nodes' | 'seed' | 'timeoutOrder'> {
   const [, nodeCountText, seedText = '1', orderText = ''] =
     /^([1-9]) nodes(?:, seed (\d{1,10}))?(?:, ((?:n[1-9] )+)first)?$/.exec(value) ?? [];
-  const [nodes, seed] = [Number(nodeCountText), Number(seedText)];
+  const nodes = Number(nodeCountText);
+  const seed = Number(seedText);
   const timeoutOrder = orderText.match(/\d/g)?.map(Number) ?? [];
-  if (
-    nodeCountText === undefined ||
-    seed > SEED_MAX ||
-    timeoutOrder.some((id, i) => id > nodes || timeoutOrder.indexOf(id) < i)
-  ) {
+  const hasInvalidOrder = timeoutOrder.some((id, i) => id > nodes || timeoutOrder.indexOf(id) < i);
+  if (nodeCountText === undefined || seed > SEED_MAX || hasInvalidOrder) {
     throw createSyntaxError(lineNumber, 'cluster: 5 nodes, seed 27, n3 n1 first');
   }
   return { nodes, seed, timeoutOrder };

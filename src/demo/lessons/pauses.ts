@@ -133,13 +133,15 @@ export function findFeedback(level: Level, executor: Executor, commands: Student
 function statesAllExceptions({ conditions, text }: Feedback, { time }: Executor): boolean {
   const servers = time.trace().at(-1)?.servers ?? [];
   const isStated = (pattern: string): boolean => conditions.some((each) => new RegExp(`^${pattern}$`).test(each));
-  if (
-    servers.some(({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`))
-  ) {
+  const namesCrashedServer = servers.some(
+    ({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`),
+  );
+  if (namesCrashedServer) {
     return false;
   }
   const leaders = servers.filter(isLeading);
-  if (leaders.length <= (isStated('two leaders') ? 2 : isStated('(leader|not two leaders)') ? 1 : 0)) return true;
+  const statedLeaderCount = isStated('two leaders') ? 2 : Number(isStated('(leader|not two leaders)'));
+  if (leaders.length <= statedLeaderCount) return true;
   return leaders.every(({ id }) => isStated(`leader n${id}( in term \\d+)?`));
 }
 

@@ -197,7 +197,9 @@ function explainElection(candidate: ServerState, term: number, { servers }: Fram
   const { id, role, currentTerm, votes } = candidate;
   if (role !== 'candidate' || currentTerm !== term) return undefined;
   const voters = votes.map((voter) => `n${voter}`).toSorted();
-  return `n${id} stays a candidate in term ${term}. It has the ${votes.length === 1 ? 'vote' : 'votes'} of ${voters.join(' and ')}, and a majority is ${majority(servers.length)} different servers.`;
+  const votesText = `the ${votes.length === 1 ? 'vote' : 'votes'} of ${voters.join(' and ')}`;
+  const majorityText = `a majority is ${majority(servers.length)} different servers`;
+  return `n${id} stays a candidate in term ${term}. It has ${votesText}, and ${majorityText}.`;
 }
 
 function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame): string | undefined {
@@ -209,7 +211,9 @@ function explainCommit(leader: ServerState, entry: LogEntry, { servers }: Frame)
     return `${prefix}: only ${copyCount} of ${servers.length} servers store it, and a majority is ${majority(servers.length)}.`;
   }
   if (entry.term === currentTerm) return undefined;
-  return `${prefix}, although ${copyCount} of ${servers.length} servers store it: the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}. An uncommitted entry may still be overwritten.`;
+  const copiesText = `${copyCount} of ${servers.length} servers store it`;
+  const reason = `the entry is of term ${entry.term}, and n${id} leads term ${currentTerm}`;
+  return `${prefix}, although ${copiesText}: ${reason}. An uncommitted entry may still be overwritten.`;
 }
 
 /** @param serverWithoutEntry the same server in the run with the rule off, just after it has lost the entry */
@@ -226,7 +230,9 @@ function explainRejection(id: number, previousEntry: LogEntry, frame: Frame): st
   const leader = findLeader(frame);
   const term = leader && findTerm(leader, previousEntry.index);
   if (term === undefined || term === previousEntry.term) return undefined;
-  return `n${id} rejects AppendEntries, because the consistency check fails: \`prevLogTerm\` is ${term}, but its entry at index ${previousEntry.index} is of term ${previousEntry.term}. The leader will lower nextIndex, and overwrite that entry.`;
+  const entryText = `its entry at index ${previousEntry.index} is of term ${previousEntry.term}`;
+  const reason = `the consistency check fails: \`prevLogTerm\` is ${term}, but ${entryText}`;
+  return `n${id} rejects AppendEntries, because ${reason}. The leader will lower nextIndex, and overwrite that entry.`;
 }
 
 function explainResponse(request: string, server: ServerState, trace: Trace): string | undefined {
@@ -236,7 +242,8 @@ function explainResponse(request: string, server: ServerState, trace: Trace): st
   const response = traceEvents.find((each) => each.kind === 'response' && each.id === requestEvent.id);
   const { id, currentTerm, commitIndex } = server;
   if (request.endsWith('(retry)') && response !== undefined) {
-    return `n${id} recognizes the serial number of the retry. It does not execute the command again, and repeats the first response: \`${response.text}\`.`;
+    const effectText = `It does not execute the command again, and repeats the first response: \`${response.text}\`.`;
+    return `n${id} recognizes the serial number of the retry. ${effectText}`;
   }
   if (!request.startsWith('get') || response !== undefined) return undefined;
   return findTerm(server, commitIndex) === currentTerm

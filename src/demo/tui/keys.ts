@@ -33,7 +33,8 @@ const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
   '\u0015': 'ctrl+u',
 };
 /** A terminal sends these marks around pasted text. Ink removes the ESC before each. */
-const [PASTE_START, PASTE_END] = ['[200~', '[201~'];
+const PASTE_START = '[200~';
+const PASTE_END = '[201~';
 /** A key that begins with this prefix carries pasted text. */
 const PASTED = 'paste:';
 
@@ -236,11 +237,9 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
 }
 
 function reportUnknownKey(key: string): KeyResult {
-  const remedy = /^(?!\p{ASCII})\p{L}$/u.test(key)
-    ? 'It is not a Latin letter: switch the keyboard layout.'
-    : /^[A-Z]$/.test(key)
-      ? 'Keys are lower case: is Caps Lock on?'
-      : 'Press ? for the list of keys.';
+  let remedy = 'Press ? for the list of keys.';
+  if (/^(?!\p{ASCII})\p{L}$/u.test(key)) remedy = 'It is not a Latin letter: switch the keyboard layout.';
+  else if (/^[A-Z]$/.test(key)) remedy = 'Keys are lower case: is Caps Lock on?';
   return createWarningResult(`Unknown key "${makePrintable(key)}". ${remedy}`);
 }
 

@@ -78,7 +78,8 @@ function isPartitionInPlace({ groups }: Action<'partition'>, view: ClusterView):
 }
 
 function explainLinkFault({ from, to, faults }: Action<'link'>, view: ClusterView): string | undefined {
-  const [sender, receiver] = [findNode(view, from), findNode(view, to)];
+  const sender = findNode(view, from);
+  const receiver = findNode(view, to);
   if (sender === undefined || receiver === undefined || from === to) return undefined;
   const link = view.links.find((each) => each.from === from && each.to === to);
   if (sender.isIsolated || receiver.isIsolated || sender.group !== receiver.group) return 'the link is cut anyway';

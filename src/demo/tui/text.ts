@@ -64,7 +64,10 @@ function formatCodePoint(character: string): string {
 export function measureWidth(text: string): number {
   if (ASCII.test(text)) return text.length;
   let cells = 0;
-  for (const character of text) cells += WIDE_CHARACTER.test(character) ? 2 : /[\p{Mn}\p{Cf}]/u.test(character) ? 0 : 1;
+  for (const character of text) {
+    if (WIDE_CHARACTER.test(character)) cells += 2;
+    else if (!/[\p{Mn}\p{Cf}]/u.test(character)) cells += 1;
+  }
   return cells;
 }
 

@@ -113,11 +113,13 @@ function explainLeader({ view }: TourInput): StepProgress {
 
   return {
     pages: [
-      `n${id} is the leader: it orders all writes. The other nodes are followers. Raft divides time into numbered terms; ` +
-        `each begins with an election and has at most one leader (Raft paper, §5.1). This is term ${term}. The leader keeps ` +
-        'sending heartbeats, messages that tell the followers that it is alive (§5.2).',
-      `Every decision needs a majority, or quorum: here ${view.quorum} of ${voterCount} nodes. Any two majorities have a node in common. ` +
-        `So this cluster keeps working with ${toleratedFailures} ${toleratedFailures === 1 ? 'node' : 'nodes'} down.${evenSizeText}`,
+      `n${id} is the leader: it orders all writes. The other nodes are followers. Raft divides time into ` +
+        'numbered terms; each begins with an election and has at most one leader (Raft paper, §5.1). This is ' +
+        `term ${term}. The leader keeps sending heartbeats, messages that tell the followers that it is alive ` +
+        '(§5.2).',
+      `Every decision needs a majority, or quorum: here ${view.quorum} of ${voterCount} nodes. Any two ` +
+        `majorities have a node in common. So this cluster keeps working with ${toleratedFailures} ` +
+        `${toleratedFailures === 1 ? 'node' : 'nodes'} down.${evenSizeText}`,
     ],
   };
 }
@@ -142,12 +144,13 @@ function checkWrite(previousView: ClusterViewWithTime, { view }: TourInput): Ste
 
   return {
     pages: [
-      `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as the entry at ` +
-        `index ${index}, marked with term ${term}, and sent it to the followers in an AppendEntries request (§5.3). ` +
-        'In the paper, a heartbeat is an empty AppendEntries.',
-      `Once a majority had stored this entry of the leader's term, it was committed: it can no longer be lost. commitIndex is the highest index that a ` +
-        `node knows to be committed. Only then did n${id} apply the entry to its state machine, the keyspace, and answer you. ` +
-        'All nodes apply the same entries in the same order (§5.3).',
+      `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as ` +
+        `the entry at index ${index}, marked with term ${term}, and sent it to the followers in an AppendEntries ` +
+        'request (§5.3). In the paper, a heartbeat is an empty AppendEntries.',
+      "Once a majority had stored this entry of the leader's term, it was committed: it can no longer be lost. " +
+        `commitIndex is the highest index that a node knows to be committed. Only then did n${id} apply the ` +
+        'entry to its state machine, the keyspace, and answer you. All nodes apply the same entries in the same ' +
+        'order (§5.3).',
     ],
   };
 }
@@ -174,13 +177,16 @@ function checkElection(previousView: ClusterViewWithTime, input: TourInput): Ste
     term > previousView.term + 1 ? ` Term ${previousView.term + 1} had no leader, or lost it again.` : '';
   return {
     pages: [
-      `A follower that hears from no leader for its election timeout starts an election. The timeout is randomized, so that ties are rare ` +
-        `(§5.2). The timeout of n${id} ran out. It first asked whether the others would vote for it: this is pre-vote, an extension ` +
-        "that the paper does not have (Ongaro's thesis, §9.6).",
-      `Then n${id} became a candidate: it moved to term ${term}, voted for itself, and sent RequestVote to the others. ` +
-        `It received a majority of the votes, and became the leader. A node votes for at most one candidate in a term (§5.2).${skippedTermText}`,
-      'A node votes only for a candidate whose log is at least as up-to-date as its own: the last entry has a later term, or the same ' +
-        `term and at least the same index (§5.4.1). Each committed entry is on some node of every majority, so the winner, n${id}, had them all.`,
+      'A follower that hears from no leader for its election timeout starts an election. The timeout is ' +
+        `randomized, so that ties are rare (§5.2). The timeout of n${id} ran out. It first asked whether the ` +
+        "others would vote for it: this is pre-vote, an extension that the paper does not have (Ongaro's thesis, " +
+        '§9.6).',
+      `Then n${id} became a candidate: it moved to term ${term}, voted for itself, and sent RequestVote to the ` +
+        'others. It received a majority of the votes, and became the leader. A node votes for at most one ' +
+        `candidate in a term (§5.2).${skippedTermText}`,
+      'A node votes only for a candidate whose log is at least as up-to-date as its own: the last entry has a ' +
+        'later term, or the same term and at least the same index (§5.4.1). Each committed entry is on some node ' +
+        `of every majority, so the winner, n${id}, had them all.`,
     ],
   };
 }
@@ -205,9 +211,10 @@ function checkRestart(previousView: ClusterViewWithTime, input: TourInput): Step
 
   return {
     pages: [
-      `n${id} started as a follower, and read its persistent state from disk: its term, its vote and its log (Figure 2). It had crashed in ` +
-        `term ${raftBeforeCrash.term}, and has learned of term ${raft.term}: a node adopts any later term that it sees (§5.1). Its log has reached ` +
-        `index ${raft.last.index}: a leader retries until a follower has every entry (§5.5).`,
+      `n${id} started as a follower, and read its persistent state from disk: its term, its vote and its log ` +
+        `(Figure 2). It had crashed in term ${raftBeforeCrash.term}, and has learned of term ${raft.term}: a ` +
+        `node adopts any later term that it sees (§5.1). Its log has reached index ${raft.last.index}: a leader ` +
+        'retries until a follower has every entry (§5.5).',
     ],
   };
 }
@@ -254,14 +261,15 @@ function checkPartition(previousView: ClusterViewWithTime, { view }: TourInput):
 
   const entriesText =
     last.index > commit
-      ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has not acknowledged those writes. ` +
-        'An uncommitted entry may still be committed by a later leader, or be overwritten (§5.3).'
+      ? `n${oldLeader.id} could not commit ${formatEntries(commit + 1, last.index)} of its log, so it has not ` +
+        'acknowledged those writes. An uncommitted entry may still be committed by a later leader, or be ' +
+        'overwritten (§5.3).'
       : `n${oldLeader.id} has no uncommitted entries: no write reached it between the cut and its stepping down.`;
   return {
     pages: [
-      `n${oldLeader.id} heard from no majority for an election timeout, and stepped down. This is check-quorum, another extension ` +
-        `(thesis, §6.2): in the paper it would remain leader of term ${term}, unable to commit, until it saw a later term. ` +
-        `The majority elected n${leader.id} in term ${leader.term}.`,
+      `n${oldLeader.id} heard from no majority for an election timeout, and stepped down. This is ` +
+        `check-quorum, another extension (thesis, §6.2): in the paper it would remain leader of term ${term}, ` +
+        `unable to commit, until it saw a later term. The majority elected n${leader.id} in term ${leader.term}.`,
       `${entriesText} The minority cannot elect a leader. Its pre-votes fail, so its term stays ${term}.`,
     ],
   };
@@ -279,14 +287,16 @@ function checkHeal(previousView: ClusterViewWithTime, input: TourInput): StepPro
   const overwriteTexts = rejoinedNodes.flatMap((node) => describeOverwritten(node, findNode(view, node.id)) ?? []);
   return {
     pages: [
-      `${formatNodes(rejoinedNodes)} caught up with the majority, led by n${view.leader} in term ${view.term}. Each AppendEntries names the index and ` +
-        'term of the entry before the new ones, and a follower refuses it unless its log has that entry. After this consistency ' +
-        'check fails, the leader goes back until the logs agree, and sends its entries from there (§5.3).',
+      `${formatNodes(rejoinedNodes)} caught up with the majority, led by n${view.leader} in term ${view.term}. ` +
+        'Each AppendEntries names the index and term of the entry before the new ones, and a follower refuses it ' +
+        'unless its log has that entry. After this consistency check fails, the leader goes back until the logs ' +
+        'agree, and sends its entries from there (§5.3).',
       overwriteTexts.length > 0
-        ? `${overwriteTexts[0]} No deleted entry was committed or acknowledged, but a client may ` +
-          'have retried its write. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
-        : "A follower deletes entries that conflict with the leader's: same index, different term. The logs show no such entry this " +
-          'time. A conflict arises when a leader accepts a write after it was cut off, which is likely under load or with --slow.',
+        ? `${overwriteTexts[0]} No deleted entry was committed or acknowledged, but a client may have retried its ` +
+          'write. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
+        : "A follower deletes entries that conflict with the leader's: same index, different term. The logs show " +
+          'no such entry this time. A conflict arises when a leader accepts a write after it was cut off, which is ' +
+          'likely under load or with --slow.',
     ],
   };
 }
@@ -306,8 +316,8 @@ function describeOverwritten(nodeBefore: NodeView, nodeAfter: NodeView | undefin
     const term = findTerm(nodeAfter.status.local.terms, index);
     if (oldTerm === undefined || term === undefined || oldTerm === term) continue;
     return (
-      `At index ${index}, n${nodeBefore.id} had an entry of term ${oldTerm}, and the leader one of term ${term}. ` +
-      `So n${nodeBefore.id} deleted its ${formatEntries(index, last.index)}, and took the leader's.`
+      `At index ${index}, n${nodeBefore.id} had an entry of term ${oldTerm}, and the leader one of term ` +
+      `${term}. So n${nodeBefore.id} deleted its ${formatEntries(index, last.index)}, and took the leader's.`
     );
   }
   return undefined;
@@ -324,11 +334,13 @@ function checkIsolatedRead(previousView: ClusterViewWithTime, { view }: TourInpu
   const roleText = node.status?.raft.role === 'leader' ? 'It still believes that it leads' : 'It has stepped down';
   return {
     pages: [
-      `n${id} has not answered: your read waits for a majority. ${roleText}, and it cannot know what the others have committed ` +
-        'since the cut. Its own copy of x may be stale, and a linearizable read must never return stale data (§8).',
-      'A leader notes its commitIndex, exchanges heartbeats with a majority to confirm that it still leads, and answers once it has ' +
-        'applied that index. This is ReadIndex (thesis, §6.4). With --lease-reads it skips the heartbeats while it holds a lease, ' +
-        'which ends before another leader can be elected if clocks drift little (§6.4.1).',
+      `n${id} has not answered: your read waits for a majority. ${roleText}, and it cannot know what the ` +
+        'others have committed since the cut. Its own copy of x may be stale, and a linearizable read must never ' +
+        'return stale data (§8).',
+      'A leader notes its commitIndex, exchanges heartbeats with a majority to confirm that it still leads, ' +
+        'and answers once it has applied that index. This is ReadIndex (thesis, §6.4). With --lease-reads it ' +
+        'skips the heartbeats while it holds a lease, which ends before another leader can be elected if clocks ' +
+        'drift little (§6.4.1).',
     ],
   };
 }
@@ -380,10 +392,12 @@ function checkSnapshot(previousView: ClusterViewWithTime, input: TourInput): Ste
 
   return {
     pages: [
-      'A log cannot grow forever. Each node saves its state machine as a snapshot from time to time, and discards the entries that the ' +
-        `snapshot covers (§7). n${id} was last seen at index ${lastIndex}, but the leader had discarded its log up to ${compactedIndex}.`,
-      `So the leader sent its snapshot in an InstallSnapshot request. n${id} replaced its state machine with it, and now has ` +
-        `everything up to index ${first - 1} without having seen the entries that it missed. AppendEntries continues from there (§7).`,
+      'A log cannot grow forever. Each node saves its state machine as a snapshot from time to time, and ' +
+        `discards the entries that the snapshot covers (§7). n${id} was last seen at index ${lastIndex}, but the ` +
+        `leader had discarded its log up to ${compactedIndex}.`,
+      `So the leader sent its snapshot in an InstallSnapshot request. n${id} replaced its state machine with ` +
+        `it, and now has everything up to index ${first - 1} without having seen the entries that it missed. ` +
+        'AppendEntries continues from there (§7).',
     ],
   };
 }
@@ -411,9 +425,10 @@ function checkOutage(_: ClusterViewWithTime, input: TourInput): StepProgress | u
 
   return {
     pages: [
-      `${describeRunningNodes(view)} Without a majority no leader can be elected and no entry committed, so writes wait or fail: the cluster ` +
-        `is unavailable. But it gives no wrong answer, and the committed entries, at least up to index ${findCommitIndex(view)}, are on the ` +
-        'disks of a majority. Raft gives up availability, never safety (§2).',
+      `${describeRunningNodes(view)} Without a majority no leader can be elected and no entry committed, so ` +
+        'writes wait or fail: the cluster is unavailable. But it gives no wrong answer, and the committed ' +
+        `entries, at least up to index ${findCommitIndex(view)}, are on the disks of a majority. Raft gives up ` +
+        'availability, never safety (§2).',
     ],
   };
 }
@@ -439,12 +454,14 @@ function checkRecovery(previousView: ClusterViewWithTime, input: TourInput): Ste
 
   return {
     pages: [
-      `A majority is back, and n${leader.id} became leader in term ${leader.term}. The log was committed up to index ${index} before the outage, and ` +
-        `the leader's commitIndex has reached ${leader.commit}. A committed entry is in the log of every leader of a later term: this is the ` +
-        'Leader Completeness property (Figure 3, §5.4).',
-      'That was Raft: leader election, log replication and safety. Try next: restart the other nodes; read your key with "get x"; ' +
-        'freeze the leader, and thaw it after the election; isolate a follower, and see that pre-vote keeps its term from rising. ' +
-        'With "oxide-kv demo --slow" you can follow each phase of an election.',
+      `A majority is back, and n${leader.id} became leader in term ${leader.term}. The log was committed up to ` +
+        `index ${index} before the outage, and the leader's commitIndex has reached ${leader.commit}. A ` +
+        'committed entry is in the log of every leader of a later term: this is the Leader Completeness property ' +
+        '(Figure 3, §5.4).',
+      'That was Raft: leader election, log replication and safety. Try next: restart the other nodes; read ' +
+        'your key with "get x"; freeze the leader, and thaw it after the election; isolate a follower, and see ' +
+        'that pre-vote keeps its term from rising. With "oxide-kv demo --slow" you can follow each phase of an ' +
+        'election.',
     ],
   };
 }

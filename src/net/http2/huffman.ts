@@ -32,11 +32,15 @@ const STATES: Map<string, number> = new Map([['', 0]]);
 const TRANSITIONS: number[] = [];
 for (const prefix of STATES.keys()) {
   for (let bits = 0; bits < 16; bits++) {
-    let [pendingBits, byte] = [prefix, -1];
+    let pendingBits = prefix;
+    let byte = -1;
     for (const bit of bits.toString(2).padStart(4, '0')) {
       pendingBits += bit;
       const decodedByte = BYTE_BY_CODE.get(pendingBits);
-      if (decodedByte !== undefined) [pendingBits, byte] = ['', decodedByte];
+      if (decodedByte !== undefined) {
+        pendingBits = '';
+        byte = decodedByte;
+      }
     }
     if (!STATES.has(pendingBits)) STATES.set(pendingBits, STATES.size);
     TRANSITIONS.push(512 * (STATES.get(pendingBits) ?? 0) + byte + 1);
@@ -53,7 +57,8 @@ export function decodeHuffman(bytes: Uint8Array, start: number, end: number): st
   // The shortest codes have five bits.
   const lengthMax = Math.ceil((end - start) * 1.6);
   if (outputBuffer.length < lengthMax) outputBuffer = Buffer.allocUnsafeSlow(lengthMax);
-  let [length, state] = [0, 0];
+  let length = 0;
+  let state = 0;
   for (let nibble = 2 * start; nibble < 2 * end; nibble++) {
     // Both indexes are always in range. Assertions would take more time than the rest of the loop.
     const byte = bytes[nibble >>> 1] ?? 0;

@@ -187,7 +187,7 @@ export class CrashFileSystem implements FileSystem {
   crash(random: Random, mode: CrashMode = 'random'): CrashFileSystem {
     this.#isPoweredOff = true;
     // The ratio is random, so that some power cuts lose nearly everything and others nearly nothing.
-    const keepRatio = mode === 'loseAll' ? 0 : mode === 'keepAll' ? 1 : random.fraction();
+    const keepRatio = mode === 'random' ? random.fraction() : { loseAll: 0, keepAll: 1 }[mode];
     for (const changes of this.#pendingDirectoryChanges) {
       if (random.chance(keepRatio)) makeDirectoryChangesDurable(changes);
     }

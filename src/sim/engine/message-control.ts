@@ -125,5 +125,6 @@ export class MessageControl<M> {
 /** Returns the items that `selection` selects from a list that is sorted by arrival. */
 export function selectItems<T>(selection: MatchSelection, list: readonly T[]): readonly T[] {
   if (typeof selection === 'number') return list.slice(selection - 1, selection);
-  return selection === 'all' ? list : selection === 'next' ? list.slice(0, 1) : list.slice(-1);
+  if (selection === 'all') return list;
+  return selection === 'next' ? list.slice(0, 1) : list.slice(-1);
 }

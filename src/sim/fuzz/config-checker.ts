@@ -98,9 +98,10 @@ export class ConfigChecker {
     const isDirectSuccessor = current.configIndex === before.last.index + 1 || current.commit <= before.last.index;
     const isSameLeader = current.role === 'leader' && before.role === 'leader' && current.term === before.term;
     if (!isSameLeader || !isDirectSuccessor || canFollow(before.config, current.config)) return;
+    const changeText = `from ${formatConfig(before.config)} to ${formatConfig(current.config)}`;
     fail(
       'configuration safety',
-      `n${current.id} changed its configuration from ${formatConfig(before.config)} to ${formatConfig(current.config)} at index ${current.configIndex}`,
+      `n${current.id} changed its configuration ${changeText} at index ${current.configIndex}`,
     );
   }
 }

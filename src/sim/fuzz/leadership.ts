@@ -49,10 +49,9 @@ export class LeaderChecker {
     // The node can measure the sync only with its own clock, which may drift.
     if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appendedCount === 0) return;
     if (observation?.raft.config.voters.every((voter) => voter === id) === true) return;
-    fail(
-      'availability',
-      `n${id} is still the leader, although its disk took ${Math.round(turn.diskMs)} ms for a write, and the limit is ${Math.round(this.#storageStallMs)} ms`,
-    );
+    const diskText = `its disk took ${Math.round(turn.diskMs)} ms for a write`;
+    const limitText = `the limit is ${Math.round(this.#storageStallMs)} ms`;
+    fail('availability', `n${id} is still the leader, although ${diskText}, and ${limitText}`);
   }
 }
 
@@ -67,8 +66,6 @@ export function checkLease(
   nowMs: number,
 ): void {
   if (other?.role !== 'leader' || other.term >= term || other.leaseUntilMs <= nowMs) return;
-  fail(
-    'linearizable read',
-    `n${winner} leads term ${term}, but n${other.id} can still serve lease reads in term ${other.term} for another ${Math.round(other.leaseUntilMs - nowMs)} ms`,
-  );
+  const leaseText = `lease reads in term ${other.term} for another ${Math.round(other.leaseUntilMs - nowMs)} ms`;
+  fail('linearizable read', `n${winner} leads term ${term}, but n${other.id} can still serve ${leaseText}`);
 }

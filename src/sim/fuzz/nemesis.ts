@@ -361,5 +361,6 @@ export class Nemesis {
 }
 
 function pickCrashMode(random: Random): CrashMode {
-  return random.chance(0.5) ? 'random' : random.chance(0.7) ? 'loseAll' : 'keepAll';
+  if (random.chance(0.5)) return 'random';
+  return random.chance(0.7) ? 'loseAll' : 'keepAll';
 }

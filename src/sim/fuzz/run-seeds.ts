@@ -55,7 +55,9 @@ export function shrinkFailure(
 /** Returns the result of the first run, marked as failed if the second run differs. */
 function checkDeterminism(first: RunResult, second: RunResult): RunResult {
   if (first.failure !== undefined || first.report.hash === second.report.hash) return first;
-  const message = `one run ended with hash ${first.report.hash} after ${first.report.events} events, the other with hash ${second.report.hash} after ${second.report.events}`;
+  const firstText = `hash ${first.report.hash} after ${first.report.events} events`;
+  const secondText = `hash ${second.report.hash} after ${second.report.events}`;
+  const message = `one run ended with ${firstText}, the other with ${secondText}`;
   const { simulatedMs, events } = first.report;
   const failure = { invariant: 'determinism', message, atMs: simulatedMs, event: events, script: [] };
   return { report: first.report, failure };

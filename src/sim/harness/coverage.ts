@@ -52,12 +52,16 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up 
 /** Returns the warning for a simulation whose time ran out among the failed writes and long pauses. */
 export function describeUntriedFaults(elapsedMs: number, triedCount: number, plannedCount: number): string {
   const seconds = estimateSeconds(elapsedMs, triedCount, plannedCount);
-  return `The simulation passed, but its time ran out before ${plannedCount - triedCount} of its failed writes and long pauses were tried. Use simulate({ timeoutMs: ${seconds}_000 }, …), and raise the test runner's timeout to match`;
+  const untriedText = `${plannedCount - triedCount} of its failed writes and long pauses`;
+  const remedy = `Use simulate({ timeoutMs: ${seconds}_000 }, …), and raise the test runner's timeout to match`;
+  return `The simulation passed, but its time ran out before ${untriedText} were tried. ${remedy}`;
 }
 
 /** Returns the warning for an error of the test during a long pause, which no shorter pause could confirm or refute. */
 export function describeEarlyCheck(error: unknown): string {
-  return `The simulation passed, but a check that failed while a process was still paused was not counted. Call "await settle()" and let the processes finish before the test checks their work. The error was: ${getErrorMessage(error)}`;
+  const problem = 'a check that failed while a process was still paused was not counted';
+  const remedy = 'Call "await settle()" and let the processes finish before the test checks their work';
+  return `The simulation passed, but ${problem}. ${remedy}. The error was: ${getErrorMessage(error)}`;
 }
 
 /** Estimates the timeout that is enough for all planned faults. */
@@ -87,9 +91,9 @@ export class LockCoverage {
   warnIfTestIsTooShort(): void {
     const seconds = Math.ceil(Math.max(0, ...this.#missingMsByPlace.values()) / 1000);
     if (seconds === 0) return;
-    process.emitWarning(
-      `The simulation passed, but the test ended before the lock of a paused process could expire and be taken over. Let the test run ${seconds} s longer in virtual time, before any settle(), or use a shorter ttlMs`,
-    );
+    const problem = 'the test ended before the lock of a paused process could expire and be taken over';
+    const remedy = `Let the test run ${seconds} s longer in virtual time, before any settle(), or use a shorter ttlMs`;
+    process.emitWarning(`The simulation passed, but ${problem}. ${remedy}`);
   }
 }
 
@@ -100,5 +104,7 @@ Code that the test calls runs as the test, without faults. Pass callbacks throug
 
 /** Returns the warning for a test that has passed without waiting for these processes. */
 export function describeAbandonedProcesses(names: readonly string[]): string {
-  return `The simulation passed, but the test body returned before ${names.join(' and ')} could finish anything, so their code was not tested. Wait for a process with "await spawn(…).done", or let a server run with "await sleep(…)"`;
+  const problem = `the test body returned before ${names.join(' and ')} could finish anything`;
+  const remedy = 'Wait for a process with "await spawn(…).done", or let a server run with "await sleep(…)"';
+  return `The simulation passed, but ${problem}, so their code was not tested. ${remedy}`;
 }

@@ -79,7 +79,8 @@ export class EventLog {
 
   /** Describes the first event that differs between this run and another. */
   describeDifference(other: EventLog): string {
-    const [ids, otherIds] = [new IdNormalizer(), new IdNormalizer()];
+    const ids = new IdNormalizer();
+    const otherIds = new IdNormalizer();
     const isDifferent = (entry: LoggedEvent, index: number): boolean =>
       ids.normalize(summarizeEntry(entry)) !== otherIds.normalize(summarizeEntry(other.#entries[index]));
     const i = this.#entries.findIndex(isDifferent);
@@ -96,15 +97,17 @@ function serializeEvent(event: ProcessEvent): string {
   return JSON.stringify([payload, reply], function (this: object, key, value: unknown) {
     // `value` cannot be used here, because `toJSON` has already turned a Buffer into a list of numbers.
     const original: unknown = Reflect.get(this, key);
-    return isBytes(original) ? toLatin1(original) : typeof original === 'bigint' ? String(original) : value;
+    if (isBytes(original)) return toLatin1(original);
+    return typeof original === 'bigint' ? String(original) : value;
   });
 }
 
 function summarizeEntry(entry: LoggedEvent | undefined): string {
   if (entry === undefined) return 'no more events';
   const { atMs, source, event } = entry;
-  const text =
-    event.kind === 'text' ? event.text : event.request === undefined ? TIMER_LABEL : formatRequest(event.request);
+  let text: string = TIMER_LABEL;
+  if (event.kind === 'text') text = event.text;
+  else if (event.request !== undefined) text = formatRequest(event.request);
   return `"${atMs.toFixed(3)} ${source} ${text}"`;
 }
 

@@ -75,7 +75,8 @@ export class FaultPoints {
 
   /** Makes the step a fault point if the key is new. Returns the time since the key's last visit. */
   #visit(step: Step, key: string): number {
-    const [atMs, lastSeenMs] = [this.#run.nowMs(), this.#lastSeenMs.get(key)];
+    const atMs = this.#run.nowMs();
+    const lastSeenMs = this.#lastSeenMs.get(key);
     if (lastSeenMs === undefined) this.ttlsByStep.set(step, this.#run.listTtls());
     this.#lastSeenMs.set(key, atMs);
     return atMs - (lastSeenMs ?? atMs);

@@ -112,13 +112,17 @@ export class RealResources {
 
   /** Waits in real time until `shouldWait()` is false. The wait times out only for resources that may never respond. */
   async waitForWork(code: CodeState): Promise<void> {
-    let [waitLimitMs, waitStartMs] = [0, 0];
+    let waitLimitMs = 0;
+    let waitStartMs = 0;
     while (!code.isAborted) {
       const currentLimitMs = this.#getWaitLimitMs(code);
       if (currentLimitMs === 0) return;
       // Restart the wait when the limit changes, so that time spent on slow work does not count toward the next
       // resource's shorter limit.
-      if (currentLimitMs !== waitLimitMs) [waitLimitMs, waitStartMs] = [currentLimitMs, performance.now()];
+      if (currentLimitMs !== waitLimitMs) {
+        waitLimitMs = currentLimitMs;
+        waitStartMs = performance.now();
+      }
       this.hasUsedResources = true;
       if (performance.now() - waitStartMs > waitLimitMs && !this.moduleLoadDetector.isLoading) {
         this.#hasLoadTimedOut = code.isLoading;

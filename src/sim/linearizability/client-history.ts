@@ -201,11 +201,9 @@ export class ClientHistory implements History {
     this.#keyHistories.delete(key);
     // Writes that are pending or have an unknown outcome may still take effect. If the key is used again, its new
     // history will lack them.
-    if (
-      history.hasGaps ||
-      history.pendingOperations.size > 0 ||
-      history.endedOperations.some(({ outcome }) => outcome === 'unknown')
-    ) {
+    const hasOpenOutcome =
+      history.pendingOperations.size > 0 || history.endedOperations.some(({ outcome }) => outcome === 'unknown');
+    if (history.hasGaps || hasOpenOutcome) {
       this.#hasAllWrites = false;
     }
   }

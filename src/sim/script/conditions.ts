@@ -93,8 +93,10 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   {
     syntax: 'leader n1',
     description: 'n1 is the leader',
-    check: ({ view: { leader } }, node) =>
-      leader === node ? undefined : leader === 0 ? 'no leader' : `leader n${leader}`,
+    check: ({ view: { leader } }, node) => {
+      if (leader === node) return undefined;
+      return leader === 0 ? 'no leader' : `leader n${leader}`;
+    },
   },
   {
     syntax: 'candidate',
@@ -193,11 +195,8 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
     description: 'the log of n3 has an entry of term 4 at index 2',
     check({ view }, id, index, term) {
       const actualTerm = findTermAt(view.nodes, id, index);
-      return actualTerm === term
-        ? undefined
-        : actualTerm === undefined
-          ? `no entry ${index} on n${id}`
-          : `an entry of term ${actualTerm}`;
+      if (actualTerm === term) return undefined;
+      return actualTerm === undefined ? `no entry ${index} on n${id}` : `an entry of term ${actualTerm}`;
     },
   },
   {

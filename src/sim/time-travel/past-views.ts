@@ -109,7 +109,8 @@ export class PastViews {
 
 /** Reuses the large parts of the last view that did not change. */
 function shareUnchangedParts(previousNode: NodeView | undefined, node: NodeView): NodeView {
-  const [previousStatus, status] = [previousNode?.status, node.status];
+  const previousStatus = previousNode?.status;
+  const status = node.status;
   if (previousStatus === undefined || status === undefined) return node;
   const { raft, local } = status;
   const peers = reuseIfEqual(previousStatus.raft.peers, raft.peers);

@@ -135,7 +135,8 @@ function parseWriteStep(operation: Operation): Step | undefined {
   }
   if (operation.kind !== 'put' || operation.lease !== 0n || operation.ignoreValue) return undefined;
   const { onlyIf } = operation;
-  const [key, value] = [decodeForDisplay(operation.key), decodeForDisplay(operation.value)];
+  const key = decodeForDisplay(operation.key);
+  const value = decodeForDisplay(operation.value);
   if (onlyIf === undefined) return { kind: 'set', key, value };
   return {
     kind: 'cas',

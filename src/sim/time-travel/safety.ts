@@ -82,7 +82,8 @@ export class SafetyChecker {
       const { entry } = observedEntry;
       const firstApplied = setIfAbsent(this.#appliedEntries, entry.index, observedEntry);
       if (isSameEntry(firstApplied.entry, entry)) continue;
-      const text = `n${server.id} applied ${describeEntry(entry)} at index ${entry.index}, where n${firstApplied.server} had applied ${describeEntry(firstApplied.entry)}.`;
+      const earlierText = `n${firstApplied.server} had applied ${describeEntry(firstApplied.entry)}`;
+      const text = `n${server.id} applied ${describeEntry(entry)} at index ${entry.index}, where ${earlierText}.`;
       finding ??= createFinding('State Machine Safety', [server.id, firstApplied.server], firstApplied.entry, text);
     }
     return finding;
@@ -106,7 +107,8 @@ function checkLogMatching(server: ServerState, other: ServerState): Finding | un
   if (lastSharedEntry === undefined) return undefined;
   const entry = server.log.find((each) => each.index <= lastSharedEntry.index && !hasEntry(other, each));
   if (entry === undefined) return undefined;
-  const text = `n${server.id} and n${other.id} both have an entry of term ${lastSharedEntry.term} at index ${lastSharedEntry.index}, but their logs differ at index ${entry.index}.`;
+  const sharedText = `an entry of term ${lastSharedEntry.term} at index ${lastSharedEntry.index}`;
+  const text = `n${server.id} and n${other.id} both have ${sharedText}, but their logs differ at index ${entry.index}.`;
   return createFinding('Log Matching', [server.id, other.id], entry, text);
 }
 
@@ -123,7 +125,8 @@ function checkCompleteness(
 ): Finding | undefined {
   for (const { entry, server, term } of committedEntries) {
     if (term >= leader.currentTerm || hasEntry(leader, entry)) continue;
-    const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${describeEntry(entry)} at index ${entry.index}, which n${server} committed in term ${term}.`;
+    const entryText = `${describeEntry(entry)} at index ${entry.index}, which n${server} committed in term ${term}`;
+    const text = `n${leader.id} is the leader of term ${leader.currentTerm} without ${entryText}.`;
     return createFinding('Leader Completeness', [changedServerId, leader.id, server], entry, text);
   }
   return undefined;

@@ -59,7 +59,8 @@ export class TraceRecorder {
   /** Records the effects of an action that has just been executed. */
   recordAction(action: VirtualAction): void {
     const links = this.#listFaultyLinks().map(({ from, to, blocked, loss }) => {
-      return { from, to, fault: blocked ? 'cut' : loss > 0 ? 'lossy' : 'slow' } as const;
+      if (blocked) return { from, to, fault: 'cut' } as const;
+      return { from, to, fault: loss > 0 ? 'lossy' : 'slow' } as const;
     });
     if (JSON.stringify(links) !== JSON.stringify(this.#links)) this.#links = links;
     let event: TraceEvent | undefined;

@@ -149,11 +149,8 @@ function updateLog(
   lastIndex: number,
   changedEntries: readonly LogEntry[],
 ): readonly LogEntry[] {
-  if (
-    changedEntries.length === 0 &&
-    log.length === lastIndex - baseIndex &&
-    (log.at(-1)?.index ?? lastIndex) === lastIndex
-  ) {
+  const hasSameBounds = log.length === lastIndex - baseIndex && (log.at(-1)?.index ?? lastIndex) === lastIndex;
+  if (changedEntries.length === 0 && hasSameBounds) {
     return log;
   }
   return [

@@ -397,7 +397,10 @@ export class VirtualRun {
 
   #scheduleStart(node: number, bootMs: number): void {
     this.#pendingStarts.delete(node);
-    if (bootMs === 0) return void this.#scheduler.start(node);
+    if (bootMs === 0) {
+      this.#scheduler.start(node);
+      return;
+    }
     const startToken = Symbol(`start of node ${node}`);
     this.#pendingStarts.set(node, startToken);
     this.#scheduler.schedule(bootMs, () => {

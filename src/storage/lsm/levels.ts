@@ -162,7 +162,8 @@ function compareByKey(a: LevelTable, b: LevelTable): number {
  */
 function describeOverlap(level: number, tables: readonly LevelTable[]): string | undefined {
   for (let i = 1; i < tables.length; i++) {
-    const [a, b] = [at(tables, i - 1).meta, at(tables, i).meta];
+    const a = at(tables, i - 1).meta;
+    const b = at(tables, i).meta;
     const isOverlap = level === 0 ? b.revisionMax > a.revisionMin : b.firstKey <= a.lastKey;
     if (isOverlap) return `tables ${a.fileNumber} and ${b.fileNumber} overlap in level ${level}`;
   }

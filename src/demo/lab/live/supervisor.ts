@@ -61,7 +61,8 @@ class LiveNode {
     // Until its first step, a restarted node must not count as the leader that it may have been.
     const threadId = this.checkedCount > this.earlierStepCount ? this.worker?.threadId : undefined;
     const { log, ...fields } = this.state;
-    const status = threadId === undefined ? 'crashed' : this.cells[CELL.isFrozen] === 1 ? 'frozen' : 'running';
+    const statusIfUp = this.cells[CELL.isFrozen] === 1 ? 'frozen' : 'running';
+    const status = threadId === undefined ? 'crashed' : statusIfUp;
     const terms = [];
     for (const [i, { term }] of log.entries()) if (term !== log[i - 1]?.term) terms.push({ index: i + 1, term });
     return { ...fields, id, status, threadId, lastIndex: log.length, terms, values, appliedCount, timerCount };

@@ -51,7 +51,9 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
 }
 
 function arrangeColumns(status: Status, isNodeUp: boolean, width: number): readonly (readonly Row[])[] {
-  const [raft, storage, entries] = [listRaftState(status, isNodeUp), listStorage(status), listEntries(status)];
+  const raft = listRaftState(status, isNodeUp);
+  const storage = listStorage(status);
+  const entries = listEntries(status);
   return width >= 110 ? [raft, storage, entries] : [raft, [...storage, ...entries]];
 }
 

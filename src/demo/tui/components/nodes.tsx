@@ -155,5 +155,6 @@ function formatFaults(faults: readonly string[], width: number): string {
 }
 
 function pickStateTone({ role, faults }: NodeSummary): Tone {
-  return role === 'down' ? 'bad' : faults.length > 0 ? 'warning' : 'muted';
+  if (role === 'down') return 'bad';
+  return faults.length > 0 ? 'warning' : 'muted';
 }

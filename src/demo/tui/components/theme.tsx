@@ -59,7 +59,8 @@ export function Muted({ children }: TextProps): ReactNode {
  * text colour.
  */
 export function getTermStyle(term: number, isFilled: boolean): TextProps {
-  const color = `ansi256(${(isFilled ? TERM_BACKGROUND_COLORS : TERM_TEXT_COLORS).at((term - 1) % TERM_BACKGROUND_COLORS.length)})`;
+  const palette = isFilled ? TERM_BACKGROUND_COLORS : TERM_TEXT_COLORS;
+  const color = `ansi256(${palette.at((term - 1) % TERM_BACKGROUND_COLORS.length)})`;
   return isFilled ? { color: 'ansi256(231)', backgroundColor: color } : { color };
 }
 

@@ -145,10 +145,8 @@ export class CoreChecker {
     const { memoryLog } = node;
     let requiredIndex = this.committedIndex;
     while (at(this.#committedEntries, requiredIndex).commitTerm >= term) requiredIndex -= 1;
-    if (
-      memoryLog.baseIndex < requiredIndex &&
-      memoryLog.hashAt(requiredIndex) !== at(this.#committedEntries, requiredIndex).hash
-    ) {
+    const isInSnapshot = requiredIndex <= memoryLog.baseIndex;
+    if (!isInSnapshot && memoryLog.hashAt(requiredIndex) !== at(this.#committedEntries, requiredIndex).hash) {
       fail('leader completeness', `n${node.id} leads term ${term} without the committed entry ${requiredIndex}`);
     }
   }
