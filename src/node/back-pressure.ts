@@ -69,6 +69,7 @@ export class BackPressure {
   /** @param spareBytes the unused memory quota at `appliedIndex` */
   updateMemoryBudget(spareBytes: number, appliedIndex: LogIndex, lastIndex: LogIndex, isLeader: boolean): void {
     if (isLeader && appliedIndex < this.#awaitedIndex) return;
+
     // A follower has not counted the entries in its log. If it becomes leader, they must be applied before it admits a
     // write.
     const bytesIfBehind = isLeader ? this.#admittedBytes : Infinity;
@@ -98,6 +99,7 @@ export class BackPressure {
     const memoryBytes = bytes + Math.min(bytes / 10, TXN_TREE_OPERATIONS_MAX) * VERSION_OVERHEAD_BYTES;
     this.#memoryBudgetBytes -= memoryBytes;
     this.#admittedBytes += memoryBytes;
+
     if (this.#pressurePercent === 0) return;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;

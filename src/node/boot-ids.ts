@@ -45,8 +45,10 @@ export class BootIds {
   constructor(fs: FileSystem, directory: string, runId: number) {
     this.#fs = fs;
     this.#directory = directory;
+
     const previousBootIds = readBootIds(fs, directory);
     const bootId = { bootCount: (previousBootIds.at(-1)?.bootCount ?? 0) + 1, progressCounter: 0, runId };
+
     const [oldestBootId, ...newerBootIds] = previousBootIds;
     const isCreated = previousBootIds.length < BOOT_IDS_MAX && this.#tryCreateFile(bootId, oldestBootId === undefined);
     if (!isCreated && oldestBootId !== undefined) this.#rename(oldestBootId, bootId);

@@ -47,6 +47,7 @@ export class BusyHeartbeat {
     const nowMs = env.nowMs();
     const dueMs = raft.isLeader ? raft.deadlineMs : this.turnStartMs + this.#heartbeatMs;
     if (nowMs < Math.max(dueMs, this.#lastSentMs + this.#heartbeatMs)) return;
+
     this.#lastSentMs = nowMs;
     for (const message of raft.keepAliveHeartbeats) outbox.add(message.to, { kind: 'raft', message });
     outbox.flush();

@@ -32,6 +32,7 @@ export function readCorruptionAlarm(fs: FileSystem, directory: string): string |
 export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
   const reason = readCorruptionAlarm(fs, directory);
   if (reason === undefined) return;
+
   const problem = `Cannot open "${directory}", whose data contradict those of other nodes: ${reason}`;
   const keepOthersAdvice =
     'To keep the data of the other nodes, save the keys that only this node has ' +

@@ -278,6 +278,7 @@ export class Handshakes {
     const { voters } = this.#config;
     const wipedVoters = voters.filter((id) => this.getRejectReason(id) === this.#describeWiped(id));
     if (wipedVoters.length === 0 || voters.length - wipedVoters.length >= majority(voters.length)) return [];
+
     const problem = 'Too many voters have lost their data, so members cannot be changed';
     const remedy = `start ${formatNodeNames(wipedVoters)} on their old directories`;
     const ownKeys = `the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`;

@@ -160,6 +160,7 @@ function truncateLog(fs: FileSystem, directory: string, loss: LossRecord, trunca
     quarantineDirectory: `${directory}/damaged`,
     truncationPoint,
   });
+
   const lossRecord = { lostLog: loss.lostLog, vote: loss.vote, truncationPoint: undefined };
   writeLossFile(fs, directory, lossRecord);
   return lossRecord;
@@ -173,6 +174,7 @@ function computeLoss({ recordsAfter }: WalDamage, earlierLoss: LossRecord | unde
   const records = decodeAll(recordsAfter);
   const lastRecord = records?.at(-1);
   if (records === undefined || lastRecord === undefined) return undefined;
+
   let end: LogPosition = { index: Infinity, term: 0 };
   for (const record of records) {
     if (record.kind === 'base') end = record.keepLog ? end : record.base;

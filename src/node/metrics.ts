@@ -51,9 +51,11 @@ export class Metrics implements NodeMetrics {
     const { from, term, round } = message;
     const heartbeat = this.#pendingHeartbeats.get(from);
     if (heartbeat === undefined || heartbeat.term !== term || round < heartbeat.round) return;
+
     this.#pendingHeartbeats.delete(from);
     // This is the response to a later heartbeat, so the measured heartbeat was lost.
     if (round > heartbeat.round) return;
+
     const histogram = this.roundTripTimes.get(from) ?? new Histogram();
     this.roundTripTimes.set(from, histogram);
     histogram.add(nowMs - heartbeat.sentMs);

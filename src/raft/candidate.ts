@@ -33,6 +33,7 @@ export class Candidate implements RoleState {
     this.#transitions = transitions;
     this.#term = isPreVote ? core.term + 1 : core.term;
     this.#request = { kind: 'vote', isPreVote, last: core.log.last, ...(transfer !== undefined && { transfer }) };
+
     for (const peer of core.peers) this.requestVote(peer);
     // The candidate's own vote counts only once it is durable, like any other vote.
     core.sendWhenDurable(core.id, { kind: 'voteReply', isPreVote, granted: true }, this.#term);

@@ -46,6 +46,7 @@ export class FollowerReads {
     this.#rejectIfLeaderChanged();
     this.#leader = leader;
     this.#term = term;
+
     const capacity = Math.max(0, READS_MAX - this.waitingCount);
     for (const id of ids.slice(0, capacity)) this.#queuedReadIds.push(id);
     this.waitingCount += Math.min(capacity, ids.length);
@@ -78,9 +79,11 @@ export class FollowerReads {
   flush(): void {
     this.#rejectIfLeaderChanged();
     if (this.#queuedReadIds.length === 0 || this.#requests.size >= REQUESTS_MAX) return;
+
     this.#nextId ??= this.#core.randomId() * IDS_PER_BOOT;
     const id = this.#nextId;
     this.#nextId += 1;
+
     this.#requests.set(id, { readIds: this.#queuedReadIds, sentMs: this.#core.nowMs });
     this.#queuedReadIds = [];
     this.#core.send(this.#leader, { kind: 'readRequest', id });

@@ -159,6 +159,7 @@ export class Follower implements RoleState {
     this.#leaderContactMs = core.nowMs;
     core.earlyElection = undefined;
     core.stickiness.recordLeaderContact(core.term, round, core.nowMs);
+
     // A message that the leader sent before it quiesced does not end quiescence.
     if (core.isQuiesced && round <= this.#quiesceRound) return;
     core.isQuiesced = false;
@@ -378,10 +379,12 @@ export class Follower implements RoleState {
   #commitTo(commit: LogIndex): void {
     const { log } = this.#core;
     if (commit <= log.commit || commit > log.last.index) return;
+
     const { config, configIndex } = log;
     const commitsConfig = configIndex > log.commit && configIndex <= commit;
     log.commitTo(commit);
     if (!commitsConfig) return;
+
     const isRemoved = !listMembers(config).includes(this.#core.id);
     const reason = isRemoved ? 'this node is no longer a member' : `the members are ${describeConfig(config)}`;
     this.#core.emitEvent({ kind: 'config', index: configIndex, config, phase: 'committed', reason });

@@ -156,6 +156,8 @@ export class LeaderRounds {
       for (const id of ids.slice(0, capacity)) this.#addRead(0, id);
       return this.#core.reject(ids.slice(capacity), { kind: 'tooManyReads', readsMax: READS_MAX });
     }
+
+    // No other leader can be elected during the lease, so these reads need no round of heartbeats (thesis §6.4.1).
     const index = this.#readIndex;
     for (const id of ids) this.#core.reportOutcome({ id, ok: true, kind: 'readable', index, validUntilMs });
   }

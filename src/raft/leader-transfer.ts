@@ -78,9 +78,11 @@ export class LeaderTransfer {
     if (this.#rounds.isSuspended) return;
     const { log } = this.#core;
     if (this.#validateTarget(this.target) !== undefined) return this.#abort('it is no longer a voter');
+
     // The log must also be committed, so that no client's write ends with an unknown outcome.
     const isReady = this.#progress.get(this.target)?.match === log.last.index && log.commit === log.last.index;
     if (!isReady) return;
+
     this.#rounds.suspend();
     this.#sendTimeoutNow(this.target);
   }
