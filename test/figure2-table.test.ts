@@ -6,16 +6,17 @@ import { RULES } from '../src/demo/lab/figure2.ts';
 import { at } from '../src/lib/assert.ts';
 import { ROOT } from './support/readme.ts';
 
-const ROW_PATTERN = /^\| (.+?) +\| `(#?\w+)` in \[.+?\]\((.+?)\) +\| (["`])(.+)\4 +\|$/gm;
+const ROW_PATTERN = /^\| (.+?) +\| (`.+` in \[.+?\)) +\| (["`])(.+)\3 +\|$/gm;
+/** Matches the name of a function, and captures the path of the next link, which is its file. */
+const FUNCTION_PATTERN = /`(#?\w+)`(?=.*?\]\((.+?)\))/g;
 
 const readText = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 
 const rows = [...readText('src/ARCHITECTURE.md').matchAll(ROW_PATTERN)].map((match) => ({
   rule: at(match, 1),
-  functionName: at(match, 2),
-  path: at(match, 3),
-  isScript: at(match, 4) === '`',
-  shownBy: at(match, 5),
+  functions: [...at(match, 2).matchAll(FUNCTION_PATTERN)],
+  isScript: at(match, 3) === '`',
+  shownBy: at(match, 4),
 }));
 
 test('the table has a row for each rule that the lab cites', () => {
@@ -23,8 +24,8 @@ test('the table has a row for each rule that the lab cites', () => {
 });
 
 test('each function is declared in the file that the table names', () => {
-  for (const { functionName, path } of rows) {
-    expect(readText(`src/${path}`)).toMatch(new RegExp(`^  ${functionName}(?:: )?\\(`, 'm'));
+  for (const [, functionName, path] of rows.flatMap(({ functions }) => functions)) {
+    expect(readText(`src/${path}`)).toMatch(new RegExp(`^(?:  |export function )${functionName}(?:: )?\\(`, 'm'));
   }
 });
 

@@ -2,6 +2,9 @@
  * Keeps a restarted node from going back in time. The commit index on disk is only a lower bound, because it is written
  * with the next entries. So the node may have applied any entry of its log before the restart, and must wait until a
  * leader has decided about all of them. It needs no message of its own for that.
+ *
+ * There is one exception. A node that cannot write applies committed entries that are only in its memory, and a restart
+ * loses those.
  */
 import type { LogIndex } from '../raft/entry.ts';
 import type { LogPosition } from '../raft/messages.ts';

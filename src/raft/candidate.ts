@@ -35,7 +35,8 @@ export class Candidate implements RoleState {
     this.#request = { kind: 'vote', isPreVote, last: core.log.last, ...(transfer !== undefined && { transfer }) };
 
     for (const peer of core.peers) this.requestVote(peer);
-    // The candidate's own vote counts only once it is durable, like any other vote.
+    // The candidate's own vote counts only once it is durable, like any other vote. It returns through
+    // `Raft.#receiveOwnMessages` to `#countVote`, which is also how a sole voter wins.
     core.sendWhenDurable(core.id, { kind: 'voteReply', isPreVote, granted: true }, this.#term);
   }
 

@@ -1,6 +1,7 @@
 /**
  * The messages between peers, and the inputs and outputs of the core. They are closed unions, so the compiler shows
- * every place that must handle a new variant. Names follow Figure 2 of the paper (Ongaro and Ousterhout 2014).
+ * every place that must handle a new variant. `vote` is the RequestVote of Figure 2 in the paper (Ongaro and Ousterhout
+ * 2014), and `append` is its AppendEntries.
  */
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 import type { ChangeProblem, Config, MemberChange } from './membership.ts';
@@ -80,6 +81,7 @@ export type Message = Header &
         readonly transfer?: LeaderRound;
       }
     | { readonly kind: 'voteReply'; readonly isPreVote: boolean; readonly granted: boolean }
+    /** AppendEntries. `prev` holds the paper's prevLogIndex and prevLogTerm, and `commit` is its leaderCommit. */
     | {
         readonly kind: 'append';
         readonly prev: LogPosition;
@@ -110,6 +112,8 @@ export type Message = Header &
         readonly hasLostEntries?: true;
       }
     /**
+     * Unlike in the paper, a heartbeat is not an empty append, and compares no logs.
+     *
      * A heartbeat with `round` 0 only carries the commit index, and gets no reply. `quiesce` marks the last heartbeat
      * before quiescence. An up-to-date follower that receives that heartbeat stops its timer and does not reply.
      */
@@ -181,8 +185,8 @@ export type Input =
    */
   | { readonly kind: 'exhaustion'; readonly isOutOfResources: boolean }
   /**
-   * Reports whether a client request on this node is waiting for entries to be applied. If so, the leader sends this
-   * node each new commit index immediately, instead of with the next append or heartbeat.
+   * Reports whether a client request on this node is waiting for entries to be applied. If so, a leader that has no
+   * more entries to send or commit sends this node the commit index at once, instead of with the next heartbeat.
    */
   | { readonly kind: 'waitingRequest'; readonly hasWaitingRequest: boolean }
   /**
@@ -404,7 +408,7 @@ export type Event =
 export interface Output {
   readonly write?: Write | undefined;
   readonly send: readonly Message[];
-  /** Committed entries to apply, in order, after the write is done. */
+  /** Committed entries to apply, in order. Those up to `log.durable` need not wait for the write. */
   readonly apply: readonly Entry[];
   /** The followers whose next entry is compacted. The host sends each of them its newest snapshot. */
   readonly snapshotRecipients: readonly NodeId[];

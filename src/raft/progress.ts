@@ -50,8 +50,8 @@ export class Progress {
   /** The last commit index that was sent to the follower. */
   sentCommit: LogIndex = 0;
   /**
-   * Whether a client request on the follower is waiting for entries to commit. If so, the leader sends the follower
-   * each new commit index immediately.
+   * Whether a client request on the follower is waiting for entries to commit. If so, the leader does not leave the
+   * commit index to the next heartbeat (see `Leader.#sendCommit`).
    */
   hasWaitingRequest = false;
   /**
@@ -134,8 +134,8 @@ export class Progress {
 
   /**
    * Lowers the match index after the follower has confirmed that it lost acknowledged entries. Entries that were
-   * committed with the follower's acknowledgement stay committed, because the follower neither votes nor campaigns
-   * until it has those entries again.
+   * committed with the follower's acknowledgement stay committed, because the follower helps to elect no leader that
+   * may lack them (see `Rules.mustAbstain` and `Rules.canVoteAfterLoss`).
    */
   lowerMatch(match: LogIndex): void {
     this.hasUnconfirmedLoss = false;

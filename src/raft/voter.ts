@@ -36,7 +36,7 @@ export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leader
   // Only a granted vote postpones this node's own election. The vote must be on disk before the candidate can count it,
   // or a restart could lead to a second vote in this term (Figure 2).
   if (granted) {
-    core.setTerm(core.term, message.from);
+    core.setTermAndVote(core.term, message.from);
     core.resetElectionTimer();
   }
   core.sendWhenDurable(message.from, { kind: 'voteReply', isPreVote: false, granted });
