@@ -167,7 +167,6 @@ export function assignIds(
     return useExplicitIds(normalizedOwnAddr, otherPeers, ownId ?? listedId);
   }
 
-  // Without explicit ids, every node sorts the same addresses, and so arrives at the same ids.
   const earlierPeers = otherPeers.filter((peer) => compareAddresses(peer.address, ownAddress) < 0);
   const id = ownId ?? earlierPeers.length + 1;
   if (id > otherPeers.length + 1) {

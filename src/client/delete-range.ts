@@ -24,7 +24,6 @@ export async function deleteInBatches(
     if (!(error instanceof OxideError) || error.code !== 'too_large') throw error;
   }
 
-  // The range is too large for one entry of the log, so it is deleted page by page, which is not atomic.
   let deletedCount = 0;
   try {
     for (let remainingRange = range; ;) {

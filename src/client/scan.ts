@@ -53,7 +53,6 @@ export async function* readPages(
     const result = await runQuery(pageQuery);
     if (result.kind !== 'page') throw createRejectionError(result);
 
-    // All later pages are read at the revision of the first, so that they form one snapshot.
     if (revision === 0) revision = result.revision;
     yield { revision, keyValues: result.keyValues };
 

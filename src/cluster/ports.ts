@@ -49,7 +49,6 @@ export class ClientPorts {
     }
 
     for (let rangeIndex = 0; ; rangeIndex++) {
-      // After the last range, port 0 leaves the choice to the operating system.
       const lastPort = basePort + (rangeIndex + 1) * nodeCount - 1;
       const firstPort = rangeIndex < PORT_RANGES_MAX && lastPort <= PORT_MAX ? lastPort - nodeCount + 1 : 0;
       const choice = firstPort === 0 ? 'any free ports' : `${firstPort}–${lastPort}`;

@@ -509,8 +509,8 @@ export class Handshakes {
   #describeRemoval(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const wasMember = hello.addedAtIndex > 0 || hello.initialMembers.includes(from);
     const isRemoved = this.#isConfigCommitted && wasMember && peer.addedAtIndex === undefined;
-    const wasAddedAgain = hello.addedAtIndex > this.#configIndex;
-    if (!isRemoved || wasAddedAgain) {
+    const wasAddedLater = hello.addedAtIndex > this.#configIndex;
+    if (!isRemoved || wasAddedLater) {
       return undefined;
     }
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;

@@ -80,7 +80,6 @@ export function* replaceInSteps(
     if (!isWritten) discardUnfinishedFile(fs, file, temporaryPath);
   }
 
-  // The contents are durable before the file gets its name, so a crash leaves either the old file or the whole new one.
   file.close();
   fs.rename(temporaryPath, `${directory}/${name}`);
   fs.syncDirectory(directory);

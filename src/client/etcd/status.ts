@@ -11,7 +11,6 @@ export function convertEtcdStatus(
   { members }: TypeOf<typeof MembersResponse>,
   status: TypeOf<typeof StatusResponse>,
 ): StatusDocument {
-  // etcd's member ids have 64 bits, so the members are numbered from 1 in the order of those ids.
   const ids = members.map(({ ID }) => ID).toSorted((a, b) => (a < b ? -1 : 1));
   const toNodeId = (id = 0n): number => ids.indexOf(id) + 1;
   const memberEntries = members.map(({ ID, isLearner, peerURLs, clientURLs }) => ({

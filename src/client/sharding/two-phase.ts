@@ -496,7 +496,7 @@ export class TwoPhaseCommit {
       return (await Promise.all(shardReads)).flat();
     };
 
-    // A lock needs its coordinator's record to be resolved, so all locks are released before any record is deleted.
+    // A lock without a record is rolled back, even if its transaction committed, so the locks are released first.
     const records = await readFromAllShards(COORDINATOR_RECORD_PREFIX);
     const locks = await readFromAllShards(LOCK_PREFIX);
     const lockReleases = locks.map(async ({ key, shard }) => {
@@ -505,7 +505,6 @@ export class TwoPhaseCommit {
     });
     await Promise.all(lockReleases);
 
-    // A record counts as unused if it has not changed since the previous sweep.
     const previousRevisions = this.#revisionsAtLastSweep;
     this.#revisionsAtLastSweep = new Map(records.map(({ key, modRevision }) => [key, modRevision]));
     const unusedRecords = records.filter(({ key, modRevision }) => previousRevisions.get(key) === modRevision);

@@ -170,8 +170,8 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
-    const isReplaced = phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs);
-    if (!isReplaced) return leader;
+    const hasLostLeadership = phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs);
+    if (!hasLostLeadership) return leader;
   }
 
   const limitText = formatSeconds(limitMs);

@@ -225,8 +225,9 @@ export class Sandbox {
 
     // JSON encodes a Map or a Set as {}. Visiting every member is slow, so that is done only if the JSON text looks
     // suspicious.
-    const hasFunction = isObject(value) && Object.values(value).some((member) => typeof member === 'function');
-    if (json.includes('{}') || hasFunction) JSON.stringify(value, checkMember);
+    const isSuspicious =
+      json.includes('{}') || (isObject(value) && Object.values(value).some((member) => typeof member === 'function'));
+    if (isSuspicious) JSON.stringify(value, checkMember);
 
     if (json.length <= JSON_CHARACTERS_MAX * this.#limitFactor) return json;
     const message = `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`;

@@ -217,8 +217,8 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
     ownTerm === undefined
       ? `It has no entry at index ${prevIndex}`
       : `Its entry at index ${prevIndex} is of term ${ownTerm}, not of term ${prevTerm}`;
-  const isConsistent = check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm));
-  if (!isConsistent) return 'reject it';
+  const isAccepted = check(ownTerm === prevTerm, passText, failText, rules.matchesPrevious(ownTerm, prevTerm));
+  if (!isAccepted) return 'reject it';
 
   const firstDeletedEntry = entries.find(({ index, term }) => {
     const termAtIndex = findTerm(server, index);

@@ -45,7 +45,7 @@ export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTypi
   let isPasting = false;
   let partialMark = '';
   return (input, key, isTyping) => {
-    // A terminal puts marks around pasted text, and a mark may be split over several chunks of input.
+    // A mark may be split over several chunks of input.
     const mark = isPasting ? PASTE_END : PASTE_START;
     const text = partialMark + input;
     const hasMark = text.startsWith(mark) || input === mark;

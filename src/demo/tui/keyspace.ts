@@ -184,7 +184,6 @@ export class KeyspaceWindowReader {
     let listedRevision = 0;
     let hasMorePages = false;
     for (const replica of newestFirst) {
-      // After the first replica, only those that are left behind are listed, since they may still have deleted keys.
       if (listedRevision > 0 && (replica.isKeepingUp || replica.revision === listedRevision)) continue;
 
       let start: string | undefined = '';

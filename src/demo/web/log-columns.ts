@@ -73,7 +73,7 @@ export function chooseColumns(
     [lastIndex, ...boundaries, ...conflictIndexes, ...markedIndexes].filter((index) => index > 0),
   );
 
-  // The remaining room goes to the newest indexes. A collapsed range takes half a column.
+  // A collapsed range takes half a column.
   const oldestIndex = Math.min(lastIndex, ...servers.map(({ log }) => log[0]?.index ?? lastIndex));
   const countCollapsedRanges = (): number =>
     [...shownIndexes].filter((index) => index > 1 && !shownIndexes.has(index - 1)).length;

@@ -175,7 +175,6 @@ export class Player {
         );
       }
 
-      // A move in the past discards the later moves, so the run is replayed up to the shown moment.
       const commands = currentRun.commands.filter(({ atMs }) => atMs <= nowMs);
       if (commands.length >= COMMANDS_MAX) {
         throw new OxideError('too_large', 'This run has reached its limit of moves. Reset it to continue');

@@ -20,8 +20,8 @@ interface Invocation {
 }
 
 /**
- * The callbacks of one process, their owner. A call by the owner or by the test is an ordinary function call. A call by
- * another process behaves like a message to the owner:
+ * The callbacks of one process, their owner. A call by the owner, or from outside this run, is an ordinary function
+ * call. A call by another process, including the test and its services, behaves like a message to the owner:
  *
  * 1. The callback runs as the owner, with the owner's clock, timers and random numbers.
  * 2. The call is a step of the owner, so a fault may be injected before it.

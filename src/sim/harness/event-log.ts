@@ -206,7 +206,7 @@ function formatOperation(operation: Operation): string {
     return operation.success.map(formatTxnStep).join(', ');
   }
 
-  // A comparison of the create revision marks the transactions of a lock. Its renewals are not shown.
+  // The renewals of a lock are not shown.
   const lockName = formatData(firstCompare.range.start);
   if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start) {
     return firstCompare.operand === 0 ? `locks ${lockName}` : '';

@@ -47,7 +47,6 @@ export function checkHistory(history: readonly Operation[], options: CheckOption
   let checkedCount = 0;
   let stepsPerGroup = FIRST_ROUND_SEARCH_STEPS;
 
-  // The budget grows from round to round, so that one hard group cannot hide an easy violation in another.
   while (undecidedGroups.length > 0 && steps < stepsMax && !shouldStop()) {
     const hardGroups: KeyGroup[] = [];
     for (const group of undecidedGroups) {

@@ -180,10 +180,11 @@ export class RevisionHistory implements History {
     if (lowerBound === undefined) return;
 
     if (value !== undefined) {
-      const hasOtherValue = stateAtSend.value !== undefined && !isSameText(stateAtSend.value, value);
+      const isContradiction =
+        modRevision === lowerBound.revision && stateAtSend.value !== undefined && !isSameText(stateAtSend.value, value);
       if (modRevision < lowerBound.revision) {
         this.#reportViolation(lowerBound, line, '#2 saw a value from before #1');
-      } else if (modRevision === lowerBound.revision && hasOtherValue) {
+      } else if (isContradiction) {
         this.#reportViolation(lowerBound, line, '#1 and #2 show different values at the same revision');
       }
     } else if (stateAtSend.value !== undefined && this.#areAllRevisionsKnownPuts(lowerBound.revision, revision)) {

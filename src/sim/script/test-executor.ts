@@ -135,7 +135,6 @@ export class TestExecutor implements TestServerContext {
     // Like `restart n1`, `restart all` restarts what is running if there is nothing crashed to start.
     if (action.kind === 'restartAll' && crashedIds.length === 0) await this.#executor.perform({ kind: 'cutPower' });
 
-    // A fault that hits nothing is an error, or the user's test would pass without having met it.
     const stopsAllNodes = action.kind === 'cutPower' || action.kind === 'crashAll';
     if (stopsAllNodes && this.isDown) throwBadRequest('no node is running');
     if (action.kind === 'crash' && crashedIds.includes(action.node)) {

@@ -146,7 +146,6 @@ export class IncomingLsmCheckpoint implements IncomingCheckpoint {
     const paths = listIncomingPaths(directory, files);
     const firstMissingIndex = paths.findIndex((path) => !fs.exists(path));
     const presentCount = firstMissingIndex === -1 ? paths.length : firstMissingIndex;
-    // A file is synced before the next one is created, so only the last present file can be incomplete.
     this.#completeFileCount = Math.max(0, presentCount - 1);
 
     this.#files = files;

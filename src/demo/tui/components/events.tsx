@@ -14,7 +14,6 @@ export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const { events, uiState } = dashboard;
   const isPage = uiState.page === 'events';
   const count = isPage ? countEventsToBottom(dashboard) : events.length;
-  // The page shows every event. The small panel shows a routine event only while it is the newest.
   const latestEvents = events
     .filter(({ isRoutine }, i) => (isPage ? i < count : isRoutine !== true || i === count - 1))
     .slice(-rowCount);
