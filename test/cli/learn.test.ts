@@ -35,8 +35,9 @@ test('serves the page on loopback until Ctrl-C, and a second server reports that
 test("prints a QR code and the teacher's link for a classroom, even if there is no browser to open", async () => {
   const env = { DISPLAY: ':0', PATH: join(tmpdir(), 'no-such-folder') };
   const { text } = await startLearn(['--host', '0.0.0.0'], { isTty: true, env });
-  expect(text).toMatch(/█▀▄|▄▄▄▄▄/);
-  expect(text).toMatch(/^Students open http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/m);
+  const link = /^Students open (.*)$/m.exec(text)?.[1] ?? '';
+  expect(link).toMatch(/^http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/);
+  for (const line of renderUnicodeCompact(link, { border: 3 }).split('\n')) expect(text).toContain(line);
   expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
 });
 
