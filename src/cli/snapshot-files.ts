@@ -105,6 +105,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     const clusterName = await fillRestoreDirectory(directory, async (staging) => {
       const identity = ClusterMetadata.open(new NodeFileSystem(), staging, nodes, engine, name);
       const epochMs = Date.now();
+      const restoreId = crypto.randomUUID();
       for (const nodeId of identity.initialMembers) {
         const work = restorer.restore({
           directory: identity.getNodeDirectory(nodeId),
@@ -113,6 +114,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
           cluster: identity.clusterName,
           engine,
           epochMs,
+          restoreId,
           createDirectoryId: () => crypto.randomUUID(),
         });
         await runInterruptibly(work, signal, showProgress);
@@ -173,7 +175,7 @@ function printRestoreSummary(
   const engineOption = engine === 'memory' ? '' : ` --engine ${engine}`;
   const firstNodeOptions = `--data ${quoteForShell(`${directory}/node-1`)} --id 1 --cluster ${cluster}${engineOption}`;
   const command = `oxide-kv node ${firstNodeOptions} --addr HOST:PORT --peers ${peers}`;
-  out.line(`Or start each node on its own machine, the first with: ${command}`);
+  out.line(`Or copy each node's directory to its own machine, and start the first with: ${command}`);
 }
 
 function quoteForShell(text: string): string {

@@ -75,6 +75,8 @@ export interface NodeOptions {
   readonly cluster: string;
   /** The id of the data directory. A wiped directory gets a new id. */
   readonly dataDirectoryId: string;
+  /** The id of the restore that created the data directory, if one did (see restore-id.ts). */
+  readonly restoreId?: string | undefined;
   /** An existing data directory, locked by the caller. */
   readonly directory: string;
   readonly raft?: Partial<RaftConfig>;

@@ -1,8 +1,9 @@
 /**
- * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, uses the same
- * storage engine, and still has the newest state of its own data directory. A member that runs on a wiped directory, or
- * on an old copy, has lost its votes and acknowledgements. If such a member counted towards majorities under its old
- * identity, committed entries could be lost. It is therefore rejected until it is removed and added again.
+ * Handshakes with peers. Before any other message, a peer must prove that it belongs to the same cluster, began from
+ * the same state (restore-id.ts), uses the same storage engine, and still has the newest state of its own data
+ * directory. A member that runs on a wiped directory, or on an old copy, has lost its votes and acknowledgements. If
+ * such a member counted towards majorities under its old identity, committed entries could be lost. It is therefore
+ * rejected until it is removed and added again.
  *
  * Non-members are accepted too. Such a node may be waiting to be added, or may be the leader of a newer configuration
  * that this node has not received yet (§6: servers accept entries from a leader that is not in their configuration).
@@ -18,6 +19,7 @@ import { SAFETY_HOOKS, type SafetyHooks } from './safety-hooks.ts';
 import type { NodeOptions } from './env.ts';
 import { BootIds } from './boot-ids.ts';
 import { PeerStore } from './peer-store.ts';
+import { type Origin, canAdoptRestoreId, describeRestoreMismatch, shouldAdoptRestoreId } from './restore-id.ts';
 
 type Hello = EnvelopeOf<'hello'>;
 type Rejection = EnvelopeOf<'rejection'>;
@@ -47,6 +49,8 @@ interface Peer {
   readonly addedAtIndex: LogIndex | undefined;
   /** Whether the peer's hello was accepted. */
   isAccepted: boolean;
+  /** Whether the peer's hello is valid, but one of the two nodes has yet to adopt the restore id of the other. */
+  isAdoptionPending: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasAcceptedOurHello: boolean;
   /**
@@ -54,7 +58,7 @@ interface Peer {
    * connection.
    */
   knowsOurBootId: boolean;
-  /** The peer's last accepted hello, perhaps from an earlier connection. */
+  /** The peer's last valid hello, perhaps from an earlier connection. */
   hello: Hello | undefined;
   /** The time at which the next hello is due if the handshake is incomplete, and the interval after that. */
   nextHelloMs: number;
@@ -90,11 +94,13 @@ interface HelloResult {
 
 interface HandshakeOptions extends Pick<
   NodeOptions,
-  'id' | 'voters' | 'addresses' | 'cluster' | 'dataDirectoryId' | 'directory'
+  'id' | 'voters' | 'addresses' | 'cluster' | 'dataDirectoryId' | 'restoreId' | 'directory'
 > {
   readonly fs: FileSystem;
   /** Returns the storage engine, which is known only once the directory is open. */
   readonly getEngineKind: () => EngineKind;
+  /** Returns whether this node has neither entries nor a snapshot. */
+  readonly isLogEmpty: () => boolean;
   /** See `Replica.runId`. */
   readonly runId: number;
   readonly heartbeatMs: number;
@@ -116,7 +122,7 @@ export class Handshakes {
   constructor(options: HandshakeOptions) {
     this.#options = options;
     this.#safetyHooks = options.safetyHooks ?? SAFETY_HOOKS;
-    this.#peerStore = new PeerStore(options.fs, options.directory, options.voters);
+    this.#peerStore = new PeerStore(options.fs, options.directory, options.voters, options.restoreId);
     this.bootIds = new BootIds(options.fs, options.directory, options.runId);
   }
 
@@ -207,9 +213,15 @@ export class Handshakes {
     return this.#peers.get(id)?.knowsOurBootId ?? false;
   }
 
-  /** Returns the last accepted hello of a node, which need not be a member yet, or undefined if there is none. */
+  /** Returns the last valid hello of a node, which need not be a member yet, or undefined if there is none. */
   getHello(id: NodeId): Hello | undefined {
     return this.#peers.get(id)?.hello;
+  }
+
+  /** Works like {@link getHello}, but ignores a hello from an earlier connection. */
+  getCurrentHello(id: NodeId): Hello | undefined {
+    const peer = this.#peers.get(id);
+    return peer?.isAccepted === true || peer?.isAdoptionPending === true ? peer.hello : undefined;
   }
 
   /** Returns the client address that a member has last announced, even if that was before this node started. */
@@ -242,6 +254,7 @@ export class Handshakes {
 
   createHello(id: NodeId, clientAddress: string): Hello {
     const peer = this.#peers.get(id);
+    const { restoreId, isLogEmpty, isReceiverAdded } = this.#getOwnOrigin(id);
     return {
       kind: 'hello',
       cluster: this.#options.cluster,
@@ -255,6 +268,18 @@ export class Handshakes {
       acceptedRunId: peer?.isAccepted === true && peer.hello !== undefined ? getCurrentBootId(peer.hello).runId : 0,
       isConfirmed: peer?.hasAcceptedOurHello ?? false,
       receiverMembershipIndex: peer?.addedAtIndex ?? (this.#isConfigCommitted ? this.#configIndex : 0),
+      restoreId,
+      isLogEmpty,
+      isReceiverAdded,
+    };
+  }
+
+  #getOwnOrigin(receiver: NodeId): Origin {
+    return {
+      id: this.#options.id,
+      restoreId: this.#peerStore.restoreId,
+      isLogEmpty: this.#options.isLogEmpty(),
+      isReceiverAdded: (this.#peers.get(receiver)?.addedAtIndex ?? 0) > 0,
     };
   }
 
@@ -316,7 +341,8 @@ export class Handshakes {
   /**
    * Checks a hello, and accepts or rejects its sender.
    *
-   * @throws StorageError if the peer's directory cannot be recorded, in which case the peer is not accepted
+   * @throws StorageError if the peer's directory or its restore id cannot be recorded, in which case the peer is not
+   *   accepted
    */
   handleHello(from: NodeId, hello: Hello): HelloResult {
     const peer = this.#peers.get(from) ?? this.#resetPeer(from, undefined);
@@ -326,21 +352,34 @@ export class Handshakes {
     }
 
     const rejectionReason = this.#checkHello(from, peer, hello);
-    const isAccepted = rejectionReason === undefined;
+    const isValid = rejectionReason === undefined;
+    if (isValid && shouldAdoptRestoreId(this.#getOwnOrigin(from), { id: from, ...hello })) {
+      this.#adoptRestoreId(hello.restoreId);
+      return this.handleHello(from, hello);
+    }
+
+    const isAccepted = isValid && hello.restoreId === this.#peerStore.restoreId;
     peer.isAccepted = isAccepted;
+    peer.isAdoptionPending = isValid && !isAccepted;
+    if (isValid) peer.hello = hello;
     if (isAccepted) {
       peer.hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
       peer.knowsOurBootId ||= peer.hasAcceptedOurHello;
       if (peer.hasAcceptedOurHello && peer.receivedRejection === undefined) peer.loggedReceivedRejectionReason = '';
-      peer.hello = hello;
     }
 
-    const reason = rejectionReason ?? this.#describeRemoval(from, peer, hello);
+    const reason = isAccepted ? this.#describeRemoval(from, peer, hello) : rejectionReason;
     const isNew = reason !== undefined && reason !== peer.loggedSentRejectionReason;
     peer.sentRejectionReason = reason ?? '';
     peer.loggedSentRejectionReason = peer.sentRejectionReason;
     const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).runId);
     return { rejection, isAccepted, isNew };
+  }
+
+  /** Records the restore id durably. All handshakes so far were made with the old id, so they begin again. */
+  #adoptRestoreId(restoreId: string): void {
+    this.#peerStore.adoptRestoreId(restoreId);
+    for (const [id, { addedAtIndex }] of Array.from(this.#peers)) this.#resetPeer(id, addedAtIndex);
   }
 
   /** Records that a peer has stopped permanently. Returns false if this was already known. */
@@ -405,6 +444,10 @@ export class Handshakes {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
 
+    // This check comes first, because the remedies of the other checks would give up a restored directory.
+    const restoreMismatch = this.#checkRestoreId(from, peer, hello);
+    if (restoreMismatch !== undefined) return restoreMismatch;
+
     const { initialMembers } = this;
     if (hello.cluster !== cluster) {
       const isEitherJoining = [hello, { initialMembers, addedAtIndex: this.#ownAddedAtIndex }].some(isWaitingToJoin);
@@ -467,6 +510,21 @@ export class Handshakes {
     return undefined;
   }
 
+  /** Returns the reason to reject a node that began from another state, unless one of the two can still adapt. */
+  #checkRestoreId(from: NodeId, peer: Peer, hello: Hello): string | undefined {
+    const own = this.#getOwnOrigin(from);
+    const other = { id: from, ...hello };
+    if (own.restoreId === other.restoreId) return undefined;
+
+    // A node that was started as an initial member would found a cluster of its own. It counts as joining only once the
+    // restored cluster has removed it, or has added it again.
+    const isSelfJoining = !this.initialMembers.includes(own.id) || other.isReceiverAdded;
+    const isPeerJoining = !hello.initialMembers.includes(from) || peer.addedAtIndex !== 0;
+    if (isSelfJoining && canAdoptRestoreId(own)) return undefined;
+    if (isPeerJoining && canAdoptRestoreId(other)) return undefined;
+    return describeRestoreMismatch(other, own, (id) => this.#describeRemedy(id));
+  }
+
   /**
    * Explains why a node with another engine is rejected. Of the two nodes, the one that is not a voter yet is told to
    * change its engine.
@@ -526,6 +584,7 @@ export class Handshakes {
     const peer: Peer = {
       addedAtIndex,
       isAccepted: false,
+      isAdoptionPending: false,
       hasAcceptedOurHello: false,
       knowsOurBootId: previousPeer?.knowsOurBootId ?? false,
       hello: previousPeer?.hello,

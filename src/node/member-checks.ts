@@ -16,7 +16,7 @@ type MemberAddition = Extract<MemberChange, { readonly address: string }>;
 /** What a node knows about its members and about the nodes that have connected to it. */
 export interface AdditionContext {
   readonly options: Pick<NodeOptions, 'id' | 'memberAddressPolicy'>;
-  readonly handshakes: Pick<Handshakes, 'isAccepted' | 'getHello' | 'getRejectReason'>;
+  readonly handshakes: Pick<Handshakes, 'getCurrentHello' | 'getRejectReason'>;
   readonly raft: Pick<Raft, 'log'>;
   readonly peers: Pick<Peers, 'getClientAddress'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage'>;
@@ -59,7 +59,7 @@ function findAdditionConflict(
   const rejection = handshakes.getRejectReason(node);
   if (rejection !== undefined) return rejection;
 
-  const hello = handshakes.isAccepted(node) ? handshakes.getHello(node) : undefined;
+  const hello = handshakes.getCurrentHello(node);
   const { usedBytes } = memoryQuota.usage;
   if (hello?.memoryBytesMax !== undefined && hello.memoryBytesMax < usedBytes) {
     const quota = formatMebibytes(hello.memoryBytesMax);

@@ -1,7 +1,7 @@
 /**
  * Reads and writes `peers.json`, which a node keeps outside the log. The file records the initial members of the
- * cluster. For each member, it also records the id of the member's data directory at first contact, the member's newest
- * boot id, and its client address.
+ * cluster, and the restore with which it began, if any. For each member, it also records the id of the member's data
+ * directory at first contact, the member's newest boot id, and its client address.
  *
  * ```text
  * {"format":7,"initialMembers":[1,2,3],"peers":[
@@ -30,9 +30,11 @@ interface DirectoryIdentity extends BootId {
 
 export const PEERS_FILE_VALIDATOR: Validator<{
   readonly initialMembers: readonly NodeId[];
+  readonly restoreId?: string | undefined;
   readonly peers: readonly (DirectoryIdentity & { readonly id: NodeId })[];
 }> = expectFields({
   initialMembers: expectList(expectNatural(1)),
+  restoreId: allowMissing(expectText()),
   peers: expectList(
     expectFields({
       id: expectNatural(1),
@@ -53,21 +55,33 @@ export class PeerStore {
   readonly #identities: Map<NodeId, DirectoryIdentity>;
   /** The initial voters of the cluster, which never change. The list is empty on a node that was added later. */
   readonly initialMembers: readonly NodeId[];
+  #restoreId: string | undefined;
 
   /**
-   * Reads the file, or creates it.
+   * Reads the file, or creates it. `initialMembers` and `restoreId` are used only if the file is new.
    *
-   * @param initialMembers is used only if the file is new
    * @throws CorruptionError if the file is damaged, and StorageError if it has another format or cannot be written
    */
-  constructor(fs: FileSystem, directory: string, initialMembers: readonly NodeId[]) {
+  constructor(fs: FileSystem, directory: string, initialMembers: readonly NodeId[], restoreId?: string) {
     this.#fs = fs;
     this.#directory = directory;
     const path = `${directory}/${FILE_NAME}`;
     const fileContents = fs.exists(path) ? readChecksummedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
     this.initialMembers = fileContents?.initialMembers ?? initialMembers.toSorted((a, b) => a - b);
+    this.#restoreId = fileContents?.restoreId ?? restoreId;
     this.#identities = new Map(fileContents?.peers.map(({ id, ...identity }) => [id, identity]));
     if (fileContents === undefined) this.#write();
+  }
+
+  /** The id of the restore with which the cluster began. It is empty if the cluster began without data. */
+  get restoreId(): string {
+    return this.#restoreId ?? '';
+  }
+
+  /** Records the restore id of the cluster that has added this node. If the write throws, nothing is recorded. */
+  adoptRestoreId(restoreId: string): void {
+    this.#write(restoreId);
+    this.#restoreId = restoreId;
   }
 
   /**
@@ -115,8 +129,9 @@ export class PeerStore {
     for (const id of this.#identities.keys()) if (!members.includes(id)) this.#identities.delete(id);
   }
 
-  #write(): void {
+  #write(restoreId: string | undefined = this.#restoreId): void {
+    const { initialMembers } = this;
     const peers = [...this.#identities].map(([id, identity]) => ({ id, ...identity }));
-    writeChecksummedJson(this.#fs, this.#directory, FILE_NAME, { initialMembers: this.initialMembers, peers });
+    writeChecksummedJson(this.#fs, this.#directory, FILE_NAME, { initialMembers, restoreId, peers });
   }
 }

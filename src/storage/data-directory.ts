@@ -2,7 +2,7 @@
  * The data directory of a node: its identity and its files.
  *
  * ```text
- * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","crc32"}: written once, never changed
+ * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","restoreId","crc32"}: written once
  * LOCK.…        the lock of the process that uses the directory, taken before this module is used:
  *               cluster/directory-lock.ts
  * wal/          the write-ahead log: wal.ts
@@ -28,6 +28,8 @@ export interface NodeIdentity {
    */
   readonly dataDirectoryId: string;
   readonly engine: EngineKind;
+  /** The random id of the restore that created the directory. It is undefined if the directory began empty. */
+  readonly restoreId?: string | undefined;
 }
 
 export interface DataDirectoryOptions {
@@ -38,6 +40,8 @@ export interface DataDirectoryOptions {
   readonly nodeId: number;
   /** If undefined, a directory of either engine is accepted, and a new directory uses `memory`. */
   readonly engine?: EngineKind | undefined;
+  /** Set by a restore, which creates the directory. */
+  readonly restoreId?: string | undefined;
   /** Creates the id of a new directory. It is called at most once. */
   readonly createDirectoryId: () => string;
 }
@@ -51,6 +55,7 @@ const IDENTITY_VALIDATOR = expectFields({
   nodeId: expectNatural(1),
   dataDirectoryId: expectText(),
   engine: expectEnum('memory', 'lsm'),
+  restoreId: allowMissing(expectText()),
 });
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
@@ -97,8 +102,8 @@ export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undef
 }
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {
-  const { fs, path, cluster, nodeId, engine = 'memory' } = options;
-  const identity = { cluster, nodeId, dataDirectoryId: options.createDirectoryId(), engine };
+  const { fs, path, cluster, nodeId, engine = 'memory', restoreId } = options;
+  const identity = { cluster, nodeId, dataDirectoryId: options.createDirectoryId(), engine, restoreId };
   syncAncestors(fs, path);
   writeChecksummedJson(fs, path, IDENTITY_NAME, identity);
   return identity;
@@ -115,14 +120,23 @@ function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): voi
 
   if (cluster !== undefined && stored.cluster !== undefined && stored.cluster !== cluster) {
     const problem = `"${identityPath}" belongs to cluster "${stored.cluster}", not "${cluster}"`;
-    const remedy = 'start the node with the same addresses or cluster name as at its first start';
-    throw new StorageError(`${prefix}: ${problem}; ${remedy}; if it never joined the cluster, use an empty directory`);
+    throw new StorageError(`${prefix}: ${problem}; ${describeClusterRemedy(stored)}`);
   }
 
   if (engine !== undefined && stored.engine !== engine) {
     const problem = `its data were written by the engine "${stored.engine}", not "${engine}"`;
     throw new StorageError(`${prefix}: ${problem}; omit the engine option, or choose another directory`);
   }
+}
+
+/** A restored directory holds data even if its node has never run, so the remedy must not be to give it up. */
+function describeClusterRemedy({ cluster, restoreId }: NodeIdentity): string {
+  if (restoreId !== undefined) {
+    const sameRestoreHint = 'All nodes need their directories from the same restore';
+    return `it was restored from a backup, so start the node with --cluster ${cluster}. ${sameRestoreHint}`;
+  }
+  const remedy = 'start the node with the same addresses or cluster name as at its first start';
+  return `${remedy}; if it never joined the cluster, use an empty directory`;
 }
 
 /** Whether a directory with an entry of this name still counts as empty. */

@@ -34,6 +34,9 @@ export const HELLO: Envelope = {
   acceptedRunId: 0,
   isConfirmed: false,
   receiverMembershipIndex: 0,
+  restoreId: '',
+  isLogEmpty: false,
+  isReceiverAdded: false,
 };
 
 /** Resolves as soon as `check` no longer throws. */

@@ -244,6 +244,9 @@ const HELLO: Extract<Envelope, { kind: 'hello' }> = {
   acceptedRunId: 0,
   isConfirmed: false,
   receiverMembershipIndex: 0,
+  restoreId: '',
+  isLogEmpty: false,
+  isReceiverAdded: false,
 };
 const SNAPSHOT_OUTCOMES: readonly SnapshotOutcome[] = ['installed', 'tooLarge', 'damaged', 'unreadable'];
 const ALL_ENVELOPES: readonly Envelope[] = [

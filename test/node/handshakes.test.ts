@@ -37,6 +37,7 @@ function openHandshakes(
     voters: options.voters ?? [1, 2, 3],
     heartbeatMs: 50,
     getEngineKind: () => 'memory',
+    isLogEmpty: () => false,
   });
   handshakes.setConfig(options.config ?? INITIAL_CONFIG, options.index ?? 0, true);
   return handshakes;
@@ -139,6 +140,9 @@ describe('Handshakes', () => {
       acceptedRunId: 0,
       isConfirmed: false,
       receiverMembershipIndex: 0,
+      restoreId: '',
+      isLogEmpty: false,
+      isReceiverAdded: false,
     });
     const firstHello = { ...createHello(2), clientAddress: 'there:2', acceptedRunId: 0 };
     expect(getRejectReason(handshakes, 2, firstHello)).toBeUndefined();

@@ -175,6 +175,9 @@ export function createHello(from: number, dataDirectoryId = `n${from}`): Extract
     acceptedRunId: CURRENT_RUN_ID,
     isConfirmed: true,
     receiverMembershipIndex: 0,
+    restoreId: '',
+    isLogEmpty: false,
+    isReceiverAdded: false,
   };
 }
 

@@ -1,7 +1,8 @@
 /**
  * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position,
  * with no log before it. The nodes therefore agree as if a leader had sent them the checkpoint, and they elect a leader
- * that continues from there.
+ * that continues from there. Another restore writes another state at that same position, so the directories also get
+ * an id that keeps them apart from those of any other restore (see node/restore-id.ts).
  */
 import { assert } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
@@ -63,8 +64,9 @@ interface RestoreTarget {
   /** A new, unique cluster name, so that members of the old cluster are rejected. */
   readonly cluster: string;
   readonly engine: EngineKind;
-  /** The time of the restore, the same for all nodes. */
+  /** The time and the random id of the restore, the same for all nodes. */
   readonly epochMs: number;
+  readonly restoreId: string;
   readonly createDirectoryId: () => string;
 }
 
@@ -111,10 +113,10 @@ export class BackupRestorer {
   *restore(target: RestoreTarget): Generator<ReadProgress, void> {
     const backup = this.#backup;
     assert(backup !== undefined, 'Expected verify() to be called before restore()');
-    const { directory: path, nodeId, cluster, engine, createDirectoryId } = target;
+    const { directory: path, nodeId, cluster, engine, restoreId, createDirectoryId } = target;
     const fs = this.#fs;
     assert(!fs.exists(path), 'The directory must not exist');
-    openDataDirectory({ fs, path, cluster, nodeId, engine, createDirectoryId });
+    openDataDirectory({ fs, path, cluster, nodeId, engine, restoreId, createDirectoryId });
     const store = openStore({ fs, directory: path, choice: { kind: engine } });
     try {
       yield* this.#populateStore(store, backup, target);

@@ -145,7 +145,7 @@ export class SimNode {
     this.#bootId = bootId;
     this.#clock = { nowMs, clockRate, stalledMs: 0 };
 
-    const { dataDirectoryId } = openDataDirectory({
+    const { dataDirectoryId, restoreId } = openDataDirectory({
       fs: this.fs,
       path: DATA_DIRECTORY,
       cluster: settings.cluster,
@@ -176,7 +176,8 @@ export class SimNode {
       flushReplies: () => undefined,
     };
 
-    const node = new Node(env, { ...settings, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId }, nowMs);
+    const options = { ...settings, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId, restoreId };
+    const node = new Node(env, options, nowMs);
     this.#node = node;
     this.#observer = new NodeObserver(node);
     this.#needsTurn = true;

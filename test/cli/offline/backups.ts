@@ -119,6 +119,7 @@ export function restore(fs: CrashFileSystem, engine: EngineKind, epochMs: number
     cluster: 'new',
     engine,
     epochMs,
+    restoreId: `restore at ${epochMs}`,
     createDirectoryId: () => 'restored',
   };
   runToEnd(restorer.restore(target));

@@ -239,6 +239,9 @@ const HELLO = {
   acceptedRunId: 0,
   isConfirmed: true,
   receiverMembershipIndex: 0,
+  restoreId: '',
+  isLogEmpty: false,
+  isReceiverAdded: false,
 } as const;
 
 /**

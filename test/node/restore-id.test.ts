@@ -1,0 +1,176 @@
+/** Starts simulated nodes on restored directories, and checks that only those of one restore form a cluster. */
+import { describe, expect, test } from 'vitest';
+import { BackupRestorer } from '../../src/cli/offline/restore.ts';
+import { createPut } from '../../src/kv/operation.ts';
+import { runToEnd } from '../../src/lib/run-to-end.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import type { NodeId } from '../../src/raft/entry.ts';
+import type { MemberChange } from '../../src/raft/membership.ts';
+import { openDataDirectory } from '../../src/storage/data-directory.ts';
+import { KEY_VALUES, RESTORE_TIME_MS, buildEtcdBackup, createDisk, restore } from '../cli/offline/backups.ts';
+import { NodeNetwork } from '../support/node-network.ts';
+
+const BACKUP = buildEtcdBackup(KEY_VALUES);
+const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
+
+/** Starts one node for each element of `restores`: the number of its restore, or undefined for an empty directory. */
+function startNodes(restores: readonly (number | undefined)[]): NodeNetwork {
+  const cluster = new NodeNetwork({ nodes: restores.length, seed: 1 });
+  const initialMembers = cluster.hosts.map(({ id }) => id);
+  for (const id of initialMembers) cluster.wipe(id);
+
+  for (const [i, restoreNumber] of restores.entries()) {
+    if (restoreNumber === undefined) continue;
+    const restorer = new BackupRestorer('backup', cluster.host(i + 1).fs, BACKUP);
+    runToEnd(restorer.verify());
+    const target = { directory: 'data', nodeId: i + 1, initialMembers, cluster: 'simulation' };
+    const identity = { epochMs: RESTORE_TIME_MS + restoreNumber, restoreId: `restore ${restoreNumber}` };
+    runToEnd(restorer.restore({ ...target, ...identity, engine: 'memory', createDirectoryId: () => `n${i + 1}` }));
+  }
+
+  for (const id of initialMembers) cluster.start(id);
+  cluster.run(cluster.nowMs + 3000);
+  return cluster;
+}
+
+function listProblems(cluster: NodeNetwork, id: NodeId): string {
+  return cluster.host(id).runningNode.status().problems.join('\n');
+}
+
+function isReady(cluster: NodeNetwork, id: NodeId): boolean {
+  return cluster.submitAndWait(id, { kind: 'ready' }).kind === 'ok';
+}
+
+function changeMembers(cluster: NodeNetwork, change: MemberChange): void {
+  const reply = cluster.submitAndWait(cluster.runUntilElected().id, { kind: 'changeMembers', changes: [change] });
+  expect(reply).toMatchObject({ kind: 'ok' });
+  cluster.run(cluster.nowMs + 3000);
+}
+
+function addMember(cluster: NodeNetwork): NodeId {
+  const id = cluster.join();
+  cluster.run(cluster.nowMs + 1000);
+  changeMembers(cluster, { kind: 'add', node: id, address: '' });
+  return id;
+}
+
+/** Writes at the first node, and expects that all nodes are ready and have the restored keys and the new one. */
+function expectOneStore(cluster: NodeNetwork, ids: readonly [NodeId, ...NodeId[]]): void {
+  cluster.runUntilElected();
+  expect(cluster.submitAndWait(ids[0], createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
+  expect(ids.filter((id) => isReady(cluster, id))).toEqual(ids);
+  expect(new Set(ids.map((id) => cluster.host(id).runningNode.stateHash)).size).toBe(1);
+  expect(cluster.host(ids[0]).keyValueText).toContain('apple');
+}
+
+describe('nodes that begin from different states', () => {
+  test('elect no leader if each was restored separately, and say what to do', () => {
+    const cluster = startNodes([1, 2, 3]);
+    expect(cluster.leader).toBeUndefined();
+    expect(cluster.submitAndWait(1, { kind: 'ready' })).toMatchObject({
+      message: `It refuses n2: n2 and n1 come from separate restores, so their data differ: ${RESTORE_REMEDY} to their machines`,
+    });
+  });
+
+  test.each([
+    ['another restore', [1, 1, 2]],
+    ['an empty directory', [1, 1, undefined]],
+    ['a restore, beside empty directories', [undefined, undefined, 1]],
+  ])('leave out the node that comes from %s', (_, restores) => {
+    const cluster = startNodes(restores);
+    const stateHash = cluster.host(3).runningNode.stateHash;
+    expect(cluster.submitAndWait(1, createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
+    cluster.run(cluster.nowMs + 3000);
+
+    expect(isReady(cluster, 3)).toBe(false);
+    expect(cluster.host(3).runningNode.stateHash).toBe(stateHash);
+    for (const id of [1, 2, 3]) {
+      expect(listProblems(cluster, id)).toContain(RESTORE_REMEDY);
+      expect(listProblems(cluster, id)).not.toMatch(/empty/);
+      if (restores[2] !== undefined) expect(listProblems(cluster, id)).not.toMatch(/remove n3/);
+    }
+  });
+
+  test.each([
+    ['a restored cluster', [1, 1, 2]],
+    ['a cluster that began empty', [undefined, undefined, 1]],
+  ])('do not mislead a node that joins %s, even if it meets the stray node first', (_, restores) => {
+    const cluster = startNodes(restores);
+    cluster.partition([
+      [1, 2],
+      [3, 4],
+    ]);
+    const id = cluster.join();
+    cluster.reconnect(3, id);
+    cluster.run(cluster.nowMs + 1000);
+
+    cluster.heal();
+    changeMembers(cluster, { kind: 'add', node: id, address: '' });
+    expect(isReady(cluster, id)).toBe(true);
+    expect(cluster.host(id).runningNode.stateHash).toBe(cluster.host(1).runningNode.stateHash);
+  });
+});
+
+describe('a restored cluster', () => {
+  test('adds a member without reporting a problem', () => {
+    const cluster = startNodes([1, 1, 1]);
+    const id = cluster.join();
+    cluster.reconnect(1, id);
+    cluster.run(cluster.nowMs + 1000);
+    changeMembers(cluster, { kind: 'add', node: id, address: '' });
+    expectOneStore(cluster, [4, 1, 2, 3]);
+    expect(cluster.hosts.flatMap(({ events }) => events).filter(({ text }) => text.includes('refuse'))).toEqual([]);
+  });
+
+  test('takes back a member that has lost its disk, once that is removed and added again', () => {
+    const cluster = startNodes([1, 1, 1]);
+    cluster.wipe(2);
+    cluster.start(2);
+    cluster.run(cluster.nowMs + 3000);
+    expect(listProblems(cluster, 1)).toContain('If n2 has only lost its disk, remove n2 and add it again');
+
+    changeMembers(cluster, { kind: 'remove', node: 2 });
+    changeMembers(cluster, { kind: 'add', node: 2, address: '' });
+    expectOneStore(cluster, [2, 1, 3]);
+  });
+
+  test.each([1, 4])('repairs n%i after damage to its snapshot', (id) => {
+    const cluster = startNodes([1, 1, 1]);
+    addMember(cluster);
+    cluster.crash(id);
+    const { fs } = cluster.host(id);
+    for (const name of fs.list('data/snapshots')) fs.overwriteFile(`data/snapshots/${name}`, new Uint8Array(100));
+
+    cluster.start(id);
+    cluster.run(cluster.nowMs + 5000);
+    expect(fs.exists('data/damaged-data')).toBe(true);
+    expectOneStore(cluster, [1, 2, 3, 4]);
+  });
+
+  test('keeps its identity through a power cut after every original member was replaced', () => {
+    const cluster = startNodes([1, 1, 1]);
+    for (const node of [1, 2, 3]) {
+      addMember(cluster);
+      changeMembers(cluster, { kind: 'remove', node });
+      cluster.crash(node);
+    }
+
+    for (const id of [4, 5, 6]) cluster.cutPower(id, 'loseAll');
+    for (const id of [4, 5, 6]) cluster.start(id);
+    expectOneStore(cluster, [4, 5, 6]);
+
+    // A node that had forgotten the id would accept this one, which founds a new cluster on an empty directory.
+    cluster.wipe(1);
+    cluster.start(1);
+    cluster.reconnect(1, 4);
+    cluster.run(cluster.nowMs + 1000);
+    expect(listProblems(cluster, 1)).toContain('n4 comes from the restore of a backup, but n1 does not');
+  });
+});
+
+test('a restored directory that is opened under another cluster name is not to be given up', () => {
+  const fs = createDisk(BACKUP);
+  restore(fs, 'memory');
+  const options = { fs, path: 'data', cluster: 'other', nodeId: 1, createDirectoryId: () => 'unused' };
+  expect(() => openDataDirectory(options)).toThrow(/start the node with --cluster new\. All nodes .* same restore$/);
+});
