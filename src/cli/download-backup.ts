@@ -14,6 +14,7 @@ import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
 import { type CallFailure, parseFailure, encodeWithPrefix } from '../net/grpc-call.ts';
 import { MessageSplitter } from '../net/grpc-frames.ts';
 import { LIMITS } from '../net/protocol.ts';
+import { DISPUTE_TEXT } from '../net/request-kinds.ts';
 import type { BoltPart } from '../storage/bolt-file.ts';
 
 /**
@@ -27,8 +28,13 @@ const CATCH_UP_READ: Call<undefined> = {
   decodeResponse: () => undefined,
 };
 const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
+const DISPUTE_WARNING = `${DISPUTE_TEXT}. This backup has the data of this node, which may be wrong`;
 
-type DownloadOptions = ConnectOptions & { readonly timeoutMs: number; readonly signal: AbortSignal };
+interface DownloadOptions extends ConnectOptions {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  readonly onWarning: (text: string) => void;
+}
 
 /**
  * Downloads a backup from the first of `endpoints` that sends one. The backup contains every write that was
@@ -47,7 +53,7 @@ export async function* downloadBackup(
     if (hasReceivedData || options.signal.aborted) break;
     const connection = new BackupConnection(endpoint, options);
     try {
-      for await (const part of connection.download()) {
+      for await (const part of connection.download((text) => options.onWarning(`${endpoint}: ${text}`))) {
         hasReceivedData = true;
         yield part;
       }
@@ -98,11 +104,13 @@ class BackupConnection {
     signal.addEventListener('abort', this.#onAbort);
   }
 
-  async *download(): AsyncGenerator<BoltPart> {
+  async *download(onWarning: (text: string) => void): AsyncGenerator<BoltPart> {
     while (this.#calls === undefined) await this.#waitForEvent();
     for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
-      if (outcome.kind === 'failed') throw new Error(outcome.message);
-      if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
+      // A node whose state is disputed serves no reads. Its backup is what the operator needs to decide who is right.
+      if (outcome.kind === 'failed' && outcome.message.includes(DISPUTE_TEXT)) onWarning(DISPUTE_WARNING);
+      else if (outcome.kind === 'failed') throw new Error(outcome.message);
+      else if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
     }
     // The last message is the SHA-256 of all earlier messages.
     const hash = createHash('sha256');

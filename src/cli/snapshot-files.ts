@@ -39,6 +39,7 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
     ...readConnectOptions(args, context),
     timeoutMs: parseTimeoutMs(args),
     signal: abortController.signal,
+    onWarning: (text: string) => context.err.line(`Warning: ${text}`),
   };
   const signal = context.watchSignals();
   void signal.stopped.then(() => abortController.abort());

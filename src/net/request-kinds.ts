@@ -40,6 +40,9 @@ export const OPEN_SESSION: WriteRequest = {
 /** A request that gets this reply certainly had no effect. */
 export const NO_LEADER: ErrorReply = createErrorReply('unavailable', 'No leader is known');
 
+/** The beginning of the message with which a node refuses requests while its state is disputed. */
+export const DISPUTE_TEXT = 'The replicas hold different data, and no majority of the voters agrees';
+
 export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer in time');
 
 /**
@@ -55,6 +58,11 @@ export function isRetryable(request: Request): boolean {
 /** Returns whether a request is served without a log entry. */
 export function isRead(request: LeaderRequest): request is ReadRequest {
   return request.kind === 'query';
+}
+
+/** Returns whether a request reads or changes the data. A hash of the keys is not among them, since it shows none. */
+export function accessesData(request: LeaderRequest): boolean {
+  return request.kind === 'write' || (request.kind === 'query' && request.query.kind !== 'hash');
 }
 
 /** Returns whether a read may be served from any state, however stale. */

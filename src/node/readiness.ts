@@ -9,6 +9,7 @@ import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { LogWriter } from './log-writer.ts';
+import type { Peers } from './peers.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
 export interface ExclusionContext {
@@ -21,6 +22,7 @@ interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
   readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
+  readonly peers: Pick<Peers, 'corruptionCheck'>;
 }
 
 interface ReadyCheckContext extends ReadinessContext {
@@ -31,7 +33,8 @@ interface ReadyCheckContext extends ReadinessContext {
 
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies
- * `unavailable` with the reason if that takes too long, if this node is not a member, or if a member rejects this node.
+ * `unavailable` with the reason if that takes too long, if this node is not a member, if a member rejects this node, or
+ * if its state is disputed.
  */
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
   const notReadyReason = findNotReadyReason(node);
@@ -57,9 +60,9 @@ export function findWatchError(node: ReadinessContext & { readonly catchUp: Catc
 
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */
 function findNotReadyReason(node: ReadinessContext): string | undefined {
-  const { raft, quota, logWriter } = node;
-  const exclusionReason = findExclusionReason(node);
-  if (exclusionReason !== undefined) return exclusionReason;
+  const { raft, quota, logWriter, peers } = node;
+  const reason = findExclusionReason(node) ?? peers.corruptionCheck.disputeReason;
+  if (reason !== undefined) return reason;
   if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
   if (quota.isWriteBlocked) return quota.problem;
   if (logWriter.slowSyncProblem !== undefined) return `It knows no leader: ${logWriter.slowSyncProblem}`;

@@ -32,7 +32,7 @@ interface StatusContext {
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
-  readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems'>;
+  readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
 }
 
@@ -56,6 +56,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     walBytes: logStore.walBytes,
     snapshotIndex: checkpoints.position.index,
     storage: quota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : quota.state,
+    isDisputed: peers.corruptionCheck.disputeReason !== undefined,
     problems: listProblems(node),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,

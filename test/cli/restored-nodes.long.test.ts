@@ -1,42 +1,98 @@
-/**
- * Starts the nodes of a restored cluster as separate processes. Their log has no addresses, unlike that of any other
- * such cluster.
- */
-import { expect, onTestFinished, test } from 'vitest';
+/** Starts the nodes of a restored cluster as separate processes, and repairs it as the operations guide says. */
+import { cpSync, existsSync, rmSync } from 'node:fs';
+import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import { DISPUTE_TEXT } from '../../src/net/request-kinds.ts';
 import { copyFixture } from '../fixtures/copy.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
 import { CliProcess } from './processes.ts';
 
-// `status` needs these addresses to recognize the members on other machines that accept only local clients.
-test('the status of a restored node has the peer address of every member', async () => {
-  const backup = copyFixture('format-7-backup.db');
-  const data = `${backup}.restored`;
-  await runInProcess(['snapshot', 'restore', backup, '--data', data, '--nodes', '2', '--cluster', 'blue']);
-  const basePort = await findFreePorts(4);
-  const members = [1, 2].map((id) => ({
-    id,
-    address: `127.0.0.1:${basePort + id - 1}`,
-    client: `127.0.0.1:${basePort + id + 1}`,
-  }));
-  const peers = members.map(({ id, address }) => `${id}=${address}`);
-  for (const { id, address, client } of members) {
-    const identityArgs = ['--data', `${data}/node-${id}`, '--id', String(id), '--cluster', 'blue'];
-    const node = new CliProcess([
-      'node',
-      ...identityArgs,
-      '--addr',
-      address,
-      '--client-addr',
-      client,
-      '--peers',
-      ...peers,
-    ]);
-    onTestFinished(async () => {
-      node.child.kill('SIGKILL');
-      await node.finished;
+let backup: string;
+let basePort: number;
+
+beforeEach(async () => {
+  backup = copyFixture('format-7-backup.db');
+  basePort = await findFreePorts(6);
+});
+
+function describeMember(id: number): { readonly id: number; readonly address: string; readonly client: string } {
+  return { id, address: `127.0.0.1:${basePort + id - 1}`, client: `127.0.0.1:${basePort + id + 2}` };
+}
+
+/** Restores the backup as the cluster "blue", and returns the directory that holds those of its nodes. */
+async function restore(name: string, nodeCount: number): Promise<string> {
+  const data = `${backup}.${name}`;
+  await runInProcess(['snapshot', 'restore', backup, '--data', data, '--nodes', `${nodeCount}`, '--cluster', 'blue']);
+  return data;
+}
+
+function startNode(data: string, id: number, nodeCount: number, ...moreArgs: readonly string[]): CliProcess {
+  const { address, client } = describeMember(id);
+  const peers = Array.from({ length: nodeCount }, (_, i) => `${i + 1}=${describeMember(i + 1).address}`);
+  const identityArgs = ['--data', `${data}/node-${id}`, '--id', String(id), '--cluster', 'blue'];
+  const addressArgs = ['--addr', address, '--client-addr', client, '--peers', ...peers];
+  const node = new CliProcess(['node', ...identityArgs, ...moreArgs, ...addressArgs]);
+  onTestFinished(async () => void (await node.stop('SIGKILL')));
+  return node;
+}
+
+function runAt(id: number, ...args: readonly string[]): ReturnType<typeof runInProcess> {
+  return runInProcess([...args, '-e', describeMember(id).client]);
+}
+
+async function fetchStatusCode(id: number, path: string): Promise<number | undefined> {
+  const response = await fetch(`http://${describeMember(id).client}${path}`).catch(() => undefined);
+  await response?.text();
+  return response?.status;
+}
+
+test('a restored cluster knows the addresses of its members, and takes one back on a new disk', async () => {
+  const data = await restore('restored', 3);
+  const [, secondNode] = [1, 2, 3].map((id) => startNode(data, id, 3));
+  for (const id of [2, 3]) await runAt(id, 'status', '--wait', '60s');
+
+  // The log of a restored cluster has no addresses. `status` needs them to recognize the members on other machines that
+  // accept only local clients.
+  const { out } = await runAt(1, 'status', '--wait', '60s', '--json');
+  const members = [1, 2, 3].map(describeMember);
+  expect(JSON.parse(out)).toMatchObject({ nodes: [{ members }, { members }, { members }] });
+
+  await secondNode?.stop('SIGTERM');
+  rmSync(`${data}/node-2`, { recursive: true });
+  await startNode(data, 2, 3, '--join').waitForOutput(/n2 is on a new data directory/);
+  expect(await runAt(1, 'member', 'remove', '2')).toMatchObject({ code: 0 });
+  expect(await runAt(1, 'member', 'add', '2', describeMember(2).address)).toMatchObject({ code: 0 });
+  expect(await runAt(2, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
+});
+
+test('nodes from separate restores of one file refuse each other', async () => {
+  startNode(await restore('first', 2), 1, 2);
+  const secondNode = startNode(await restore('second', 2), 2, 2);
+  await secondNode.waitForOutput(/refuses n1: n1 and n2 come from separate restores/);
+  expect(await fetchStatusCode(2, '/readyz')).toBe(503);
+});
+
+test('two voters that differ fail their health checks, until the operator has removed one', async () => {
+  const data = await restore('first', 2);
+  cpSync(`${await restore('second', 2)}/node-2/snapshots`, `${data}/node-2/snapshots`, { recursive: true });
+  const nodes = [1, 2].map((id) => startNode(data, id, 2));
+  await Promise.all(nodes.map((node) => node.waitForOutput(new RegExp(DISPUTE_TEXT))));
+
+  for (const id of [1, 2]) {
+    const paths = ['/readyz', '/health', '/health?serializable=true', '/livez'];
+    expect(await Promise.all(paths.map((path) => fetchStatusCode(id, path)))).toEqual([503, 503, 200, 200]);
+    expect(await runAt(id, 'status')).toMatchObject({ code: 1, out: expect.stringContaining(DISPUTE_TEXT) });
+    expect((await runAt(id, 'get', 'x', '--timeout', '1000')).err).toContain(DISPUTE_TEXT);
+
+    const saving = await runAt(id, 'snapshot', 'save', `${backup}.${id}`);
+    expect(saving).toMatchObject({
+      code: 0,
+      err: expect.stringContaining(`${describeMember(id).client}: ${DISPUTE_TEXT}`),
     });
+    expect(existsSync(`${backup}.${id}`)).toBe(true);
   }
-  const { out } = await runInProcess(['status', '--wait', '60s', '--json', '-e', `127.0.0.1:${basePort + 2}`]);
-  expect(JSON.parse(out)).toMatchObject({ nodes: [{ members }, { members }] });
+
+  expect(await runAt(1, 'member', 'remove', '2')).toMatchObject({ code: 0 });
+  expect(await runAt(1, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
+  expect(await runAt(1, 'set', 'x', '1')).toMatchObject({ code: 0 });
 });

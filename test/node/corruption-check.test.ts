@@ -7,6 +7,7 @@ import { CorruptionAlarmError } from '../../src/lib/errors.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { CorruptionCheck } from '../../src/node/corruption-check.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
+import { bootstrapConfig } from '../../src/raft/membership.ts';
 
 type HashMessage = Extract<Envelope, { readonly kind: 'corruptionCheck' }>;
 
@@ -16,6 +17,7 @@ class Replicas {
   readonly corruptNodes: NodeId[] = [];
   readonly checks: ReadonlyMap<NodeId, CorruptionCheck>;
   readonly #appliedIndexes: Map<NodeId, number> = new Map();
+  #nowMs = 0;
   #pendingMessages: { readonly from: NodeId; readonly to: NodeId; readonly message: HashMessage }[] = [];
 
   constructor(states: readonly string[]) {
@@ -33,7 +35,11 @@ class Replicas {
         const send = (to: NodeId, message: HashMessage): void =>
           void this.#pendingMessages.push({ from: id, to, message });
         const report = (text: string): void => void this.reports.push(`n${id}: ${text}`);
-        return [id, new CorruptionCheck({ id, machine, getMembers: () => ids, send, report })];
+        const getNowMs = (): number => this.#nowMs;
+        return [
+          id,
+          new CorruptionCheck({ id, machine, getConfig: () => bootstrapConfig(ids), getNowMs, send, report }),
+        ];
       }),
     );
   }
@@ -51,7 +57,8 @@ class Replicas {
 
   /** Lets node 1, which acts as the leader, start a check if one is due. */
   startCheckIfDue(nowMs: number, lastIndex: number): void {
-    this.#runOnNode(1, (check) => check.startIfDue(nowMs, lastIndex));
+    this.#nowMs = nowMs;
+    this.#runOnNode(1, (check) => check.advance(lastIndex));
   }
 
   deliver(): void {
@@ -111,10 +118,12 @@ describe('CorruptionCheck', () => {
     replicas.deliver();
     expect(replicas.corruptNodes).toEqual([]);
     expect(replicas.reports).toHaveLength(2);
-    expect(replicas.checks.get(2)?.problem).toBe('Its state differs from that of n1 at entry 10: one of them is wrong');
+    expect(replicas.checks.get(2)?.listProblems()).toEqual([
+      'Its state differs from that of n1 at entry 10: one of them is wrong',
+    ]);
   });
 
-  test('runs every ten seconds, and only after writes', () => {
+  test('runs every ten seconds, also without writes', () => {
     const replicas = new Replicas(['right', 'right', 'right']);
     const startsCheck = (nowMs: number, lastIndex: number): boolean => {
       replicas.deliver();
@@ -124,7 +133,16 @@ describe('CorruptionCheck', () => {
     expect(startsCheck(0, 10)).toBe(true);
     expect(startsCheck(9999, 12)).toBe(false);
     expect(startsCheck(10_000, 12)).toBe(true);
-    expect(startsCheck(30_000, 12)).toBe(false);
-    expect(startsCheck(30_000, 13)).toBe(true);
+    expect(startsCheck(20_000, 12)).toBe(true);
+  });
+
+  test('goes back to a lower index if the announced entry was never committed', () => {
+    const replicas = new Replicas(['right', 'right', 'wrong']);
+    for (const id of [1, 2, 3]) replicas.apply(id, 10);
+    replicas.startCheckIfDue(0, 20);
+    replicas.deliver();
+    replicas.startCheckIfDue(10_000, 10);
+    replicas.deliver();
+    expect(replicas.corruptNodes).toEqual([3]);
   });
 });

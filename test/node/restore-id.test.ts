@@ -1,51 +1,14 @@
 /** Starts simulated nodes on restored directories, and checks that only those of one restore form a cluster. */
 import { describe, expect, test } from 'vitest';
-import { BackupRestorer } from '../../src/cli/offline/restore.ts';
 import { createPut } from '../../src/kv/operation.ts';
-import { runToEnd } from '../../src/lib/run-to-end.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
-import type { MemberChange } from '../../src/raft/membership.ts';
 import { openDataDirectory } from '../../src/storage/data-directory.ts';
-import { KEY_VALUES, RESTORE_TIME_MS, buildEtcdBackup, createDisk, restore } from '../cli/offline/backups.ts';
-import { NodeNetwork } from '../support/node-network.ts';
+import { createDisk, restore } from '../cli/offline/backups.ts';
+import type { NodeNetwork } from '../support/node-network.ts';
+import { BACKUP, changeMembers, isReady, listProblems, startRestoredNodes } from './restored-cluster.ts';
 
-const BACKUP = buildEtcdBackup(KEY_VALUES);
 const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
-
-/** Starts one node for each element of `restores`: the number of its restore, or undefined for an empty directory. */
-function startNodes(restores: readonly (number | undefined)[]): NodeNetwork {
-  const cluster = new NodeNetwork({ nodes: restores.length, seed: 1 });
-  const initialMembers = cluster.hosts.map(({ id }) => id);
-  for (const id of initialMembers) cluster.wipe(id);
-
-  for (const [i, restoreNumber] of restores.entries()) {
-    if (restoreNumber === undefined) continue;
-    const restorer = new BackupRestorer('backup', cluster.host(i + 1).fs, BACKUP);
-    runToEnd(restorer.verify());
-    const target = { directory: 'data', nodeId: i + 1, initialMembers, cluster: 'simulation' };
-    const identity = { epochMs: RESTORE_TIME_MS + restoreNumber, restoreId: `restore ${restoreNumber}` };
-    runToEnd(restorer.restore({ ...target, ...identity, engine: 'memory', createDirectoryId: () => `n${i + 1}` }));
-  }
-
-  for (const id of initialMembers) cluster.start(id);
-  cluster.run(cluster.nowMs + 3000);
-  return cluster;
-}
-
-function listProblems(cluster: NodeNetwork, id: NodeId): string {
-  return cluster.host(id).runningNode.status().problems.join('\n');
-}
-
-function isReady(cluster: NodeNetwork, id: NodeId): boolean {
-  return cluster.submitAndWait(id, { kind: 'ready' }).kind === 'ok';
-}
-
-function changeMembers(cluster: NodeNetwork, change: MemberChange): void {
-  const reply = cluster.submitAndWait(cluster.runUntilElected().id, { kind: 'changeMembers', changes: [change] });
-  expect(reply).toMatchObject({ kind: 'ok' });
-  cluster.run(cluster.nowMs + 3000);
-}
 
 function addMember(cluster: NodeNetwork): NodeId {
   const id = cluster.join();
@@ -65,7 +28,7 @@ function expectOneStore(cluster: NodeNetwork, ids: readonly [NodeId, ...NodeId[]
 
 describe('nodes that begin from different states', () => {
   test('elect no leader if each was restored separately, and say what to do', () => {
-    const cluster = startNodes([1, 2, 3]);
+    const cluster = startRestoredNodes([1, 2, 3]);
     expect(cluster.leader).toBeUndefined();
     expect(cluster.submitAndWait(1, { kind: 'ready' })).toMatchObject({
       message: `It refuses n2: n2 and n1 come from separate restores, so their data differ: ${RESTORE_REMEDY} to their machines`,
@@ -77,7 +40,7 @@ describe('nodes that begin from different states', () => {
     ['an empty directory', [1, 1, undefined]],
     ['a restore, beside empty directories', [undefined, undefined, 1]],
   ])('leave out the node that comes from %s', (_, restores) => {
-    const cluster = startNodes(restores);
+    const cluster = startRestoredNodes(restores);
     const stateHash = cluster.host(3).runningNode.stateHash;
     expect(cluster.submitAndWait(1, createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
     cluster.run(cluster.nowMs + 3000);
@@ -95,7 +58,7 @@ describe('nodes that begin from different states', () => {
     ['a restored cluster', [1, 1, 2]],
     ['a cluster that began empty', [undefined, undefined, 1]],
   ])('do not mislead a node that joins %s, even if it meets the stray node first', (_, restores) => {
-    const cluster = startNodes(restores);
+    const cluster = startRestoredNodes(restores);
     cluster.partition([
       [1, 2],
       [3, 4],
@@ -113,7 +76,7 @@ describe('nodes that begin from different states', () => {
 
 describe('a restored cluster', () => {
   test('adds a member without reporting a problem', () => {
-    const cluster = startNodes([1, 1, 1]);
+    const cluster = startRestoredNodes([1, 1, 1]);
     const id = cluster.join();
     cluster.reconnect(1, id);
     cluster.run(cluster.nowMs + 1000);
@@ -123,7 +86,7 @@ describe('a restored cluster', () => {
   });
 
   test('takes back a member that has lost its disk, once that is removed and added again', () => {
-    const cluster = startNodes([1, 1, 1]);
+    const cluster = startRestoredNodes([1, 1, 1]);
     cluster.wipe(2);
     cluster.start(2);
     cluster.run(cluster.nowMs + 3000);
@@ -135,7 +98,7 @@ describe('a restored cluster', () => {
   });
 
   test.each([1, 4])('repairs n%i after damage to its snapshot', (id) => {
-    const cluster = startNodes([1, 1, 1]);
+    const cluster = startRestoredNodes([1, 1, 1]);
     addMember(cluster);
     cluster.crash(id);
     const { fs } = cluster.host(id);
@@ -148,7 +111,7 @@ describe('a restored cluster', () => {
   });
 
   test('keeps its identity through a power cut after every original member was replaced', () => {
-    const cluster = startNodes([1, 1, 1]);
+    const cluster = startRestoredNodes([1, 1, 1]);
     for (const node of [1, 2, 3]) {
       addMember(cluster);
       changeMembers(cluster, { kind: 'remove', node });

@@ -30,8 +30,8 @@ const HEALTH_TIMEOUT_MS = 600;
 const RESPONSE_TIMEOUT_MS = 2000;
 
 /**
- * Exits with 69 if no node responded, and with 1 if there is no leader or the nodes belong to different clusters. With
- * `--node` or `--wait`, exits with 1 unless all endpoints are ready.
+ * Exits with 69 if no node responded, and with 1 if there is no leader, the nodes belong to different clusters, or the
+ * state of a node is disputed. With `--node` or `--wait`, exits with 1 unless all endpoints are ready.
  */
 export const command: CliCommand = {
   name: 'status',
@@ -39,7 +39,7 @@ export const command: CliCommand = {
   description: [
     'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
     'Below the table are the current problems that nodes report about themselves or their peers.',
-    'Exit code 1 if there is no leader, or if two nodes belong to different clusters; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
+    'Exit code 1 if there is no leader, if two nodes belong to different clusters, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
     `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
   ],
   options: {
@@ -100,7 +100,8 @@ export const command: CliCommand = {
     for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
 
     if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
-    const isHealthy = clusterMismatches.length + unreadyReasons.length === 0;
+    const isHealthy =
+      clusterMismatches.length + unreadyReasons.length === 0 && !statusesByCluster.flat().some(isDisputed);
     return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
   },
 };
@@ -259,9 +260,14 @@ const EXHAUSTION_LABELS: ReadonlyMap<string, string> = new Map([
   ['exhausted', 'cannot write'],
 ]);
 
+function isDisputed({ status }: EndpointStatus): boolean {
+  return status?.['is_disputed'] === true;
+}
+
 function formatState(node: EndpointStatus): string {
   const storage = getText(node, 'storage');
   if (storage === 'failed') return 'stopped';
+  if (isDisputed(node)) return `${formatRole(node)}, disputed`;
   const exhaustion = EXHAUSTION_LABELS.get(storage);
   return `${formatRole(node)}${formatLeaderNote(node)}${exhaustion === undefined ? '' : `, ${exhaustion}`}`;
 }
