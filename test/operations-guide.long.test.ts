@@ -1,10 +1,14 @@
 /** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
+import { once } from 'node:events';
 import { readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
+import type { ClusterClient } from '../src/client/api.ts';
 import { connect } from '../src/client/connect.ts';
+import { LOCK_QUEUE_PREFIX } from '../src/client/sharding/reserved-keys.ts';
 import { at } from '../src/lib/assert.ts';
+import { ignoreExpectedError } from '../src/lib/errors.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
 import { temporaryDirectory } from './cluster/support.ts';
@@ -91,10 +95,11 @@ async function runCommand(args: readonly string[], address: string, stdin = ''):
   return out;
 }
 
-/** Returns the lines of an export, without the remaining times of the keys that expire. */
+/** Returns the lines of an export, without the remaining times of the keys that expire, and without locks. */
 async function readData(address: string): Promise<readonly string[]> {
   const lines = await runCommand(['export', '-'], address);
-  return lines.replaceAll(/(?<="ttlMs"):\d+/g, '').match(/.+/g) ?? [];
+  const records = lines.replaceAll(/(?<="ttlMs"):\d+/g, '').match(/.+/g) ?? [];
+  return records.filter((record) => !record.includes('leader'));
 }
 
 /** Writes a binary value, an expiring key and `userCount` plain keys, and returns all data of the store. */
@@ -180,7 +185,10 @@ describe('with one machine', requireLinux('bash', 'curl', 'etcd', 'etcdctl'), ()
     const firstData = await startStore();
     await launchEtcd();
     const away = readBlock('move-addresses');
+    await using servers = await startLeaderAndStandby();
     await finishMove(away, await startMirror(away, etcdAddress));
+    await servers.close();
+    await expectLeaderAfterMove();
     expect(await readData(etcdAddress)).toEqual(firstData);
     for (const name of ['expiring.jsonl', 'old.txt']) expect(statSync(join(folder, name)).mode & 0o077).toBe(0);
 
@@ -199,6 +207,25 @@ describe('with one machine', requireLinux('bash', 'curl', 'etcd', 'etcdctl'), ()
     expect(out).not.toContain('The stores are equal');
   });
 });
+
+/** Returns a client that holds the lock "leader", and also has a place in its queue. */
+async function startLeaderAndStandby(): Promise<ClusterClient> {
+  const client = await connect(storeAddress);
+  for (let i = 0; i < 2; i++) {
+    client.lock('leader', (signal) => once(signal, 'abort'), { ttlMs: 3_600_000 }).catch(ignoreExpectedError);
+  }
+  await expect.poll(() => client.scan(LOCK_QUEUE_PREFIX)).toHaveLength(1);
+  return client;
+}
+
+/** Checks that the copy of the standby's place, which has no lease, does not block the lock in etcd. */
+async function expectLeaderAfterMove(): Promise<void> {
+  await using client = await connect(`etcd://${etcdAddress}`);
+  expect(await client.scan(LOCK_QUEUE_PREFIX)).toHaveLength(1);
+  // The deletion saves the wait for the old leader's lock to expire.
+  expect(await client.delete('leader')).toBe(true);
+  await client.lock('leader', () => undefined);
+}
 
 /** Starts the mirror, and waits until the new store has some of the keys. */
 async function startMirror(variables: string, newAddress: string): Promise<CliProcess> {

@@ -9,10 +9,12 @@
  */
 import { type KeyRange, createPrefixRange, createSingleKeyRange } from '../lib/key-range.ts';
 import {
+  type KeyValue,
   type Txn,
   createDelete,
   createEmptyRangeCompare,
   createLockTokenCompare,
+  createModRevisionCompare,
   createRangeQuery,
   createTxn,
 } from '../kv/operation.ts';
@@ -99,13 +101,17 @@ export class Waiter {
       this.#isFirst = blocker === undefined || blocker.key === this.#lockKey;
       // A key without a lease is not a lock, and may never be deleted. The attempt to acquire it reports that.
       if (blocker === undefined || (this.#isFirst && blocker.lease === 0n)) break;
+      if (blocker.lease === 0n) {
+        await deleteAbandonedPlace(store, blocker);
+        continue;
+      }
 
       const range = createSingleKeyRange(blocker.key);
       this.#subscription = store.subscribe({ range, after: result.revision, prevKv: false });
-      const deletionRevision = await this.#subscription.waitForDeletion();
+      const changeRevision = await this.#subscription.waitForLeaseLoss();
       // If the previous waiter gave up its place by acquiring the lock, it was the first, so the queue need not be
       // read.
-      if (deletionRevision !== undefined) this.#isFirst ||= await this.#wasAcquiredAt(store, deletionRevision);
+      if (changeRevision !== undefined) this.#isFirst ||= await this.#wasAcquiredAt(store, changeRevision);
     }
     this.#hasWaited = true;
   }
@@ -156,4 +162,14 @@ export class Waiter {
     this.#subscription?.end();
     await this.#keeper?.delete(this.#place);
   }
+}
+
+/**
+ * Deletes a place that has no lease, unless it has changed since it was read. Such a place would never expire. Waiters
+ * create none, but `etcdctl make-mirror` copies keys without their leases.
+ */
+async function deleteAbandonedPlace(store: StoreConnection, { key, modRevision }: KeyValue): Promise<void> {
+  const isUnchanged = createModRevisionCompare(key, modRevision);
+  const result = await store.executeOperation(createTxn([isUnchanged], [createDelete(key)]));
+  if (result.kind !== 'txn') throw createRejectionError(result, 'lock');
 }

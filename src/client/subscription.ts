@@ -71,13 +71,14 @@ export class Subscription {
   }
 
   /**
-   * Returns the revision of the next deletion in the range, or undefined after {@link end}. It ends the subscription.
+   * Returns the revision of the next change that leaves a key without a lease, which a deletion does too. Returns
+   * undefined after {@link end}. It ends the subscription.
    */
-  async waitForDeletion(): Promise<number | undefined> {
+  async waitForLeaseLoss(): Promise<number | undefined> {
     try {
       while (!this.#isEnded) {
-        const deletion = (await this.next())?.changes.find(({ version }) => version === 0);
-        if (deletion !== undefined) return deletion.modRevision;
+        const change = (await this.next())?.changes.find(({ version, lease }) => version === 0 || lease === 0n);
+        if (change !== undefined) return change.modRevision;
       }
       return undefined;
     } finally {

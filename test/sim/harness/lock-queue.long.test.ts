@@ -128,3 +128,43 @@ test.each([
     });
   },
 );
+
+test('a waiter removes the places that have no lease, but not those of live waiters', async () => {
+  await simulate(ONE_RUN, async (simulation) => {
+    const { client } = simulation;
+    await client.set('\0queue\0"job"copied', '');
+    await client.set('\0queue\0"job"copied too', '');
+    const { turns, done } = await spawnContenders(simulation, 1000);
+    await sleep(2000);
+    expect([...turns.keys()]).toEqual(['anna', 'ben', 'cleo', 'dan']);
+    await done;
+    expect(await client.scan('\0')).toEqual([]);
+  });
+});
+
+test('a waiter notices that the place before it has lost its lease', async () => {
+  await simulate(ONE_RUN, async (simulation) => {
+    const { turns, ben } = await spawnContenders(simulation, 1000);
+    ben.crash();
+    const places = await simulation.client.scan('\0');
+    for (const { key } of places.toSorted((a, b) => a.created - b.created).slice(0, 1)) {
+      await simulation.client.set(key, '');
+    }
+    await sleep(2000);
+    expect([...turns.keys()]).toEqual(['anna', 'cleo', 'dan']);
+  });
+});
+
+test('a waiter fails if an ordinary key overwrites the lock of a dead holder', async () => {
+  await simulate(ONE_RUN, async ({ spawn, client }) => {
+    const anna = spawn('anna', (context) => context.client.lock('job', () => sleep(1000)));
+    await sleep(100);
+    let outcome: unknown;
+    client.lock('job', () => undefined).catch((error: unknown) => (outcome = error));
+    await sleep(100);
+    anna.crash();
+    await client.set('job', 'data');
+    await sleep(1000);
+    expect(outcome).toMatchObject({ code: 'bad_request' });
+  });
+});
