@@ -9,6 +9,7 @@ import { CLOCK_RATES, SLOW_SYNC_MS } from '../src/cluster/hardware.ts';
 import { TIMEOUT_MS as MEMBER_CHANGE_TIMEOUT_MS } from '../src/cluster/members.ts';
 import { checkClusterOptions, createNodeSettings } from '../src/cluster/options.ts';
 import { LEADER_TIMEOUT_MS } from '../src/cluster/shared-methods.ts';
+import { OUTAGE_WARNING_MS } from '../src/client/retry-warnings.ts';
 import { BUDGET, REVISION_COST_FRACTION } from '../src/kv/budget.ts';
 import {
   LEASES_MAX,
@@ -138,6 +139,8 @@ const DOCUMENTED_NUMBERS = {
     Transaction: [TXN_OPERATIONS_MAX, TXN_OPERATIONS_MAX],
     ttlMs: [TTL_MS_DEFAULT, 1000 * LEASE_TTL_SECONDS_MIN],
     set: [LIMITS.putKeyBytesMax, LIMITS.requestBytesMax],
+    watch: [OUTAGE_WARNING_MS],
+    lock: [OUTAGE_WARNING_MS],
     clear: [BUDGET.keysChangedMax, BUDGET.bytesChangedMax, BUDGET.bytesVisitedMax],
     transaction: [ATTEMPTS_MAX, TXN_OPERATIONS_MAX],
     close: [GRACE_MS_MAX],

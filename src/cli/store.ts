@@ -106,10 +106,11 @@ export function parseTimeoutMs(args: Args): number {
 
 export function readConnectOptions(
   args: Args,
-  { env }: Context,
+  { env, err }: Context,
   timeoutMs: number = parseTimeoutMs(args),
-): ConnectOptions {
-  return { timeoutMs, ...readClientTls(args, env), ...parseCredentials(args, env) };
+): InternalConnectOptions {
+  const warn = (message: string): void => err.line(`Warning: ${message}`);
+  return { timeoutMs, warn, ...readClientTls(args, env), ...parseCredentials(args, env) };
 }
 
 function parseCredentials(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {

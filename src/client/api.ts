@@ -197,7 +197,8 @@ export interface ClusterClient {
   /**
    * Yields all changes to keys with this prefix, from now on or after a revision. Changes arrive in order and exactly
    * once, even when nodes and connections fail. The watch sees every write that this client makes after the call, and
-   * ends when the client is closed.
+   * ends when the client is closed. If it cannot resume until a person acts, as with an expired certificate, or if the
+   * store has been unreachable for 30 s, it emits one process warning and keeps trying.
    *
    * @example
    *   for await (const { key, value } of client.watch('config/', { after: 0 })) {
@@ -244,6 +245,9 @@ export interface ClusterClient {
    * process dies, the lock expires `ttlMs` after its last renewal. Locks are not reentrant: a call for the same lock
    * from within `run` waits, and emits a warning. `run` must await everything it starts. Code that still uses a client
    * after the release causes a process warning.
+   *
+   * If the wait cannot end until a person acts, as on a full store, or if the store has been unreachable for more than
+   * 30 s, the call emits one process warning and keeps waiting.
    *
    * @example
    *   await client.lock('locks/report', async (signal, token, store) => {

@@ -9,7 +9,12 @@ import { getErrorCode } from '../lib/errors.ts';
 import { describeValue } from '../lib/validate.ts';
 import { Http2Connection } from '../net/http2/connection.ts';
 import { dial } from '../net/tls.ts';
-import { type ConnectionOptions, WrongProtocolError, ResponseTimeoutError } from './node-connection.ts';
+import {
+  CertificateRejectedError,
+  type ConnectionOptions,
+  WrongProtocolError,
+  ResponseTimeoutError,
+} from './node-connection.ts';
 
 /**
  * A client gets this error if it connects to a node's peer port, because that port closes a client's connection without
@@ -46,7 +51,7 @@ interface GrpcSocketListener {
 export class GrpcSocket {
   readonly #socket: Socket;
   readonly #responseTimeoutMs: number;
-  readonly #hangUpMessage: string;
+  readonly #clientCert: string | undefined;
   readonly #listener: GrpcSocketListener;
   #isReady = false;
   /** The bytes received so far, or undefined once the server is known to speak HTTP/2. */
@@ -63,7 +68,7 @@ export class GrpcSocket {
     listener: GrpcSocketListener,
   ) {
     this.#responseTimeoutMs = responseTimeoutMs;
-    this.#hangUpMessage = certificates?.cert === undefined ? NO_RESPONSE_MESSAGE : CERTIFICATE_REJECTED_MESSAGE;
+    this.#clientCert = certificates?.cert;
     this.#listener = listener;
 
     const onReady = (): void => {
@@ -74,7 +79,7 @@ export class GrpcSocket {
     };
     const onError = (error: Error): void => {
       const wasResetByServer = this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
-      this.close(wasResetByServer ? new Error(this.#hangUpMessage, { cause: error }) : error);
+      this.close(wasResetByServer ? this.#explainHangUp({ cause: error }) : error);
     };
 
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
@@ -102,8 +107,15 @@ export class GrpcSocket {
   /** Closes the connection after the server has closed the socket or the stream. */
   handleHangUp(): void {
     const receivedBytes = this.#firstBytes;
-    if (receivedBytes !== undefined && receivedBytes.length > 0) this.#closeForWrongProtocol(receivedBytes);
-    else this.close(new Error(receivedBytes === undefined ? 'the connection was closed' : this.#hangUpMessage));
+    if (receivedBytes === undefined) this.close(new Error('the connection was closed'));
+    else if (receivedBytes.length > 0) this.#closeForWrongProtocol(receivedBytes);
+    else this.close(this.#explainHangUp());
+  }
+
+  /** Creates the error for a server that has closed the connection without sending anything. */
+  #explainHangUp(options?: ErrorOptions): Error {
+    if (this.#clientCert === undefined) return new Error(NO_RESPONSE_MESSAGE, options);
+    return new CertificateRejectedError(CERTIFICATE_REJECTED_MESSAGE, options);
   }
 
   close(reason: Error): void {

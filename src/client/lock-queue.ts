@@ -21,15 +21,20 @@ import {
 import type { WatchRequest } from '../net/protocol.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import type { Place, PlaceKeeper, PlaceKeepers } from './lock-places.ts';
+import type { FailureStreak } from './retry-warnings.ts';
 import { LOCK_QUEUE_PREFIX } from './sharding/reserved-keys.ts';
 import type { Subscription } from './subscription.ts';
 import type { StoreConnection } from './transaction.ts';
 
 const NEWEST_KEY_ONLY = { sortTarget: 'createRevision', sortOrder: 'descending', limit: 1 } as const;
 
+interface WatchableStore extends StoreConnection {
+  subscribe(request: WatchRequest, failures: FailureStreak): Subscription;
+}
+
 export interface WaiterHost {
   /** Returns the client of the cluster that stores the lock `key` and its queue. */
-  readonly openStore: (key: string) => Promise<StoreConnection & { subscribe(request: WatchRequest): Subscription }>;
+  readonly openStore: (key: string) => Promise<WatchableStore>;
   readonly placeKeepers: PlaceKeepers;
 }
 
@@ -80,8 +85,12 @@ export class Waiter {
     return { ...txn, compares: [...txn.compares, createEmptyRangeCompare(this.#queueRange)] };
   }
 
-  /** Resolves when the lock is free and no earlier waiter is left, or after {@link leave}. */
-  async waitForTurn(): Promise<void> {
+  /**
+   * Resolves when the lock is free and no earlier waiter is left, or after {@link leave}.
+   *
+   * @param failures records the failures of the waiter's watches, which are retried and not thrown
+   */
+  async waitForTurn(failures: FailureStreak): Promise<void> {
     const store = await this.#host.openStore(this.#lockKey);
     this.#keeper ??= this.#host.placeKeepers.open(store, this.#lockTtlMs);
 
@@ -107,7 +116,7 @@ export class Waiter {
       }
 
       const range = createSingleKeyRange(blocker.key);
-      this.#subscription = store.subscribe({ range, after: result.revision, prevKv: false });
+      this.#subscription = store.subscribe({ range, after: result.revision, prevKv: false }, failures);
       const changeRevision = await this.#subscription.waitForLeaseLoss();
       // If the previous waiter gave up its place by acquiring the lock, it was the first, so the queue need not be
       // read.

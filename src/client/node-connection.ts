@@ -1,4 +1,5 @@
 /** The interface between the remote transport and each of its connections, whatever their protocol. */
+import { PermanentError } from '../lib/errors.ts';
 import type { Address } from '../net/address.ts';
 import type { ErrorReply, WatchEvent, WatchRequest } from '../net/protocol.ts';
 import type { Certificates } from '../net/tls.ts';
@@ -54,7 +55,18 @@ export type ConnectionFactory = (options: ConnectionOptions) => NodeConnection;
  * The server at this address is another program, or a version that this client does not understand. Waiting does not
  * help.
  */
-export class WrongProtocolError extends Error {}
+export class WrongProtocolError extends PermanentError {}
+
+/**
+ * The node has closed the connection right after the TLS handshake, which is how it rejects a client's certificate. A
+ * node that is stopping may do the same, so another attempt may succeed.
+ */
+export class CertificateRejectedError extends Error {}
 
 /** The node did not respond in time. */
 export class ResponseTimeoutError extends Error {}
+
+/** Returns whether an error shows that the client and the store are not set up to work together. */
+export function isMisconfiguration(error: unknown): boolean {
+  return error instanceof PermanentError || error instanceof CertificateRejectedError;
+}

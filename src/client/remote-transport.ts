@@ -5,7 +5,7 @@
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { at, defined } from '../lib/assert.ts';
-import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
+import { OxideError, PermanentError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { getValueAtPath } from '../lib/validate.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../net/address.ts';
 import { ENDED_WATCH, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
@@ -19,12 +19,7 @@ import type {
   ClientTransportListener,
   TransportWatch,
 } from './transport.ts';
-import {
-  WrongProtocolError,
-  type NodeConnection,
-  type ConnectionFactory,
-  ResponseTimeoutError,
-} from './node-connection.ts';
+import { type NodeConnection, type ConnectionFactory, ResponseTimeoutError } from './node-connection.ts';
 import { type StatusDocument, getClusterName, describeClusterMismatch, parseStatusMembers } from './status-document.ts';
 import { GrpcConnection } from './grpc-connection.ts';
 
@@ -75,6 +70,7 @@ export class RemoteTransport implements ClientTransport {
   /** The last known members, followed by the remaining initial endpoints. */
   #endpoints: readonly string[];
   readonly #connections = new Map<string, NodeConnection>();
+  readonly #closeReasons = new WeakMap<NodeConnection, Error>();
   #listener: ClientTransportListener | undefined;
   /** The endpoint that gets the next request. */
   target: string;
@@ -137,17 +133,15 @@ export class RemoteTransport implements ClientTransport {
       if (mismatch !== undefined) throw mismatch;
 
       // Waiting does not help if every endpoint is another program or fails the TLS handshake.
-      const areAllFailuresPermanent = failures.filter(isPermanentFailure).length === this.#initialEndpoints.length;
+      const permanentFailures = failures.filter((failure) => failure instanceof PermanentError);
+      const areAllFailuresPermanent = permanentFailures.length === this.#initialEndpoints.length;
       const leaderProbe = probes.find(knowsLeader) ?? (await this.#probeOtherMembers());
       const isLastAttempt = areAllFailuresPermanent || SYSTEM_CLOCK.nowMs() + OPEN_RETRY_DELAY_MS > deadlineMs;
       const chosenProbe = leaderProbe ?? (isLastAttempt ? probes.find(isNodeReachable) : undefined);
       if (chosenProbe !== undefined) return this.#selectEndpoint(chosenProbe);
 
-      if (isLastAttempt) {
-        const cause = failures.at(-1);
-        const reason = describeConnectFailure(cause) ?? getErrorMessage(cause);
-        throw new OxideError('unavailable', `Cannot reach ${this.#initialEndpoints.join(', ')}: ${reason}`, { cause });
-      }
+      const cause = permanentFailures.at(-1) ?? failures.at(-1);
+      if (isLastAttempt) throw createUnreachableError(this.#initialEndpoints, cause);
       await sleepFor(SYSTEM_CLOCK, OPEN_RETRY_DELAY_MS);
     }
   }
@@ -286,15 +280,18 @@ export class RemoteTransport implements ClientTransport {
     for (const connection of this.#connections.values()) connection.close(reason, CLOSED_ERROR);
   }
 
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
+  watch(request: WatchRequest, onEvent: (event: WatchEvent, cause?: Error) => void): TransportWatch {
     if (this.#isClosed) {
       onEvent(CLOSED_ERROR);
       return ENDED_WATCH;
     }
     const endpoint = this.target;
-    return this.#getConnection(endpoint).watch(request, (event) => {
-      if (event.kind === 'error') this.#switchTarget(endpoint, { kind: 'responded', response: event });
-      onEvent(event);
+    const connection = this.#getConnection(endpoint);
+    return connection.watch(request, (event) => {
+      if (event.kind !== 'error') return onEvent(event);
+      this.#switchTarget(endpoint, { kind: 'responded', response: event });
+      const closeReason = this.#closeReasons.get(connection);
+      onEvent(event, closeReason && createUnreachableError([endpoint], closeReason));
     });
   }
 
@@ -402,6 +399,7 @@ export class RemoteTransport implements ClientTransport {
       responseTimeoutMs: Math.min(this.#responseTimeoutMs, this.#timeoutMs),
       onOutcome: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
       onClosed: (reason) => {
+        this.#closeReasons.set(connection, reason);
         if (reason instanceof ResponseTimeoutError) {
           this.#responseTimeoutMs = Math.min(2 * this.#responseTimeoutMs, RESPONSE_TIMEOUT_MS_MAX);
         }
@@ -434,7 +432,7 @@ function getLeaderTerm(status: StatusDocument): number {
   return status['leader'] !== null && typeof term === 'number' ? term : 0;
 }
 
-/** Returns whether waiting would not help, because the server is another program or requires other certificates. */
-function isPermanentFailure(failure: Error): boolean {
-  return failure instanceof WrongProtocolError || failure instanceof TlsError;
+function createUnreachableError(endpoints: readonly string[], cause: Error | undefined): OxideError {
+  const reason = describeConnectFailure(cause) ?? getErrorMessage(cause);
+  return new OxideError('unavailable', `Cannot reach ${endpoints.join(', ')}: ${reason}`, { cause });
 }

@@ -7,10 +7,13 @@ import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
 import { createRejectionError } from '../net/rejection.ts';
 import { type Clock, sleepFor } from './clock.ts';
+import type { FailureStreak } from './retry-warnings.ts';
 import type { ClientTransport, TransportWatch } from './transport.ts';
 
 /** The delay before the next attempt after a failure. */
 export const RETRY_DELAY_MS = 100;
+/** A watch that one node rejects has this long to find another node, before it causes a warning. */
+const WARNING_GRACE_MS = 3000;
 /** The interval of a timer whose only purpose is to keep the process alive. */
 const KEEP_ALIVE_MS = 2 ** 30;
 
@@ -20,18 +23,26 @@ export interface SubscriptionOptions {
   readonly keepsProcessAlive: boolean;
 }
 
+/** An event from the transport. If a broken connection has ended the watch, `cause` may say why it broke. */
+interface ReceivedEvent {
+  readonly event: WatchEvent;
+  readonly cause: Error | undefined;
+}
+
 export class Subscription {
   readonly #options: SubscriptionOptions;
+  readonly #failures: FailureStreak;
   /** The request that resumes the watch after the last changes that were returned. */
   #request: WatchRequest;
   #watch: TransportWatch | undefined;
   /** The events that {@link next} has not consumed yet. */
-  readonly #events: WatchEvent[] = [];
+  readonly #events: ReceivedEvent[] = [];
   #onEvent: () => void = () => {};
   readonly #stopKeepAlive: () => void;
   #isEnded = false;
 
-  constructor(request: WatchRequest, options: SubscriptionOptions) {
+  constructor(request: WatchRequest, failures: FailureStreak, options: SubscriptionOptions) {
+    this.#failures = failures;
     this.#request = request;
     this.#options = options;
     this.#stopKeepAlive = options.clock.runEvery(KEEP_ALIVE_MS, () => undefined, options.keepsProcessAlive);
@@ -49,7 +60,8 @@ export class Subscription {
     let hasWatchStarted = this.#watch !== undefined;
 
     while (!this.#isEnded) {
-      const event = await this.#nextEvent();
+      const { event, cause } = (await this.#nextEvent()) ?? {};
+      if (event?.kind === 'started') this.#failures.reset();
       if (event?.kind === 'rejected') throw createRejectionError(event, 'watch');
       if (event?.kind === 'changes') {
         const { revision: after, skip = 0 } = event;
@@ -60,6 +72,7 @@ export class Subscription {
       if (event?.kind === 'error') {
         const error = new OxideError(event.code, event.message);
         if (!isTransientError(error)) throw error;
+        this.#failures.record(cause ?? error, WARNING_GRACE_MS);
         this.#watch = undefined;
         // If the watch had already started, it is reopened at once, because the store might compact the unread changes
         // during a delay.
@@ -90,14 +103,15 @@ export class Subscription {
   end(): void {
     this.#isEnded = true;
     this.#stopKeepAlive();
+    this.#failures.reset();
     this.#watch?.cancel();
     this.#onEvent();
   }
 
   /** @returns undefined when the subscription has ended */
-  async #nextEvent(): Promise<WatchEvent | undefined> {
-    this.#watch ??= this.#options.transport.watch(this.#request, (event) => {
-      this.#events.push(event);
+  async #nextEvent(): Promise<ReceivedEvent | undefined> {
+    this.#watch ??= this.#options.transport.watch(this.#request, (event, cause) => {
+      this.#events.push({ event, cause });
       this.#onEvent();
     });
     if (this.#events.length === 0) await new Promise<void>((resolve) => (this.#onEvent = resolve));
@@ -105,7 +119,7 @@ export class Subscription {
   }
 }
 
-/** Returns whether a failure may be temporary, as when the store is unreachable. */
+/** Returns whether a failure may end without a change to the request, as when the store is unreachable or full. */
 export function isTransientError(error: unknown): boolean {
   return error instanceof OxideError && !['bad_request', 'too_large', 'closed'].includes(error.code);
 }

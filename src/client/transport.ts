@@ -65,9 +65,10 @@ export interface ClientTransport {
   abandon(id: number): boolean;
   /**
    * Calls `NodeService.watch` on some node. The watch ends with the error `unavailable` if the connection breaks, and
-   * with `closed` if {@link close} is called.
+   * with `closed` if {@link close} is called. If the transport knows why the connection broke, it passes that `cause`
+   * along with the error.
    */
-  watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch;
+  watch(request: WatchRequest, onEvent: (event: WatchEvent, cause?: Error) => void): TransportWatch;
   /**
    * Closes the transport without calling `onAttemptEnded`, since the client has already abandoned all attempts. It is
    * idempotent.

@@ -59,6 +59,12 @@ export class OxideError extends Error {
   }
 }
 
+/**
+ * The cause of a failure that waiting does not end, such as a wrong address or an expired certificate. A person has to
+ * change something.
+ */
+export class PermanentError extends Error {}
+
 /** Returns whether a request that failed with this error certainly had no effect. */
 export function hadNoEffect(error: unknown): boolean {
   return error instanceof OxideError && error.code !== 'unknown';

@@ -4,7 +4,7 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';
-import { OxideError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
+import { OxideError, PermanentError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import type { Address } from './address.ts';
 
@@ -94,7 +94,7 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
 ]);
 
 /** The TLS handshake failed, and would fail again on a retry. */
-export class TlsError extends Error {}
+export class TlsError extends PermanentError {}
 
 /**
  * Connects to a node, and returns the socket for application data. The connection does not keep the process alive.

@@ -1,7 +1,7 @@
 /** Tests that the remote transport refreshes its member list, and never switches to another cluster. */
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
-import { afterEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RemoteCluster, connect } from '../../src/client/connect.ts';
 import { RemoteTransport } from '../../src/client/remote-transport.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -90,7 +90,9 @@ describe('a client of one cluster', () => {
     expect([blue.writeCount, green.requests]).toEqual([2, []]);
   });
 
-  test('detects that its endpoint now belongs to another cluster, and opens no watch there', async () => {
+  test('detects that its endpoint now belongs to another cluster, warns, and opens no watch there', async () => {
+    const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => emitWarning.mockRestore());
     const timeouts = new ClientTimeouts();
     const [blue, green] = [createFakeNode('blue'), createFakeNode('green')];
     const server = await openServer(blue);
@@ -104,6 +106,9 @@ describe('a client of one cluster', () => {
     await expect(timeouts.expireAfterFailures(4, kv.set('a', '2'))).rejects.toThrow(
       `${getServerEndpoint(server)} belongs to another cluster now`,
     );
+    await expect
+      .poll(() => emitWarning.mock.calls)
+      .toContainEqual([expect.stringMatching(/^A watch keeps waiting .* belongs to another cluster now$/)]);
     expect([green.requests, green.openWatchCount, green.watchPollCount]).toEqual([[], 0, 0]);
     await changes.return?.();
     await next;

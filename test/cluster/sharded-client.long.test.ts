@@ -1,5 +1,5 @@
 /** Tests the guarantees and the restrictions of a sharded client over two real clusters. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { sharded } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { shareShards, KEYS } from './shards-fixture.ts';
@@ -135,6 +135,24 @@ describe('sharded()', () => {
       expect(signal.aborted).toBe(true);
       expect(await lockedClient.getText('key/1')).toBe('mine');
     });
+  });
+
+  test('warns if a key lock that it cannot read holds up a lock or a watch, and goes on once that is deleted', async () => {
+    const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => emitWarning.mockRestore());
+    const { store, clients } = await openShards();
+    await store.get('job');
+    for (const client of clients) await client.set('\0lock\0job', 'garbage');
+
+    const change = store.watch('job')[Symbol.asyncIterator]().next();
+    const locked = store.lock('job', () => 'done');
+    for (const subject of ['The lock "job"', 'The search for unfinished transactions']) {
+      const warning = expect.stringMatching(`^${subject} keeps waiting .* and delete it$`);
+      await expect.poll(() => emitWarning.mock.calls).toContainEqual([warning]);
+    }
+
+    for (const client of clients) await client.delete('\0lock\0job');
+    expect([await locked, String((await change).value?.key)]).toEqual(['done', 'job']);
   });
 
   test('copies its arguments when a method is called, so later changes to a buffer do not affect retries', async () => {

@@ -8,7 +8,7 @@
  */
 import { unreachable } from '../../lib/assert.ts';
 import { toLatin1, getPrefixEnd } from '../../lib/bytes.ts';
-import { OxideError } from '../../lib/errors.ts';
+import { OxideError, PermanentError } from '../../lib/errors.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import {
   expectBoolean,
@@ -172,5 +172,5 @@ function buildCommittedWrites(lock: Lock, leaseHolders: readonly KeyValue[]): re
 export function throwUnreadableKey({ key }: Pick<KeyValue, 'key'>): never {
   const remedy = 'connect directly to the shard that stores this key, and delete it';
   const message = `Cannot read ${describeValue(key)}, which another program has written: ${remedy}`;
-  throw new OxideError('unavailable', message);
+  throw new OxideError('unavailable', message, { cause: new PermanentError(message) });
 }

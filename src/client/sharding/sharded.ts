@@ -29,9 +29,11 @@ import { Locks, warnIfLockEnded } from '../lock.ts';
 import { mergeByArrival, mergeSorted } from '../merge.ts';
 import { SHARDED_KEY_RULES, isValidShardedKey, excludeReservedKeys } from './reserved-keys.ts';
 import { rethrow } from '../rethrow.ts';
+import type { FailureStreak } from '../retry-warnings.ts';
 import { PagedScan, type StoreScan, flattenPages, captureScanArguments } from '../scan.ts';
 import { discoverShards } from './shard-ids.ts';
 import { StoreClient } from '../store-client.ts';
+import { isTransientError } from '../subscription.ts';
 import {
   type TransactionAttempt,
   type CommitResult,
@@ -100,6 +102,8 @@ class Shards {
   #isTimerScheduled = false;
   /** The shards on which a call of `#rollForward()` is in progress. */
   readonly #applyingShards: Set<number> = new Set();
+  /** The failures of `#rollForward()`, for each shard on which it has run. */
+  readonly #rollForwardFailures: Map<number, FailureStreak> = new Map();
 
   constructor(clients: readonly StoreClient[]) {
     this.clients = clients;
@@ -182,9 +186,19 @@ class Shards {
   async #rollForward(shard: number): Promise<void> {
     if (this.#applyingShards.has(shard)) return;
     this.#applyingShards.add(shard);
-    await this.twoPhaseCommit
-      .applyCommitted(shard, excludeReservedKeys(createPrefixRange('')))
-      .catch(ignoreExpectedError);
+    const client = this.getClient(shard);
+    const failures =
+      this.#rollForwardFailures.get(shard) ??
+      client.retryWarnings.createStreak('The search for unfinished transactions');
+    this.#rollForwardFailures.set(shard, failures);
+
+    try {
+      await this.twoPhaseCommit.applyCommitted(shard, excludeReservedKeys(createPrefixRange('')));
+      failures.reset();
+    } catch (error) {
+      ignoreExpectedError(error);
+      if (isTransientError(error)) failures.record(error);
+    }
     this.#applyingShards.delete(shard);
   }
 
@@ -396,6 +410,7 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
       openStore: async (key) => shards.getClient(await findShard(createSingleKeyRange(key))),
       createFencedClient: (key, token, markLockLost) => new ShardedKeyClient(shards, { key, token, markLockLost }),
       clock,
+      retryWarnings: at(clients, 0).retryWarnings,
     });
     this.#stopSweepTimer = clock.runEvery(SWEEP_INTERVAL_MS, () => void this.sweep().catch(ignoreExpectedError), false);
   }
