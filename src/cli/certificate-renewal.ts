@@ -8,7 +8,8 @@ import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { getErrorMessage } from '../lib/errors.ts';
-import { type Certificates, checkCertificates } from '../net/tls.ts';
+import { RenewableCertificates } from '../net/renewable-certificates.ts';
+import type { Certificates } from '../net/tls.ts';
 import type { Args } from './args.ts';
 import { warnAboutCertExpiry } from './certificates.ts';
 import type { CliOutput } from './output.ts';
@@ -23,8 +24,8 @@ interface TlsServer {
 type Reading = Certificates | { readonly problem: string };
 
 /**
- * Gives `server` each new matching pair of certificate and key. The authority of the clients stays the one in
- * `initial`. The polling does not keep the process alive, and ends with it.
+ * Gives `server` each new matching pair of certificate and key, once it is valid. The authority of the clients stays
+ * the one in `initial`. The polling does not keep the process alive, and ends with it.
  *
  * @param initial the certificates with which the server has started, or undefined if it does not use TLS
  */
@@ -38,8 +39,10 @@ export async function followCertificates(
   const keyPath = args.text('key') ?? '';
   if (initial === undefined || isPipe(certPath) || isPipe(keyPath)) return;
 
+  const warn = (message: string): void => err.line(`Warning: ${message} (${certPath}, ${keyPath})`);
+  const certificates = new RenewableCertificates(initial, warn);
+  let served = initial;
   let previous: Reading = initial;
-  let handled: Reading = initial;
   for (;;) {
     await sleep(POLL_INTERVAL_MS, undefined, { ref: false });
     const reading = await readPair(certPath, keyPath, initial);
@@ -47,18 +50,18 @@ export async function followCertificates(
     // A renewal writes one file after the other, so the files count only once they have stopped changing.
     const isSettled = isDeepStrictEqual(reading, previous);
     previous = reading;
-    if (!isSettled || isDeepStrictEqual(reading, handled)) continue;
+    if (!isSettled) continue;
 
-    handled = reading;
-    try {
+    const renewed = certificates.renew(() => {
       if ('problem' in reading) throw new Error(reading.problem);
-      checkCertificates(reading);
-      server.setCertificates(reading);
-      err.line(`Loaded the certificate in ${certPath}`);
-      warnAboutCertExpiry(reading, err);
-    } catch (error) {
-      err.line(`Warning: the previous certificate stays in use. ${getErrorMessage(error)} (${certPath}, ${keyPath})`);
-    }
+      return reading;
+    });
+    if (renewed === served) continue;
+
+    served = renewed;
+    server.setCertificates(renewed);
+    err.line(`Loaded the certificate in ${certPath}`);
+    warnAboutCertExpiry(renewed, err);
   }
 }
 

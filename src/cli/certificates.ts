@@ -37,7 +37,7 @@ export function readServerTls(args: Args): { readonly tls?: Certificates } {
   throw new UsageError('TLS needs --cert and --key', 'Give the certificate of the nodes and its private key');
 }
 
-/** Prints a warning if a certificate has expired or will expire soon. */
+/** Prints a warning if a certificate is not valid or will expire soon. */
 export function warnAboutCertExpiry(tls: Certificates | undefined, err: CliOutput): void {
   const problem = describeCertExpiry(tls ?? {}, Date.now());
   if (problem !== undefined) err.line(`Warning: ${problem}`);

@@ -40,14 +40,19 @@ export function checkCertificates({ ca, cert, key }: Certificates): void {
  */
 function checkKeyMatchesCertificate(cert: string, key: string): void {
   const privateKey = createPrivateKey(key);
-  const chain = cert.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  const position = chain.findIndex((text) => new X509Certificate(text).checkPrivateKey(privateKey));
+  const position = parseCertificateChain(cert).findIndex((each) => each.checkPrivateKey(privateKey));
   if (position === 0) return;
   const reason =
     position < 0
       ? 'it belongs to another certificate'
       : `its certificate is number ${position + 1} in the file, and must come first, before the CA certificates`;
   throw new OxideError('bad_request', `Cannot use the private key: ${reason}`);
+}
+
+/** Parses all certificates in a PEM text. */
+export function parseCertificateChain(pem: string): readonly X509Certificate[] {
+  const texts = pem.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
+  return texts.map((text) => new X509Certificate(text));
 }
 
 function checkPem(

@@ -45,7 +45,7 @@ function publish(directory: string, files: Certificates): void {
 test.each([
   ['serve', (port: number) => `--nodes 1 --client-port ${port}`],
   ['node', (port: number) => `--addr 127.0.0.1:${port + 1} --client-addr 127.0.0.1:${port}`],
-])('%s takes only a matching pair, and still requires client certificates', async (command, formatAddresses) => {
+])('%s takes only a valid, matching pair, and still requires client certificates', async (command, formatAddresses) => {
   const cwd = temporaryDirectory();
   publish(cwd, { ...EXPIRED_CERT, ca: CA_CERT });
   const port = await findFreePorts(2);
@@ -74,6 +74,10 @@ test.each([
   expect(status).not.toContain('has expired');
   expect(await readStatus(endpoint, {})).toBe('');
   expect(await readStatus(endpoint, UNTRUSTED_CERT)).toBe('');
+
+  publish(cwd, EXPIRED_CERT);
+  await expect.poll(() => server.err).toContain('stays in use. The new certificate has expired');
+  expect(await readSerial(endpoint)).toBe(NEW_SERIAL);
 });
 
 test('restarted and added threads serve the renewed certificate', async () => {

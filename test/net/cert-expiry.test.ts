@@ -1,7 +1,7 @@
 /** Tests the warnings about expiring certificates. */
 import { expect, test } from 'vitest';
 import { describeCertExpiry } from '../../src/net/cert-expiry.ts';
-import { EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
+import { CHAIN, EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 
 // The warning begins 14 days before a certificate expires. For a short-lived certificate, it begins when a fifth of the
 // validity period remains.
@@ -21,6 +21,9 @@ test.each([
     '2020-01-02T01:00Z',
     'has expired at 2020-01-02T00:00:00.000Z',
   ],
+  ['not valid yet', NODE_CERT, '2019-12-31', 'is not valid before 2020-01-01T00:00:00.000Z'],
+  ['with an expired issuer', { cert: CHAIN.leaf + CHAIN.expiredIssuer }, '2030-01-01', 'has an issuer whose'],
+  ['with a renewed issuer', { cert: CHAIN.leaf + CHAIN.expiredIssuer + CHAIN.issuer }, '2030-01-01', undefined],
   ['none configured', {}, '2020-01-02T01:00Z', undefined],
 ])('describeCertExpiry() of a certificate: %s', (_name, certificates, date, expectedText) => {
   const problem = describeCertExpiry(certificates, Date.parse(date));
