@@ -3,7 +3,6 @@
  * read by their names at intervals, because a watch on a file would miss a swapped symbolic link, as in a Kubernetes
  * secret.
  */
-import { statSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -11,7 +10,7 @@ import { getErrorMessage } from '../lib/errors.ts';
 import { RenewableCertificates } from '../net/renewable-certificates.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { Args } from './args.ts';
-import { warnAboutCertExpiry } from './certificates.ts';
+import { isPipe, warnAboutCertExpiry } from './certificates.ts';
 import type { CliOutput } from './output.ts';
 
 const POLL_INTERVAL_MS = 500;
@@ -70,14 +69,5 @@ async function readPair(certPath: string, keyPath: string, initial: Certificates
     return { ...initial, cert: await readFile(certPath, 'utf8'), key: await readFile(keyPath, 'utf8') };
   } catch (error) {
     return { problem: getErrorMessage(error) };
-  }
-}
-
-/** A pipe, as from `--key <(command)`, can be read only once. */
-function isPipe(path: string): boolean {
-  try {
-    return statSync(path).isFIFO();
-  } catch {
-    return false; // The first poll reports the error.
   }
 }

@@ -8,7 +8,6 @@ import { defined } from '../lib/assert.ts';
 import { equalBytes } from '../lib/bytes.ts';
 import { createProtobufCodec } from '../lib/codec/protobuf.ts';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
-import { omitUndefined } from '../lib/options.ts';
 import { tryParseAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
 import { RangeRequest, SnapshotResponse } from '../net/etcd-messages.ts';
 import { type CallFailure, parseFailure, encodeWithPrefix } from '../net/grpc-call.ts';
@@ -30,7 +29,7 @@ const CATCH_UP_READ: Call<undefined> = {
 const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
 const DISPUTE_WARNING = `${DISPUTE_TEXT}. This backup has the data of this node, which may be wrong`;
 
-interface DownloadOptions extends ConnectOptions {
+interface DownloadOptions extends Pick<ConnectOptions, 'readCertificates' | 'user' | 'password'> {
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
   readonly onWarning: (text: string) => void;
@@ -78,11 +77,10 @@ class BackupConnection {
   #failure: Error | undefined;
   #resolveWait: () => void = () => undefined;
 
-  constructor(endpoint: string, { ca, cert, key, user, password = '', timeoutMs, signal }: DownloadOptions) {
+  constructor(endpoint: string, { readCertificates, user, password = '', timeoutMs, signal }: DownloadOptions) {
     const address = defined(tryParseAddress(splitEndpoint(endpoint).address), 'address of an endpoint');
-    const certificates = (ca ?? cert ?? key) === undefined ? undefined : omitUndefined({ ca, cert, key });
     this.#socket = new GrpcSocket(
-      { address, certificates, responseTimeoutMs: timeoutMs },
+      { address, certificates: readCertificates?.(), responseTimeoutMs: timeoutMs },
       {
         onReady: (http2) => {
           this.#calls = new EtcdCalls(http2, user === undefined ? undefined : { user, password }, this.#socket);

@@ -110,7 +110,7 @@ export function readConnectOptions(
   timeoutMs: number = parseTimeoutMs(args),
 ): InternalConnectOptions {
   const warn = (message: string): void => err.line(`Warning: ${message}`);
-  return { timeoutMs, warn, ...readClientTls(args, env), ...parseCredentials(args, env) };
+  return { timeoutMs, warn, ...readClientTls(args, env, warn), ...parseCredentials(args, env) };
 }
 
 function parseCredentials(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
@@ -128,17 +128,18 @@ export async function withStore<T>(
   use: (client: RemoteCluster | RemoteShards) => Promise<T>,
 ): Promise<T> {
   const clusters = await findClusters(args, context);
+  const options = readConnectOptions(args, context);
   let client: RemoteCluster | RemoteShards | undefined;
   const findWaitReason = async (): Promise<string | undefined> => {
     const pendingChangeMessage =
       client !== undefined && 'pendingChangeMessage' in client ? client.pendingChangeMessage : undefined;
     if (pendingChangeMessage !== undefined) return pendingChangeMessage;
-    return await findUnavailableReason(clusters, readConnectOptions(args, context, READINESS_TIMEOUT_MS));
+    return await findUnavailableReason(clusters, { ...options, timeoutMs: READINESS_TIMEOUT_MS });
   };
   const stopWaitReporter = startWaitReporter(context, findWaitReason);
 
   try {
-    client = await openClient(clusters, readConnectOptions(args, context)).catch((error: unknown) => {
+    client = await openClient(clusters, options).catch((error: unknown) => {
       throw convertConnectError(error) ?? error;
     });
     return await use(client);

@@ -7,8 +7,9 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { decodeUtf8Lossy } from '../lib/bytes.ts';
 import { getErrorCode } from '../lib/errors.ts';
 import { describeValue } from '../lib/validate.ts';
+import { findValidityProblem } from '../net/cert-expiry.ts';
 import { Http2Connection } from '../net/http2/connection.ts';
-import { dial } from '../net/tls.ts';
+import { type Certificates, TlsError, dial, isCertificateAlert } from '../net/tls.ts';
 import {
   CertificateRejectedError,
   type ConnectionOptions,
@@ -28,6 +29,8 @@ const NO_RESPONSE_MESSAGE =
  */
 const CERTIFICATE_REJECTED_MESSAGE =
   'it closed the connection without a response: does it accept the certificate of this client?';
+/** The errors of a read and of a write on a connection that the server has closed. */
+const RESET_CODES: ReadonlySet<unknown> = new Set(['ECONNRESET', 'EPIPE']);
 /** An HTTP/2 server begins with a SETTINGS frame. These are the type of that frame and the offset of the type field. */
 const SETTINGS_FRAME_TYPE = 4;
 const FRAME_TYPE_OFFSET = 3;
@@ -51,7 +54,7 @@ interface GrpcSocketListener {
 export class GrpcSocket {
   readonly #socket: Socket;
   readonly #responseTimeoutMs: number;
-  readonly #clientCert: string | undefined;
+  readonly #certificates: Certificates;
   readonly #listener: GrpcSocketListener;
   #isReady = false;
   /** The bytes received so far, or undefined once the server is known to speak HTTP/2. */
@@ -68,7 +71,7 @@ export class GrpcSocket {
     listener: GrpcSocketListener,
   ) {
     this.#responseTimeoutMs = responseTimeoutMs;
-    this.#clientCert = certificates?.cert;
+    this.#certificates = certificates ?? {};
     this.#listener = listener;
 
     const onReady = (): void => {
@@ -78,8 +81,10 @@ export class GrpcSocket {
       listener.onReady(new Http2Connection(this.#socket, { role: 'client' }));
     };
     const onError = (error: Error): void => {
-      const wasResetByServer = this.#isReady && this.#firstBytes !== undefined && getErrorCode(error) === 'ECONNRESET';
-      this.close(wasResetByServer ? this.#explainHangUp({ cause: error }) : error);
+      const wasResetByServer = this.#isReady && this.#firstBytes !== undefined && RESET_CODES.has(getErrorCode(error));
+      if (wasResetByServer) this.close(this.#explainHangUp({ cause: error }));
+      else if (isCertificateAlert(error)) this.close(this.#explainInvalidCertificate({ cause: error }) ?? error);
+      else this.close(error);
     };
 
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.
@@ -114,8 +119,19 @@ export class GrpcSocket {
 
   /** Creates the error for a server that has closed the connection without sending anything. */
   #explainHangUp(options?: ErrorOptions): Error {
-    if (this.#clientCert === undefined) return new Error(NO_RESPONSE_MESSAGE, options);
-    return new CertificateRejectedError(CERTIFICATE_REJECTED_MESSAGE, options);
+    if (this.#certificates.cert === undefined) return new Error(NO_RESPONSE_MESSAGE, options);
+    return (
+      this.#explainInvalidCertificate(options) ?? new CertificateRejectedError(CERTIFICATE_REJECTED_MESSAGE, options)
+    );
+  }
+
+  /**
+   * Returns an error if this client's certificate is not valid at present. That is checked only after a rejection,
+   * because a server that asks for no certificate accepts any.
+   */
+  #explainInvalidCertificate(options?: ErrorOptions): Error | undefined {
+    const problem = findValidityProblem(this.#certificates, Date.now());
+    return problem === undefined ? undefined : new TlsError(`the certificate of this client ${problem}`, options);
   }
 
   close(reason: Error): void {

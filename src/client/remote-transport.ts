@@ -76,7 +76,7 @@ export class RemoteTransport implements ClientTransport {
   target: string;
   #redirectCount = 0;
   readonly #timeoutMs: number;
-  readonly #certificates: Certificates | undefined;
+  readonly #readCertificates: (() => Certificates) | undefined;
   readonly #openConnection: ConnectionFactory;
   #responseTimeoutMs = RESPONSE_TIMEOUT_MS_MIN;
   #refreshIntervalMs = REFRESH_MS_MIN;
@@ -97,14 +97,14 @@ export class RemoteTransport implements ClientTransport {
   /**
    * @param endpoints at least one `host:port`
    * @param timeoutMs the timeout of requests
-   * @param certificates enables TLS
+   * @param readCertificates enables TLS, and is called for each new connection
    * @param openConnection connects to a node
    * @param isPinned keeps the transport from using other members than `endpoints`
    */
   constructor(
     endpoints: readonly string[],
     timeoutMs: number,
-    certificates?: Certificates,
+    readCertificates?: () => Certificates,
     openConnection: ConnectionFactory = (options) => new GrpcConnection(options),
     isPinned = false,
   ) {
@@ -112,7 +112,7 @@ export class RemoteTransport implements ClientTransport {
     this.#openConnection = openConnection;
     this.#initialEndpoints = [...new Set(endpoints)];
     this.#timeoutMs = timeoutMs;
-    this.#certificates = certificates;
+    this.#readCertificates = readCertificates;
     this.#endpoints = this.#initialEndpoints;
     this.target = at(this.#initialEndpoints, 0);
   }
@@ -395,7 +395,7 @@ export class RemoteTransport implements ClientTransport {
         cluster: this.#cluster.name,
         mismatchMessage: this.#describeMismatch(endpoint),
       },
-      certificates: this.#certificates,
+      certificates: this.#readCertificates?.(),
       responseTimeoutMs: Math.min(this.#responseTimeoutMs, this.#timeoutMs),
       onOutcome: (id, outcome) => this.#handleOutcome(endpoint, id, outcome),
       onClosed: (reason) => {

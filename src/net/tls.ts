@@ -101,6 +101,11 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
 /** The TLS handshake failed, and would fail again on a retry. */
 export class TlsError extends PermanentError {}
 
+/** Returns whether the other end has sent a TLS alert because it rejects the certificate of this end. */
+export function isCertificateAlert(error: Error): boolean {
+  return error instanceof TlsError && error.message === CERT_REJECTED;
+}
+
 /**
  * Connects to a node, and returns the socket for application data. The connection does not keep the process alive.
  *

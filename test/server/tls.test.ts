@@ -134,11 +134,12 @@ describe('a server that requires client certificates', () => {
     const service = new FakeService();
     const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, service);
     await expect(setAndGet(port, { ca: CA_CERT })).rejects.toThrow('it requires a client certificate');
-    for (const certificate of [UNTRUSTED_CERT, EXPIRED_CERT]) {
-      await expect(setAndGet(port, { ca: CA_CERT, ...certificate, wait: false })).rejects.toThrow(
-        'does it accept the certificate of this client?',
-      );
-    }
+    await expect(setAndGet(port, { ca: CA_CERT, ...UNTRUSTED_CERT, wait: false })).rejects.toThrow(
+      'does it accept the certificate of this client?',
+    );
+    await expect(setAndGet(port, { ca: CA_CERT, ...EXPIRED_CERT })).rejects.toThrow(
+      'the certificate of this client has expired at 2020-01-02',
+    );
     expect(service.requests).toEqual([]);
     expect(await setAndGet(port, { ca: CA_CERT, ...OTHER_HOST_CERT })).toBe('1');
   });
