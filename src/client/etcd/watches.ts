@@ -137,7 +137,8 @@ export class EtcdWatches {
       },
       onEnd: () => undefined,
       onClose: () => {
-        if (this.#stream === stream) {
+        // A member that is shutting down accepts no stream, and then this runs before `openStream` has returned.
+        if (this.#stream !== undefined && this.#stream === stream) {
           this.endAll(createErrorReply('unavailable', failure?.message ?? 'etcd closed the watch stream'));
         }
       },

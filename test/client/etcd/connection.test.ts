@@ -2,13 +2,17 @@
  * Tests the client against a fake etcd that returns errors, stops responding, or fragments its responses. The other
  * client tests also run against etcd, through `test/support/transports.ts`.
  */
+import { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
+import { EtcdCalls } from '../../../src/client/etcd/calls.ts';
 import { translateFailure } from '../../../src/client/etcd/failures.ts';
+import { EtcdWatches } from '../../../src/client/etcd/watches.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { EtcdError, ETCD_ERROR_BY_REASON } from '../../../src/net/etcd-errors.ts';
-import { createErrorReply } from '../../../src/net/protocol.ts';
+import { Http2Connection } from '../../../src/net/http2/connection.ts';
+import { type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { closeAll, closeLater } from '../servers.ts';
 import { FakeEtcd } from './fake-etcd.ts';
@@ -268,4 +272,19 @@ test('a client that connects to etcd without the etcd:// prefix is told to add i
   await expect(connect(address)).rejects.toThrow(
     'speaks gRPC: if it is an etcd, write etcd:// in front of its address',
   );
+});
+
+test('a watch on a connection that is shutting down ends with an error that is retried', () => {
+  const socket = new Socket().on('error', () => undefined);
+  const http2 = new Http2Connection(socket, { role: 'client' });
+  http2.closeGracefully();
+  const watchdog = { startTimeout: () => undefined, restartTimeout: () => undefined, stopTimeout: () => undefined };
+  const calls = new EtcdCalls(http2, undefined, watchdog);
+
+  const events: WatchEvent[] = [];
+  new EtcdWatches(() => calls).add({ range: { start: 'a', end: 'b' }, after: 1, prevKv: false }, (event) =>
+    events.push(event),
+  );
+  expect(events).toMatchObject([{ kind: 'error', code: 'unavailable' }]);
+  socket.destroy();
 });
