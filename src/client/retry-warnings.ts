@@ -5,6 +5,7 @@
  */
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize } from '../lib/text.ts';
+import { DISPUTE_TEXT } from '../net/request-kinds.ts';
 import type { Clock } from './clock.ts';
 import { isMisconfiguration } from './node-connection.ts';
 
@@ -98,9 +99,10 @@ export class RetryWarnings {
 }
 
 /** Classifies an error by its causes too, because a request that was retried until its timeout fails as `unavailable`. */
-function classifyFailure(error: unknown): ErrorCode | 'misconfiguration' | 'outage' {
+function classifyFailure(error: unknown): ErrorCode | 'misconfiguration' | 'dispute' | 'outage' {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (isMisconfiguration(cause)) return 'misconfiguration';
+    if (cause.message.includes(DISPUTE_TEXT)) return 'dispute';
     if (cause instanceof OxideError && !OUTAGE_CODES.has(cause.code)) return cause.code;
   }
   return 'outage';

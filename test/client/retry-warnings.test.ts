@@ -2,6 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import { RetryWarnings } from '../../src/client/retry-warnings.ts';
 import { type ErrorCode, OxideError } from '../../src/lib/errors.ts';
+import { DISPUTE_TEXT } from '../../src/net/request-kinds.ts';
 import { FAKE_CLOCK, type FakePort, Outcome, advanceTime, openSession, startClient, useFakeTimers } from './support.ts';
 
 useFakeTimers();
@@ -86,4 +87,11 @@ test('a pause of the process between two failures is not a long outage', async (
   await advanceTime(3_600_000);
   failures.record(new OxideError('unavailable', 'No leader is known'));
   expect(warn).not.toHaveBeenCalled();
+});
+
+test('replicas that differ cause a warning at once, although their code is that of an outage', () => {
+  const warnings: string[] = [];
+  const streak = new RetryWarnings(FAKE_CLOCK, (message) => void warnings.push(message)).createStreak('A watch');
+  streak.record(new OxideError('unavailable', DISPUTE_TEXT));
+  expect(warnings).toEqual([`A watch keeps waiting for the store: ${DISPUTE_TEXT}`]);
 });
