@@ -50,6 +50,8 @@ export interface Output<Res> extends Caller {
   readonly isEnded: boolean;
   /** Whether the client has asked that the call fail if the node has no leader. */
   readonly needsLeader?: boolean;
+  /** The header `user-agent` of a gRPC call. */
+  readonly userAgent?: string | undefined;
   send(message: DeepPartial<Res>): void;
   /**
    * Adds the size of a part to the total length of the response. Only gRPC has this method, because it prefixes a

@@ -1,10 +1,13 @@
 /** An idle watch stays ahead of the store's own compaction, and nothing else sends it an empty response. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { type Operation, createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import type { TestControls } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { NodeServer } from '../../../src/server/node-server.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
+import { GrpcClient } from './grpc-client.ts';
+import { StoreService } from './store-service.ts';
 import { Client, FakeWatchService, MIB } from './watch-fixture.ts';
 
 const LIMITS = { historyRevisions: 200, historyBytesMax: 1_000_000 };
@@ -139,4 +142,29 @@ test('the test server sends no empty response where a node does', () => {
     return client.responses.filter(({ created }) => !created).length;
   });
   expect(counts).toEqual([1, 0]);
+});
+
+test.each([
+  ['grpc-go/1.59.0', false, 1],
+  ['my-operator/2 grpc-go/1.26.0', false, 1],
+  ['grpc-python/1.51.1 grpc-c/29.0.0 (linux; chttp2)', false, 0],
+  ['grpc-python/1.51.1 grpc-c/29.0.0 (linux; chttp2)', true, 1],
+  [undefined, false, 0],
+  [undefined, true, 1],
+])('the user agent %s with progress_notify %s gets %d reports', async (userAgent, progress_notify, count) => {
+  const service = new StoreService();
+  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+  const client = new GrpcClient(server.port);
+  onTestFinished(() => {
+    client.close();
+    return server.close();
+  });
+  const watch = client.open('/etcdserverpb.Watch/Watch', userAgent === undefined ? {} : { 'user-agent': userAgent });
+  watch.send({ create_request: { key: btoa('quiet'), progress_notify } });
+  await vi.waitUntil(() => watch.responses.length > 0, { timeout: 60_000 });
+
+  for (let i = 0; i < 260; i++) await client.call('/etcdserverpb.KV/Put', { key: btoa('other') });
+  await client.call('/etcdserverpb.KV/Put', { key: btoa('quiet') });
+  await vi.waitFor(() => expect(watch.responses.at(-1)).toHaveProperty('events'), { timeout: 60_000 });
+  expect(watch.responses.slice(1, -1)).toHaveLength(count);
 });

@@ -128,6 +128,7 @@ export class Client implements Output<Response> {
   /** The number of times that watches have waited for this client to read. */
   waitCount = 0;
   failure: EtcdError | undefined;
+  userAgent = 'grpc-go/1.59.0';
   #onSent: (() => void) | undefined;
   readonly #connection: Connection;
 
