@@ -66,10 +66,10 @@ test('progress notifications to many idle watches are spread over several batche
       () => expect.fail('No read is needed'),
     );
   }
-  const counts = ['a', 'b'].map((key) => {
+  const counts = ['a', 'b', 'c'].map((key) => {
     machine.apply(machine.appliedIndex + 1, encodeCommand(createLogCommand(createPut(key, ''))));
     watches.advance(0);
     return notifiedCount;
   });
-  expect(counts).toEqual([4096, 5000]);
+  expect(counts).toEqual([0, 4096, 5000]);
 });

@@ -5,12 +5,13 @@ import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import type { TestControls } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
-import { NodeNetwork } from '../../support/node-network.ts';
+import { NodeNetwork, type NodeNetworkOptions } from '../../support/node-network.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 import { Client, FakeWatchService, MIB } from './watch-fixture.ts';
 
 const LIMITS = { historyRevisions: 200, historyBytesMax: 1_000_000 };
+const RESERVE_BYTES = 64 * MIB;
 const LARGE_VALUE = 'v'.repeat(50_000);
 
 /** A cluster with a watch at a follower. After each step, it checks that the watch could still resume. */
@@ -65,6 +66,75 @@ test.each(Object.entries(LOADS))('an idle watch can always resume during %s', (_
   store.wait(25_000);
   expect(store.leader.runningNode.summary.compactedRevision).toBeGreaterThan(2);
   expect(store.emptyResponseCount).toBeLessThan(12);
+});
+
+/** A cluster with the default limits, and a watch of a quiet key at a follower. */
+class SmallDiskStore {
+  readonly network: NodeNetwork;
+  readonly leaderId: number;
+  readonly followerId: number;
+  readonly client: Client;
+
+  constructor(options: Partial<NodeNetworkOptions> = {}) {
+    this.network = new NodeNetwork({ nodes: 3, seed: 1, reserveBytes: RESERVE_BYTES, ...options });
+    this.leaderId = this.network.runUntilElected().id;
+    this.followerId = (this.leaderId % 3) + 1;
+    this.client = new Client(this.network.host(this.followerId).runningNode);
+    this.client.createWatch({ key: 'quiet', progress_notify: true });
+    this.wait(200);
+  }
+
+  get reports(): readonly number[] {
+    return this.client.responses.slice(1).map(({ header }) => header?.revision ?? 0);
+  }
+
+  get compactedRevision(): number {
+    return this.network.host(this.leaderId).runningNode.summary.compactedRevision;
+  }
+
+  /** Leaves only half of the reserved space free. */
+  fillDisks(ids: readonly number[]): void {
+    for (const { fs } of ids.map((id) => this.network.host(id))) fs.capacityBytes = fs.usedBytes + RESERVE_BYTES / 2;
+    this.wait(2000);
+  }
+
+  write(count: number, create: (i: number) => Operation): void {
+    for (let i = 0; i < count; i++) this.network.submitAndWait(this.leaderId, createWriteRequest(create(i)));
+  }
+
+  wait(ms: number): void {
+    this.network.run(this.network.nowMs + ms);
+  }
+}
+
+test.each([10, 100_000])('a full follower sends no more reports than others, for values of %d bytes', (bytes) => {
+  const [healthyCount, fullCount] = [false, true].map((isFull) => {
+    const store = new SmallDiskStore();
+    if (isFull) store.fillDisks([store.followerId]);
+    store.write(60, () => createPut('busy', 'v'.repeat(bytes)));
+    store.wait(2000);
+    return store.reports.length;
+  });
+  expect(fullCount).toBe(healthyCount);
+});
+
+test('a full store that compacts every revision sends few reports, and the last one lets the watch resume', () => {
+  const store = new SmallDiskStore();
+  store.write(60, (i) => createPut(`key/${i}`, ''));
+  store.fillDisks([1, 2, 3]);
+  store.write(60, (i) => createDelete(`key/${i}`));
+  store.wait(1100);
+  expect(store.compactedRevision).toBe(121);
+  expect(store.reports.length).toBeLessThan(4);
+  expect(store.reports.at(-1)).toBe(121);
+});
+
+test('a history of a few revisions causes no report for every revision', () => {
+  const store = new SmallDiskStore({ historyRevisions: 4 });
+  store.write(21, () => createPut('busy', ''));
+  store.wait(1100);
+  expect(store.reports.length).toBeLessThan(12);
+  expect(store.reports.at(-1)).toBe(22);
 });
 
 test('a watch that filters out all changes is idle, and one that gets them is not', () => {
