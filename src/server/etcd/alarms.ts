@@ -5,6 +5,7 @@
  */
 import { EtcdError } from '../../net/etcd-errors.ts';
 import * as m from '../../net/etcd-messages.ts';
+import type { NodeService, NodeStatus } from '../../net/protocol.ts';
 import { respond, unary } from './context.ts';
 import { TOO_MANY_REQUESTS } from './errors.ts';
 import { readStatus } from './members.ts';
@@ -15,6 +16,13 @@ const CANNOT_RAISE = new EtcdError(
   'unimplemented',
   'only the alarm NOSPACE can be raised, and only in the test server: start "oxide-etcd"',
 );
+
+/** Lists the ids of the members for which this node reports `NOSPACE`. */
+export function listNoSpaceAlarms({ testControls }: NodeService, { raft, storage }: NodeStatus): readonly bigint[] {
+  const memberIds = new Set(testControls?.noSpaceAlarms);
+  if (storage === 'full') memberIds.add(BigInt(raft.id));
+  return [...memberIds];
+}
 
 /** Lists the alarms, or raises or clears one alarm. The response contains the listed, raised or cleared alarms. */
 export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, memberID, alarm }, output) => {
@@ -30,9 +38,7 @@ export const Alarm = unary(m.AlarmRequest, m.AlarmResponse, (context, { action, 
   } else if (action === 'DEACTIVATE') {
     if (alarm === 'NOSPACE' && raisedAlarms?.delete(memberID) === true) memberIds = [memberID];
   } else if (alarm === 'NONE' || alarm === 'NOSPACE') {
-    return readStatus(context, output, ({ raft, storage }) =>
-      respondWith([...new Set([...(raisedAlarms ?? []), ...(storage === 'full' ? [BigInt(raft.id)] : [])])]),
-    );
+    return readStatus(context, output, (status) => respondWith(listNoSpaceAlarms(context.service, status)));
   }
   respondWith(memberIds);
 });

@@ -91,6 +91,7 @@ test('health watchers receive each status change once, and the server polls the 
 test.each([
   ['', [200, 503, 503]],
   ['?serializable=false', [200, 503, 503]],
+  ['?exclude=NOSPACE', [200, 503, 503]],
   ['?serializable=true', [200, 200, 503]],
   ['?exclude=NOSPACE&serializable=true', [200, 200, 503]],
 ])('/health%s reports whether a node is healthy, lags or has failed', async (query, expected) => {
@@ -102,4 +103,18 @@ test.each([
     statuses.push(response.status);
   }
   expect(statuses).toEqual(expected);
+});
+
+test.each([
+  ['/health', 503, '{"health":"false","reason":"ALARM NOSPACE"}'],
+  ['/health?exclude=CORRUPT', 503, '{"health":"false","reason":"ALARM NOSPACE"}'],
+  ['/health?exclude=CORRUPT&exclude=NOSPACE', 200, '{"health":"true","reason":""}'],
+  ['/health?serializable=true', 200, '{"health":"true","reason":""}'],
+  ['/readyz', 200, 'ok\n'],
+  ['/livez', 200, 'ok\n'],
+])('on a full store, %s responds with %d', async (path, status, body) => {
+  service.intercept = ({ kind }) =>
+    kind === 'status' ? { kind: 'status', status: { ...STATUS, storage: 'full' } } : undefined;
+  const response = await fetch(`http://127.0.0.1:${server.port}${path}`);
+  expect([response.status, await response.text()]).toEqual([status, body]);
 });

@@ -260,6 +260,7 @@ test('the NOSPACE alarm rejects every request that adds data, until the last ala
     call('Lease/LeaseGrant', { TTL: '60' }),
   ]);
   expect(rejections.map(({ message }) => message)).toEqual(Array(3).fill('etcdserver: mvcc: database space exceeded'));
+  expect(await (await fetch(`http://127.0.0.1:${port}/health`)).text()).toContain('ALARM NOSPACE');
   expect(await readVersion('a')).toBe(1);
   await call('KV/DeleteRange', { key });
   expect(await readVersion('a')).toBe(0);
