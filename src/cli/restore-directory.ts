@@ -25,7 +25,7 @@ export function checkRestoreDirectory(directory: string): void {
 }
 
 function isOccupied(directory: string): boolean {
-  const names = fs.list(directory).filter((name) => !isIgnoredInNewDirectory(name));
+  const names = fs.list(directory).filter((name) => !isIgnoredInNewDirectory(fs, directory, name));
   if (!names.includes(RESTORE_STAGING_NAME)) return names.length > 0;
   return names.some((name) => name !== RESTORE_STAGING_NAME && !RESTORED_NAME_PATTERN.test(name));
 }

@@ -24,7 +24,7 @@ import { basename, dirname, join, resolve as resolvePath } from 'node:path';
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
 import { StorageError, getErrorCode, getErrorMessage } from '../lib/errors.ts';
-import { LOCK_PREFIX, checkIsDataDirectory } from '../storage/data-directory.ts';
+import { LOCK_PREFIX, checkIsDataDirectory, isVolumeEntry } from '../storage/data-directory.ts';
 import { TEMPORARY_SUFFIX, removeQuietly } from '../storage/files.ts';
 import { NodeFileSystem, removePath } from '../storage/fs.ts';
 import { rejectOtherFormat } from './cluster-metadata.ts';
@@ -153,7 +153,9 @@ export class DirectoryLock {
 
   /** Restores the lock file, unless the directory was replaced or emptied. A node must not restart without its data. */
   async #restore(): Promise<void> {
-    if (statSync(this.#directory).ino !== this.#inode || fs.list(this.#directory).length === 0) return;
+    if (statSync(this.#directory).ino !== this.#inode) return;
+    if (fs.list(this.#directory).every((name) => isVolumeEntry(fs, this.#directory, name))) return;
+
     const claim = await contendForLock(this.#directory);
     if (this.#isReleased) return withdrawClaim(this.#directory, claim);
     this.#claim.server?.close();
@@ -380,8 +382,10 @@ async function waitBeforeRetry(): Promise<void> {
   await new Promise((resolve) => void setTimeout(resolve, ms));
 }
 
-/** Deletes the contents of a data directory, except its lock. */
+/** Deletes the contents of a data directory, except its lock and what belongs to the volume. */
 export function emptyDirectory(path: string): void {
   if (!existsSync(path)) return;
-  for (const name of readdirSync(path)) if (!name.startsWith(LOCK_PREFIX)) removePath(join(path, name));
+  for (const name of readdirSync(path)) {
+    if (!name.startsWith(LOCK_PREFIX) && !isVolumeEntry(fs, path, name)) removePath(join(path, name));
+  }
 }

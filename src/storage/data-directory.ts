@@ -59,11 +59,18 @@ const IDENTITY_VALIDATOR = expectFields({
 });
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
-/**
- * A new directory may already contain these names. An interrupted creation leaves the temporary identity file behind,
- * and mkfs creates `lost+found`.
- */
-const IGNORED_NAMES: ReadonlySet<string> = new Set([`${IDENTITY_NAME}${TEMPORARY_SUFFIX}`, 'lost+found']);
+/** What mkfs, desktops, network storage and Git put into an empty directory, besides hidden folders. */
+const VOLUME_NAMES: ReadonlySet<string> = new Set([
+  'lost+found',
+  'System Volume Information',
+  '$RECYCLE.BIN',
+  '~snapshot',
+  '#snapshot',
+  '#recycle',
+  '@eaDir',
+  '.DS_Store',
+  '.gitkeep',
+]);
 
 /**
  * Creates or opens a data directory. On return the directory is durable, with its identity and subdirectories. An
@@ -139,16 +146,40 @@ function describeClusterRemedy({ cluster, restoreId }: NodeIdentity): string {
   return `${remedy}; if it never joined the cluster, use an empty directory`;
 }
 
-/** Whether a directory with an entry of this name still counts as empty. */
-export function isIgnoredInNewDirectory(name: string): boolean {
-  return IGNORED_NAMES.has(name) || name.startsWith(LOCK_PREFIX);
+/**
+ * Whether an entry belongs to the volume and not to the store. File systems show folders such as `.snapshot` and `.zfs`
+ * on an empty volume, and often nobody can delete them. Other hidden files do not count, because they are the
+ * mark of a home directory.
+ */
+export function isVolumeEntry(fs: FileSystem, directory: string, name: string): boolean {
+  return VOLUME_NAMES.has(name) || (name.startsWith('.') && isFolder(fs, `${directory}/${name}`));
+}
+
+function isFolder(fs: FileSystem, path: string): boolean {
+  try {
+    fs.list(path);
+    return true;
+  } catch (error) {
+    if (!(error instanceof StorageError)) throw error;
+    // Often only root may list the folders of a volume.
+    return getErrorCode(error.cause) !== 'ENOTDIR';
+  }
+}
+
+/**
+ * Whether a directory with an entry of this name still counts as empty. An interrupted creation leaves the temporary
+ * identity file behind.
+ */
+export function isIgnoredInNewDirectory(fs: FileSystem, directory: string, name: string): boolean {
+  const isLeftover = name.startsWith(LOCK_PREFIX) || name === `${IDENTITY_NAME}${TEMPORARY_SUFFIX}`;
+  return isLeftover || isVolumeEntry(fs, directory, name);
 }
 
 /** Rejects a directory that has other files but no `node.json`, since it is not a data directory. */
 export function checkIsDataDirectory(fs: FileSystem, path: string): void {
   const names = fs.list(path);
   if (names.includes(IDENTITY_NAME)) return;
-  const foreignName = names.find((name) => !isIgnoredInNewDirectory(name));
+  const foreignName = names.find((name) => !isIgnoredInNewDirectory(fs, path, name));
   if (foreignName === undefined) return;
 
   // `snapshot restore` and `serve` create a parent directory with one `node-<id>` directory per node. The user may have

@@ -18,15 +18,15 @@ async function expectRestore(directory: string): Promise<void> {
   expect(await readKeyValues(join(directory, 'node-2'))).toContainEqual({ key: 'color', value: 'blue' });
 }
 
-test('a restore neither replaces its directory nor writes to the parent, and keeps lost+found', async () => {
+test('a restore neither replaces its directory nor writes to the parent, and keeps the folders of the volume', async () => {
   const volume = join(temporaryDirectory(), 'volume');
-  mkdirSync(join(volume, 'lost+found'), { recursive: true });
+  for (const name of ['lost+found', '.snapshot']) mkdirSync(join(volume, name), { recursive: true });
   const describeMountPoint = (): readonly number[] => [statSync(volume).ino, statSync(dirname(volume)).mtimeMs];
   const before = describeMountPoint();
 
   await expectRestore(volume);
   expect(describeMountPoint()).toEqual(before);
-  expect(readdirSync(volume).toSorted()).toEqual(['cluster.json', 'lost+found', 'node-1', 'node-2']);
+  expect(readdirSync(volume).toSorted()).toEqual(['.snapshot', 'cluster.json', 'lost+found', 'node-1', 'node-2']);
 });
 
 test('a restore that is killed after any rename starts nowhere, and can be repeated', async () => {

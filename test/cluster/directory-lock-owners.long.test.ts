@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
+import { DirectoryLock, emptyDirectory } from '../../src/cluster/directory-lock.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { Contender, listLocks, tryLock } from './contender.ts';
 import { temporaryDirectory, until } from './support.ts';
@@ -67,6 +67,7 @@ describe('DirectoryLock.take()', () => {
     );
     onTestFinished(() => locks.forEach((lock) => lock.release()));
     writeFileSync(`${directory}/data`, '');
+    mkdirSync(`${emptiedDirectory}/.snapshot`);
     rmSync(deletedDirectory, { recursive: true });
     for (const each of [emptiedDirectory, directory]) for (const name of listLocks(each)) rmSync(`${each}/${name}`);
     await until('the lock is back', () => restoredDirectories.length > 0);
@@ -102,4 +103,11 @@ describe('DirectoryLock.take()', () => {
     execFileSync('find', [directory, '-name', 'LOCK.*', '-delete']);
     expect(await tryLock(directory)).toBe('taken');
   });
+});
+
+test('emptyDirectory() keeps the folders of the volume', () => {
+  const directory = temporaryDirectory();
+  for (const name of ['.zfs', 'lost+found', 'wal']) mkdirSync(`${directory}/${name}`);
+  emptyDirectory(directory);
+  expect(readdirSync(directory).toSorted()).toEqual(['.zfs', 'lost+found']);
 });

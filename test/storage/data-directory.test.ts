@@ -170,9 +170,10 @@ describe('DataDirectory', () => {
     );
   });
 
-  test('open() accepts a directory that contains only a lock file and the lost+found of a new volume', () => {
+  const volumeNames = ['lost+found', '.snapshot', '.zfs', '.fseventsd', '#recycle', 'System Volume Information'];
+  test.each(volumeNames)('open() accepts a directory with only a lock file and the %s of a new volume', (name) => {
     const fs = new CrashFileSystem();
-    fs.makeDirectory(`${PATH}/lost+found`);
+    fs.makeDirectory(`${PATH}/${name}`);
     fs.overwriteFile(`${PATH}/LOCK.7.local.0a1b2c3d.host`, new Uint8Array(0));
     expect(open(fs).dataDirectoryId).toBe('first');
   });
