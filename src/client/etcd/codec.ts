@@ -52,11 +52,12 @@ function defineMethod<TRequest, TResponse>(
 
 const txn = defineMethod('KV/Txn', m.TxnRequest, m.TxnResponse);
 const leaseGrant = defineMethod('Lease/LeaseGrant', m.LeaseGrantRequest, m.LeaseGrantResponse);
-/** This method is a stream, on which the client sends only one request. */
 const leaseKeepAlive = defineMethod('Lease/LeaseKeepAlive', m.LeaseRequest, m.LeaseKeepAliveResponse);
 const leaseRevoke = defineMethod('Lease/LeaseRevoke', m.LeaseRequest, m.HeaderOnly);
 const timeToLive = defineMethod('Lease/LeaseTimeToLive', m.LeaseTimeToLiveRequest, m.LeaseTimeToLiveResponse);
 const leases = defineMethod('Lease/LeaseLeases', m.Empty, m.LeaseLeasesResponse);
+/** This method is a stream, on which the client sends only one request. */
+export const KEEP_ALIVE_PATH = '/etcdserverpb.Lease/LeaseKeepAlive';
 export const AUTHENTICATE_PATH = '/etcdserverpb.Auth/Authenticate';
 const authenticate = defineMethod('Auth/Authenticate', m.AuthenticateRequest, m.AuthenticateResponse);
 
@@ -112,7 +113,8 @@ export function buildWriteCall(operation: Operation): Call<NodeResponse> {
           kind: 'leaseKeepAlive',
           revision: getRevision(header),
           id: operation.id,
-          ttlSeconds: TTL,
+          // For a missing lease, etcd responds with 0, and its proxy with -1.
+          ttlSeconds: Math.max(0, TTL),
         }),
       );
     case 'compact':
