@@ -6,7 +6,7 @@ import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
 import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
-import { listTransports } from '../support/transports.ts';
+import { listTransportsWithProxy } from '../support/transports.ts';
 import { captureWarnings } from '../sim/harness/failure.ts';
 import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
 import { catchErrorCode, sendLine, until } from './support.ts';
@@ -48,7 +48,7 @@ async function callAllWriteMethods(fencedClient: FencedClient): Promise<readonly
   ];
 }
 
-describe.each(listTransports(() => cluster))('a lock over %s', (_transport, open) => {
+describe.each(listTransportsWithProxy(() => cluster))('a lock over %s', (_transport, open) => {
   test('passes its callback a client with all methods, whose writes are rejected once the lock is lost', async () => {
     const [client, other] = await Promise.all([open(), open()]);
     await client.lock('fenced', async (signal, _token, fencedClient) => {

@@ -7,7 +7,7 @@ import { Cluster, type ClusterClient, OxideError, sharded } from '../../src/inde
 import type { Operation } from '../../src/kv/operation.ts';
 import { WorkMeter } from '../../src/kv/work-meter.ts';
 import { assert, at } from '../../src/lib/assert.ts';
-import { listTransports } from '../support/transports.ts';
+import { listTransportsWithProxy } from '../support/transports.ts';
 import { runInVirtualTime } from './virtual-fixture.ts';
 
 const LONG_TTL_MS = 600_000;
@@ -186,7 +186,7 @@ describe('on real nodes, an abandoned place expires while the others are renewed
   });
   afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
 
-  describe.each(listTransports(() => at(clusters, 0)))('over %s', (_transport, open) => {
+  describe.each(listTransportsWithProxy(() => at(clusters, 0)))('over %s', (_transport, open) => {
     test('the order is kept', async () => {
       const client = await open();
       await expectExpiry(client, [client]);

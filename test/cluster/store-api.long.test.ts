@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { Dispatcher } from '../../src/client/dispatcher.ts';
-import { Cluster, type ClusterClient, connect } from '../../src/index.ts';
-import { listTransports } from '../support/transports.ts';
+import { Cluster, type ClusterClient, type KeyChange, connect } from '../../src/index.ts';
+import { listTransportsWithProxy } from '../support/transports.ts';
 import { describeExpiry, describeIncrement } from './transactions-suite.ts';
 import { createStoreClient } from './support.ts';
 import { runInVirtualTime } from './virtual-fixture.ts';
@@ -16,7 +16,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop());
 
-const TRANSPORTS = listTransports(() => cluster);
+const TRANSPORTS = listTransportsWithProxy(() => cluster);
 
 describeExpiry(TRANSPORTS.slice(0, 1));
 
@@ -319,5 +319,54 @@ describe('watch()', () => {
     await client.set('other', '0');
     await client.close();
     await watching;
+  });
+});
+
+async function readKeys(changes: AsyncIterator<KeyChange>, count: number): Promise<readonly string[]> {
+  const keys: string[] = [];
+  while (keys.length < count) keys.push(String((await changes.next()).value?.key));
+  return keys;
+}
+
+describe.each(TRANSPORTS)('watch() over %s', (_transport, open) => {
+  test('yields the changes of its own range, while other watches begin and end', async () => {
+    await using client = await open();
+    const after = await client.set('start', '');
+    const prefixes = Array.from({ length: 24 }, (_, i) => `range/${i % 7}/`);
+    const reads = prefixes.map(async (prefix, i) => {
+      const changes = client.watch(prefix, { after })[Symbol.asyncIterator]();
+      const keys = readKeys(changes, i % 3);
+      await (i % 3 === 0 ? Promise.race([changes.next(), client.get('start')]) : keys);
+      await changes.return?.();
+      return keys;
+    });
+
+    for (const name of ['a', 'b']) for (const prefix of new Set(prefixes)) await client.set(prefix + name, '');
+    const expectedKeys = prefixes.map((prefix, i) => [`${prefix}a`, `${prefix}b`].slice(0, i % 3));
+    expect(await Promise.all(reads)).toEqual(expectedKeys);
+  });
+
+  test('replays a long history, while another watch of the same range is up to date', async () => {
+    await using client = await open();
+    const after = await client.set('start', '');
+    const keys = Array.from({ length: 1100 }, (_, i) => `replay/${i}`);
+    await Promise.all(keys.map((key) => client.set(key, '')));
+    const current = client.watch('replay/')[Symbol.asyncIterator]();
+    await client.set('replay/new', '');
+    expect(await readKeys(current, 1)).toEqual(['replay/new']);
+
+    const replays = [0, 50].map((skipped) => client.watch('replay/', { after: after + skipped }));
+    await Promise.all(replays.map((replay) => readKeys(replay[Symbol.asyncIterator](), 900)));
+    // The range must still reach this key, although the client narrows it behind etcd's proxy.
+    const lastRevision = await client.set(Buffer.concat([Buffer.from('replay/'), Buffer.alloc(255, 0xff)]), '');
+    const counts = replays.map(async (replay) => {
+      let count = 900;
+      for await (const { revision } of replay) {
+        count += 1;
+        if (revision === lastRevision) break;
+      }
+      return count;
+    });
+    expect(await Promise.all(counts)).toEqual([1102, 1052]);
   });
 });

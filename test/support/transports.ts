@@ -33,21 +33,43 @@ export function listTransports(getCluster: () => Cluster): readonly NamedTranspo
   ];
 }
 
+/** Like {@link listTransports}, and adds `etcd grpc-proxy`, which implements watches and lease renewals by itself. */
+export function listTransportsWithProxy(getCluster: () => Cluster): readonly NamedTransport[] {
+  const transports = listTransports(getCluster);
+  return needsEtcd.skip === true ? transports : [...transports, createEtcdTransport({ hasProxy: true })];
+}
+
 /** Provides a single-member etcd, which starts when a test needs it and stops with the test file. */
-function createEtcdTransport(): NamedTransport {
+function createEtcdTransport({ hasProxy = false } = {}): NamedTransport {
   let endpoint: Promise<string> | undefined;
   const directory = join(tmpdir(), `oxide-kv-etcd-${process.pid}-${Math.random()}`);
-  let etcdProcess: CliProcess | undefined;
+  const processes: CliProcess[] = [];
   const start = async (): Promise<string> => {
-    const port = await findFreePorts(2);
-    etcdProcess = startEtcd(directory, port);
-    return `etcd://127.0.0.1:${port}`;
+    const port = await findFreePorts(3);
+    processes.push(startEtcd(join(directory, 'member'), port));
+    if (!hasProxy) return `etcd://127.0.0.1:${port}`;
+
+    // The proxy backs off if its first attempt to reach the member fails.
+    await (await connect(`etcd://127.0.0.1:${port}`)).close();
+    processes.push(startProxy(join(directory, 'proxy'), port, port + 2));
+    return `etcd://127.0.0.1:${port + 2}`;
   };
   afterAll(async () => {
-    await etcdProcess?.stop('SIGKILL');
+    await Promise.all(processes.map((each) => each.stop('SIGKILL')));
     rmSync(directory, { recursive: true, force: true });
   });
-  return ['a real etcd', async () => connect(await (endpoint ??= start()))];
+  const name = hasProxy ? 'etcd grpc-proxy' : 'a real etcd';
+  return [name, async () => connect(await (endpoint ??= start()))];
+}
+
+function startProxy(directory: string, etcdPort: number, port: number): CliProcess {
+  const options = [
+    `--data-dir=${directory}`,
+    `--endpoints=127.0.0.1:${etcdPort}`,
+    `--listen-addr=127.0.0.1:${port}`,
+    `--advertise-client-url=127.0.0.1:${port}`,
+  ];
+  return new CliProcess(['grpc-proxy', 'start', ...options], { program: 'etcd' });
 }
 
 /** Starts a single-member etcd that serves clients on `port`, and peers on the next port. The caller must stop it. */

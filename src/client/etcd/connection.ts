@@ -7,6 +7,7 @@ import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply }
 import { EtcdCalls, type Credentials } from './calls.ts';
 import { isLoginRejected } from './failures.ts';
 import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
+import { isProxyStatus } from './status.ts';
 import { EtcdWatches } from './watches.ts';
 import { GrpcSocket } from '../grpc-socket.ts';
 import type { Attempt, AttemptOutcome, TransportWatch } from '../transport.ts';
@@ -124,7 +125,7 @@ export class EtcdConnection implements NodeConnection {
     const queuedAttempts = this.#queuedAttempts;
     this.#queuedAttempts = [];
     this.send(queuedAttempts);
-    this.#watches.openPendingWatches();
+    this.#watches.openPendingWatches(isProxyStatus(status.response));
   }
 
   async #executeAttempt(requests: EtcdRequests, { id, request }: Attempt): Promise<void> {

@@ -2,9 +2,14 @@
  * Multiplexes all watches on one etcd member over a single stream. A slow listener does not delay the others, because
  * its changes are buffered here. When the buffer is full, the watch is cancelled at the member, and reopened once the
  * listener has drained the buffer.
+ *
+ * The member chooses the id of each watch, because `etcd grpc-proxy` ignores an id that a client asks for. The proxy
+ * also confirms watches in any order, and a rejection names no watch. So, as in Go's client, only one watch at a time
+ * waits for its confirmation.
  */
 import { type Change, type HistoryPosition, NEWEST_REVISION_QUERY } from '../../kv/operation.ts';
 import { OxideError } from '../../lib/errors.ts';
+import { type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import { Http2Code } from '../../net/http2/frames.ts';
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import * as m from '../../net/etcd-messages.ts';
@@ -26,6 +31,8 @@ const BUFFER_BYTES_MAX = 1_048_576;
  * were raised.
  */
 const RESPONSE_BYTES_MAX: number = 4 * LIMITS.resultBytesMax;
+/** No key is expected to continue a prefix with these bytes. See {@link makeRangeUnique}. */
+const HIGHEST_SUFFIX = '\xff'.repeat(256);
 
 type WatchPosition = Required<HistoryPosition>;
 type WatchResponse = TypeOf<typeof m.WatchResponse>;
@@ -33,8 +40,8 @@ type WatchResponse = TypeOf<typeof m.WatchResponse>;
 class WatchState {
   readonly request: WatchRequest;
   readonly onEvent: (event: WatchEvent) => void;
-  /** The watch id on the stream, or 0 while the watch is not open at the member. */
-  id = 0;
+  /** The watch id on the stream. It is undefined while the watch is not open at the member. */
+  id: number | undefined;
   /**
    * The position from which the watch resumes when it is reopened. All revisions up to `after` have been received, plus
    * the first `skip` changes of the next revision. It is undefined until the member has reported the start revision.
@@ -68,11 +75,15 @@ type WatchCalls = Pick<EtcdCalls, 'invoke' | 'openStream' | 'token'>;
 export class EtcdWatches {
   readonly #watches: Set<WatchState> = new Set();
   readonly #watchesById: Map<number, WatchState> = new Map();
+  /** The watches that wait for their turn to be opened, oldest first. */
+  readonly #queuedWatches: Set<WatchState> = new Set();
+  /** The watch that the next confirmation belongs to, even if its listener has cancelled it. */
+  #openingWatch: WatchState | undefined;
   readonly #getCalls: () => WatchCalls | undefined;
   #stream: Http2Stream | undefined;
   /** The auth token with which the stream was opened. */
   #token = '';
-  #nextId = 1;
+  #isBehindProxy = false;
 
   /** @param getCalls returns the connection's `EtcdCalls`, or undefined until the connection is established */
   constructor(getCalls: () => WatchCalls | undefined) {
@@ -100,8 +111,9 @@ export class EtcdWatches {
   }
 
   /** Opens the watches that were added before the connection was established. */
-  openPendingWatches(): void {
-    for (const watch of this.#watches) this.#open(watch);
+  openPendingWatches(isBehindProxy: boolean): void {
+    this.#isBehindProxy = isBehindProxy;
+    this.#openNext();
   }
 
   /** Ends all watches. Buffered changes are dropped, since the listeners receive them again after they reconnect. */
@@ -110,6 +122,8 @@ export class EtcdWatches {
     this.#stream = undefined;
     stream?.reset(Http2Code.cancelled);
     this.#watchesById.clear();
+    this.#queuedWatches.clear();
+    this.#openingWatch = undefined;
     const watches = [...this.#watches];
     this.#watches.clear();
     for (const { onEvent } of watches) onEvent(error);
@@ -121,9 +135,9 @@ export class EtcdWatches {
     const calls = this.#getCalls();
     if (calls === undefined) return undefined;
 
-    const splitter = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) =>
-      this.#handleResponse(m.WatchResponse.decode(bytes)),
-    );
+    const splitter = new MessageSplitter(RESPONSE_BYTES_MAX, (bytes) => {
+      if (this.#stream === stream) this.#handleResponse(m.WatchResponse.decode(bytes));
+    });
     let failure: CallFailure | undefined;
     const stream = calls.openStream(WATCH_PATH, {
       onHeaders: (fields) => (failure ??= parseFailure(fields)),
@@ -132,7 +146,8 @@ export class EtcdWatches {
           splitter.push(chunk);
         } catch (error) {
           if (!(error instanceof OxideError)) throw error;
-          this.endAll(createErrorReply('unavailable', error.message));
+          // etcd's proxy sends no fragments. A retry would only get the same oversized response again.
+          this.endAll(createErrorReply(error.code === 'too_large' ? 'too_large' : 'unavailable', error.message));
         }
       },
       onEnd: () => undefined,
@@ -151,18 +166,26 @@ export class EtcdWatches {
   }
 
   #open(watch: WatchState): void {
-    const stream = watch.id === 0 ? this.#getOrOpenStream() : undefined;
+    if (watch.id !== undefined || watch === this.#openingWatch) return;
+    this.#queuedWatches.add(watch);
+    this.#openNext();
+  }
+
+  #openNext(): void {
+    const [watch] = this.#queuedWatches;
+    if (watch === undefined || this.#openingWatch !== undefined) return;
+    const stream = this.#getOrOpenStream();
     if (stream === undefined) return;
-    watch.id = this.#nextId++;
-    this.#watchesById.set(watch.id, watch);
+
+    this.#queuedWatches.delete(watch);
+    this.#openingWatch = watch;
     const { resumePosition, request } = watch;
     if (resumePosition !== undefined) watch.streamPosition = { after: resumePosition.after, skip: 0 };
     const createRequest = {
-      ...encodeKeyRange(request.range),
+      ...encodeKeyRange(this.#isBehindProxy ? makeRangeUnique(request.range) : request.range),
       start_revision: resumePosition === undefined ? 0 : resumePosition.after + 1,
       progress_notify: true,
       prev_kv: request.prevKv,
-      watch_id: watch.id,
       fragment: true,
     };
     stream.write(
@@ -171,31 +194,36 @@ export class EtcdWatches {
   }
 
   #close(watch: WatchState): void {
-    if (watch.id === 0) return;
+    this.#queuedWatches.delete(watch);
+    if (watch.id === undefined) return;
     this.#watchesById.delete(watch.id);
     const cancelRequest = { cancel_request: { watch_id: watch.id } };
     this.#stream?.write(encodeWithPrefix((reservedBytes) => m.WatchRequest.encode(cancelRequest, reservedBytes)));
-    watch.id = 0;
+    watch.id = undefined;
   }
 
   #handleResponse(response: WatchResponse): void {
-    const watch = this.#watchesById.get(response.watch_id);
-    if (watch === undefined) return;
     const revision = response.header?.revision ?? 0;
-
-    if (response.canceled) {
-      this.#watchesById.delete(watch.id);
-      watch.id = 0;
-      const cancelEvent = toCancelEvent(response, revision);
-      if (this.#token !== '' && response.cancel_reason.includes(PERMISSION_DENIED_TEXT)) {
-        void this.#handlePermissionDenied(watch, cancelEvent);
-        return;
-      }
-      this.#watches.delete(watch);
-      return watch.onEvent(cancelEvent);
+    if (response.created) {
+      this.#handleCreated(response, revision);
+      return this.#openNext();
     }
 
-    if (!response.created) return this.#bufferChanges(watch, response, revision);
+    const watch = this.#watchesById.get(response.watch_id);
+    if (watch === undefined) return;
+    if (response.canceled) this.#handleCanceled(watch, response, revision);
+    else this.#bufferChanges(watch, response, revision);
+  }
+
+  #handleCreated(response: WatchResponse, revision: number): void {
+    const watch = this.#openingWatch;
+    this.#openingWatch = undefined;
+    if (watch === undefined) return;
+    if (response.canceled) return this.#handleCanceled(watch, response, revision);
+
+    watch.id = response.watch_id;
+    this.#watchesById.set(watch.id, watch);
+    if (!this.#watches.has(watch)) return this.#close(watch);
 
     if (watch.resumePosition === undefined) {
       watch.streamPosition = { after: revision, skip: 0 };
@@ -204,6 +232,17 @@ export class EtcdWatches {
     if (watch.hasStarted) return;
     watch.hasStarted = true;
     watch.onEvent({ kind: 'started', revision });
+  }
+
+  #handleCanceled(watch: WatchState, response: WatchResponse, revision: number): void {
+    // etcd's proxy keeps a compacted watch until the client cancels it too. Meanwhile, it attaches new watches of the
+    // same key to the dead one, and they get no changes.
+    this.#close(watch);
+
+    const cancelEvent = toCancelEvent(response, revision);
+    const mayHaveOldToken = this.#token !== '' && response.cancel_reason.includes(PERMISSION_DENIED_TEXT);
+    if (mayHaveOldToken) void this.#handlePermissionDenied(watch, cancelEvent);
+    else if (this.#watches.delete(watch)) watch.onEvent(cancelEvent);
   }
 
   /**
@@ -254,6 +293,18 @@ export class EtcdWatches {
     const { after: revision, skip } = resumePosition;
     watch.onEvent({ kind: 'changes', revision, ...(skip > 0 ? { skip } : {}), changes: bufferedChanges });
   }
+}
+
+/**
+ * `etcd grpc-proxy` merges the watches of equal ranges. If one of them replays more than a batch of 1,000 revisions,
+ * the proxy takes it to be up to date after the first batch, and skips the rest without an error. So each watch of a
+ * prefix gets a range of its own, whose random end lies just below the real end. A wider range might exceed the user's
+ * permissions. The range of a single key cannot be made narrower.
+ */
+function makeRangeUnique(range: KeyRange): KeyRange {
+  const isPrefix = range.end === createPrefixRange(range.start).end;
+  if (!isPrefix) return range;
+  return { start: range.start, end: range.start + HIGHEST_SUFFIX + crypto.randomUUID() };
 }
 
 /** Returns the position after one more change. */

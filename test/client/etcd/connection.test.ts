@@ -8,11 +8,13 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { EtcdCalls } from '../../../src/client/etcd/calls.ts';
 import { translateFailure } from '../../../src/client/etcd/failures.ts';
+import { convertEtcdStatus } from '../../../src/client/etcd/status.ts';
 import { EtcdWatches } from '../../../src/client/etcd/watches.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { EtcdError, ETCD_ERROR_BY_REASON } from '../../../src/net/etcd-errors.ts';
+import { MembersResponse, StatusResponse } from '../../../src/net/etcd-messages.ts';
 import { Http2Connection } from '../../../src/net/http2/connection.ts';
-import { type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
+import { LIMITS, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { closeAll, closeLater } from '../servers.ts';
 import { FakeEtcd } from './fake-etcd.ts';
@@ -66,17 +68,17 @@ describe('authentication with etcd', () => {
 
   test('renews the token for a watch, and reports a watch that the user has no permission for', async () => {
     let [tokenCount, validToken] = [0, 't1'];
-    const etcd = await FakeEtcd.open(({ method, request, token, send }) => {
+    const etcd: FakeEtcd = await FakeEtcd.open(({ method, request, token, send }) => {
       if (method === 'Auth/Authenticate') return { token: `t${(tokenCount += 1)}` };
       if (method === 'KV/Txn') {
         if (token !== validToken) throw new EtcdError('unauthenticated', 'etcdserver: invalid auth token');
         return createReadResponse();
       }
-      const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
-      if (watch_id === undefined) return undefined;
+      if (getValueAtPath(request, 'create_request') === undefined) return undefined;
+      const watch_id = etcd.calls.length;
       const isAllowed = token === validToken && getValueAtPath(request, 'create_request', 'key') !== 'private';
       send({
-        watch_id,
+        watch_id: isAllowed ? watch_id : -1,
         created: true,
         canceled: !isAllowed,
         cancel_reason: isAllowed ? '' : PERMISSION_DENIED,
@@ -187,6 +189,15 @@ test('connects to an etcd that cannot issue a token because it has no leader', a
   );
 });
 
+test('finds the leader behind a proxy that lists only itself as a member', () => {
+  const members = MembersResponse.decode(MembersResponse.encode({ members: [{ clientURLs: ['proxy:23790'] }] }));
+  const leaders = [9n, 0n].map((leader) => {
+    const status = StatusResponse.decode(StatusResponse.encode({ header: { member_id: 9n }, leader }));
+    return convertEtcdStatus(members, status)['leader'];
+  });
+  expect(leaders).toEqual([{ id: 2, client: '' }, null]);
+});
+
 test('a scan asks for fewer keys per page when a response would be too large', async () => {
   const limits: unknown[] = [];
   const etcd = await FakeEtcd.open(({ request }) => {
@@ -206,9 +217,9 @@ const listStartRevisions = (etcd: FakeEtcd): readonly unknown[] =>
 
 describe('a watch on etcd', () => {
   test('resumes after the last complete revision received, even if a fragmented response was cut off or the current revision is far ahead', async () => {
-    const etcd = await FakeEtcd.open(({ request, send }) => {
-      const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
-      if (watch_id === undefined) return undefined;
+    const etcd: FakeEtcd = await FakeEtcd.open(({ request, send }) => {
+      if (getValueAtPath(request, 'create_request') === undefined) return undefined;
+      const watch_id = etcd.calls.length;
       const response = { watch_id, header: { revision: 99 } };
       send({ ...response, created: true });
       // The first watch stops in the middle of revision 6: the fragment with the remaining keys never arrives.
@@ -231,9 +242,9 @@ describe('a watch on etcd', () => {
 
   test('is canceled on the server while its consumer is slow, and resumes after the buffered changes', async () => {
     const largeValue = 'x'.repeat(600_000);
-    const etcd = await FakeEtcd.open(({ request, send }) => {
-      const watch_id = getValueAtPath(request, 'create_request', 'watch_id');
-      if (watch_id === undefined) return undefined;
+    const etcd: FakeEtcd = await FakeEtcd.open(({ request, send }) => {
+      if (getValueAtPath(request, 'create_request') === undefined) return undefined;
+      const watch_id = etcd.calls.length;
       send({ watch_id, created: true });
       const startRevision = Number(getValueAtPath(request, 'create_request', 'start_revision'));
       for (let revision = startRevision; revision < startRevision + 3; revision++) {
@@ -251,18 +262,37 @@ describe('a watch on etcd', () => {
     await changes.return?.();
   });
 
-  test('reports that the changes it missed were compacted', async () => {
-    const etcd = await FakeEtcd.open(({ request }) => ({
-      watch_id: getValueAtPath(request, 'create_request', 'watch_id'),
-      canceled: true,
-      compact_revision: 40,
-      header: { revision: 50 },
-    }));
+  test('reports that the changes it missed were compacted, and is canceled on the server too', async () => {
+    const etcd = await FakeEtcd.open(({ request, send }) => {
+      if (getValueAtPath(request, 'create_request') !== undefined) send({ watch_id: 3, created: true });
+      return { watch_id: 3, canceled: true, compact_revision: 40, header: { revision: 50 } };
+    });
     const changes = (await connectClient(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();
     await expect(changes.next()).rejects.toMatchObject({
       code: 'unavailable',
       message: expect.stringContaining('history before revision 40 was compacted'),
     });
+    await expect.poll(() => etcd.calls.at(-1)?.request).toMatchObject({ cancel_request: { watch_id: 3 } });
+  });
+
+  test('is canceled on the server if it ends before the server has confirmed it', async () => {
+    const etcd = await FakeEtcd.open(() => undefined);
+    const changes = (await connectClient(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();
+    const end = changes.next();
+    await expect.poll(() => etcd.calls).toHaveLength(1);
+    await Promise.all([changes.return?.(), end]);
+    etcd.calls[0]?.send({ watch_id: 3, created: true });
+    await expect.poll(() => etcd.calls.at(-1)?.request).toMatchObject({ cancel_request: { watch_id: 3 } });
+  });
+
+  test('fails if a response is too large, instead of asking for it again', async () => {
+    const value = new Uint8Array(4 * LIMITS.resultBytesMax);
+    const etcd = await FakeEtcd.open(({ send }) => {
+      send({ created: true });
+      return { events: [{ kv: createKeyValue('a', value, 5) }] };
+    });
+    const changes = (await connectClient(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();
+    await expect(changes.next()).rejects.toMatchObject({ code: 'too_large' });
   });
 });
 
