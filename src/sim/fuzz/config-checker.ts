@@ -139,8 +139,12 @@ function isMajority(voters: readonly NodeId[], agrees: (id: NodeId) => boolean):
   return 2 * count > voters.length;
 }
 
-/** Returns the configuration that results once all pending promotions are complete. */
-export function applyPromotions(config: Config): Config {
-  const { voters, promoting } = config;
-  return { ...config, voters: [...voters, ...promoting.filter((id) => !voters.includes(id))] };
+/**
+ * Whether the running nodes are a quorum, whichever of the pending promotions happen. A learner that is down may still
+ * be promoted, because of an acknowledgement that it sent just before it crashed. The leader promotes learners one at a
+ * time and in any order, so in the worst case it promotes those that are down before any that runs.
+ */
+export function keepsQuorum(config: Config, isUp: (id: NodeId) => boolean): boolean {
+  const downLearners = config.promoting.filter((id) => !isUp(id));
+  return isQuorum({ ...config, voters: [...config.voters, ...downLearners] }, isUp);
 }

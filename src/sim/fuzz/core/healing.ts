@@ -4,8 +4,9 @@
  * left pending.
  */
 import { Random } from '../../../lib/random.ts';
+import type { NodeId } from '../../../raft/entry.ts';
 import { listMembers } from '../../../raft/membership.ts';
-import { isQuorum, applyPromotions } from '../config-checker.ts';
+import { keepsQuorum } from '../config-checker.ts';
 import type { Replica } from './replica.ts';
 import type { CoreCluster } from './core-cluster.ts';
 import { fail } from '../violation.ts';
@@ -60,18 +61,17 @@ function endFaults(cluster: CoreCluster, random: Random): void {
 /** Picks the nodes that stay down. The remaining nodes must form a majority in the configuration of every node. */
 function pickMinority(cluster: CoreCluster, random: Random): readonly Replica[] {
   const { nodes } = cluster;
-  const configs = nodes.flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config]);
-  // A learner that is down may still be promoted to voter, because of an acknowledgement that it sent just before it
-  // crashed.
-  const possibleConfigs = [...configs, ...configs.map(applyPromotions)].filter(({ voters }) => voters.length > 0);
+  const configs = nodes
+    .flatMap(({ memoryLog, disk }) => [memoryLog.config, disk.log.config])
+    .filter(({ voters }) => voters.length > 0);
+
   const downNodes = new Set<Replica>();
+  const isUp = (id: NodeId): boolean => !downNodes.has(cluster.node(id));
   for (let tries = nodes.length; tries > 0; tries--) {
     const node = random.pick(nodes);
     if (downNodes.has(node) || random.chance(0.2)) continue;
     downNodes.add(node);
-    if (!possibleConfigs.every((config) => isQuorum(config, (id) => !downNodes.has(cluster.node(id))))) {
-      downNodes.delete(node);
-    }
+    if (!configs.every((config) => keepsQuorum(config, isUp))) downNodes.delete(node);
   }
   return [...downNodes];
 }

@@ -4,7 +4,7 @@ import { makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
 import { ModelDisk } from '../../../../src/sim/fuzz/core/disk.ts';
-import { isQuorum, applyPromotions } from '../../../../src/sim/fuzz/config-checker.ts';
+import { isQuorum, keepsQuorum } from '../../../../src/sim/fuzz/config-checker.ts';
 import { ModelLog } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { RequestTracker } from '../../../../src/sim/fuzz/core/requests.ts';
@@ -103,13 +103,20 @@ describe('isQuorum()', () => {
   });
 });
 
-describe('applyPromotions()', () => {
-  it('counts a learner that is being promoted as a voter, once', () => {
+describe('keepsQuorum()', () => {
+  it('counts a learner that is down as a voter if it is being promoted', () => {
     const config = { ...initialConfig, learners: [4, 5], promoting: [4] };
-    expect(applyPromotions(config).voters).toEqual([1, 2, 3, 4]);
     // Two nodes are a majority of three, but not of four.
-    expect(isQuorum(applyPromotions(config), isOneOf(1, 2))).toBe(false);
-    expect(applyPromotions({ ...config, voters: [1, 2, 3, 4] }).voters).toEqual([1, 2, 3, 4]);
+    expect(keepsQuorum(config, isOneOf(1, 2))).toBe(false);
+    expect(keepsQuorum(config, isOneOf(1, 2, 4))).toBe(true);
+    expect(keepsQuorum(config, isOneOf(1, 2, 3))).toBe(true);
+  });
+
+  it('does not rely on a running learner, which may be promoted last', () => {
+    const config = { ...bootstrapConfig([1]), learners: [2, 3], promoting: [2, 3] };
+    expect(keepsQuorum(config, isOneOf(1, 3))).toBe(false);
+    expect(keepsQuorum(config, isOneOf(2, 3))).toBe(false);
+    expect(keepsQuorum(config, isOneOf(1, 2, 3))).toBe(true);
   });
 });
 
