@@ -12,7 +12,14 @@
  */
 import { detachString } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
-import { decodeJsonBytes, encodeJsonBytes, PLAIN_TEXT_PATTERN, measureExcessBytes } from '../lib/codec/json-bytes.ts';
+import {
+  BASE64_FACTOR,
+  decodeJsonBytes,
+  encodeJsonBytes,
+  formatJsonBytes,
+  PLAIN_TEXT_PATTERN,
+  measureExcessBytes,
+} from '../lib/codec/json-bytes.ts';
 import { isNatural, isObject, parseJson } from '../lib/validate.ts';
 import { type Version, compareVersions } from './version-engine.ts';
 
@@ -30,6 +37,14 @@ export function measureEscapes({ key, value, lease }: Version): number {
   return keyCopies * measureExcessBytes(key) + measureExcessBytes(value);
 }
 
+/** Works like {@link measureEscapes}, but reads the size from the version's line, without encoding the value again. */
+function measureLineEscapes({ key, value, lease }: Version, line: string): number {
+  const numberFieldsLength = line.length - line.lastIndexOf(',"revision":');
+  const encodedBytes = Buffer.byteLength(line) - '{"key":"","value":""'.length - numberFieldsLength;
+  const excessBytes = Math.max(0, Math.ceil(encodedBytes - (key.length + value.length) * BASE64_FACTOR));
+  return excessBytes + (lease === 0n ? 0 : measureExcessBytes(key));
+}
+
 /** Formats a version as a line, without a trailing newline. */
 export function formatVersion({ key, value, revision, subRevision, createRevision, version, lease }: Version): string {
   if (version === 0) return JSON.stringify({ key: encodeJsonBytes(key), deleted: true, revision, subRevision });
@@ -38,7 +53,7 @@ export function formatVersion({ key, value, revision, subRevision, createRevisio
   const textFields =
     PLAIN_TEXT_PATTERN.test(key) && PLAIN_TEXT_PATTERN.test(value)
       ? `"key":"${key}","value":"${value}"`
-      : `"key":${JSON.stringify(encodeJsonBytes(key))},"value":${JSON.stringify(encodeJsonBytes(value))}`;
+      : `"key":${formatJsonBytes(key)},"value":${formatJsonBytes(value)}`;
   const positionFields = `"revision":${revision},"subRevision":${subRevision}`;
   const historyFields = `"createRevision":${createRevision},"version":${version}`;
   const leaseField = lease === 0n ? '' : `,"lease":"${lease}"`;
@@ -101,6 +116,7 @@ function parsePlainLine(line: string): Version | undefined {
     version: Number(match[6]),
     lease: 0n,
     value: detachString(match[2] ?? ''),
+    escapeBytes: 0,
   };
 }
 
@@ -129,9 +145,12 @@ function parseJsonLine(line: string, lineNumber: number): Version {
     version,
     lease: lease === '0' ? 0n : BigInt(lease),
     value,
+    escapeBytes: 0,
   };
   // Formatting the version again reveals any other deviation, such as extra fields, spaces, or base64 in place of text.
   if (formatVersion(parsed) !== line) throw createCorruptionError(lineNumber, 'it is not a version');
+
+  parsed.escapeBytes = measureLineEscapes(parsed, line);
   return parsed;
 }
 

@@ -233,3 +233,20 @@ describe('MemoryEngine', () => {
     expect(engine.findCompactionRevision(450_000)).toBe(0);
   });
 });
+
+test('a version is measured once when it is added, and not when it is dropped or its size is known', () => {
+  let measuredCount = 0;
+  const engine = new MemoryEngine(({ value }) => {
+    measuredCount += 1;
+    return value.length;
+  });
+  const first = { key: 'k', revision: 1, subRevision: 0, createRevision: 1, version: 1, lease: 0n, value: 'a' };
+  engine.replace([{ ...first, escapeBytes: 100 }]);
+  engine.put({ ...first, revision: 2, version: 2, value: 'bb' });
+  engine.put({ ...first, revision: 3, version: 3, value: 'ccc' });
+  expect([measuredCount, engine.escapeBytes]).toEqual([2, 105]);
+
+  engine.compact(3);
+  finishBackgroundWork(engine);
+  expect([measuredCount, engine.escapeBytes]).toEqual([2, 3]);
+});

@@ -4,7 +4,7 @@ import { textToLatin1 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
-import { parseVersion, formatVersion } from '../../src/storage/version-lines.ts';
+import { parseVersion, formatVersion, measureEscapes } from '../../src/storage/version-lines.ts';
 import { describeVersion } from '../support/version-model.ts';
 
 const VERSION: Version = {
@@ -99,4 +99,12 @@ describe('formatVersion() and parseVersion()', () => {
     }
     expect(() => parseVersion('{}', 8)).toThrow(/^Cannot restore checkpoint: line 8: it is not a version$/);
   });
+});
+
+test.each(['a', '"', '{"a":"b"},', '"ü"', '\0abcd'])('a line tells what the escapes of %j add to it', (pattern) => {
+  for (const lease of [0n, 7n]) {
+    const text = textToLatin1(pattern.repeat(300));
+    const version = { ...VERSION, key: text, value: text, lease };
+    expect(parseVersion(formatVersion(version), 1).escapeBytes).toBe(measureEscapes(version));
+  }
 });
