@@ -12,7 +12,7 @@ export interface SafetyHooks {
    * Returns the serialized sessions and leases that a snapshot stores besides the keys. The sessions must be included,
    * so that a retried command is recognized (thesis §6.3).
    */
-  selectSnapshotState(lines: readonly string[]): readonly string[];
+  selectSnapshotState(lines: Iterable<string>): Iterable<string>;
 
   /**
    * Returns the file system that the node uses. That file system must really sync files, and the directories that

@@ -2,6 +2,23 @@
 import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 
+/** Formatting this much of the state takes about a millisecond. */
+const STATE_BYTES_PER_STEP = 64 * 1024;
+
+/** Collects the lines of a checkpoint's state in short steps. Reading a line may be what formats it. */
+export function* collectStateLines(state: Iterable<string>): Generator<undefined, readonly string[]> {
+  const lines: string[] = [];
+  let bytesInStep = 0;
+  for (const line of state) {
+    lines.push(line);
+    bytesInStep += line.length;
+    if (bytesInStep < STATE_BYTES_PER_STEP) continue;
+    yield undefined;
+    bytesInStep = 0;
+  }
+  return lines;
+}
+
 /**
  * Drives a generator that writes a checkpoint. The checkpoint is durable when the generator finishes. A generator that
  * fails or is aborted must remove its own files. The constructor runs the first step, which captures the engine's

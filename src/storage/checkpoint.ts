@@ -118,9 +118,10 @@ export interface CheckpointStore {
    * {@link VersionEngine.compact} do not affect it. Only one checkpoint may be written at a time. It replaces the
    * newest checkpoint, whose index must not be higher.
    *
-   * @param state the serialized state of the state machine, as lines without line breaks
+   * @param state the serialized state of the state machine, as lines without line breaks. The writer reads them once,
+   *   a few in each step.
    */
-  beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter;
+  beginCheckpoint(meta: SnapshotFields, state: Iterable<string>): CheckpointWriter;
   /**
    * Opens the newest checkpoint, which must exist, for sending. Its bytes stay available until the source is closed.
    */

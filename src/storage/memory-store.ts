@@ -5,7 +5,7 @@
  */
 import { assert } from '../lib/assert.ts';
 import { IncompleteFileChangeError, StorageError } from '../lib/errors.ts';
-import { StepwiseCheckpointWriter } from './checkpoint-steps.ts';
+import { StepwiseCheckpointWriter, collectStateLines } from './checkpoint-steps.ts';
 import type {
   Checkpoint,
   CheckpointStore,
@@ -49,24 +49,24 @@ export class MemoryStore implements CheckpointStore {
     }
   }
 
-  beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
+  beginCheckpoint(meta: SnapshotFields, state: Iterable<string>): CheckpointWriter {
     assert(this.#writer === undefined, 'Another checkpoint is being written');
     assert(meta.index >= (this.newestCheckpoint?.meta.index ?? 0), 'The checkpoint index must not decrease');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
-    this.#writer = new StepwiseCheckpointWriter(this.#write({ meta, state }));
+    this.#writer = new StepwiseCheckpointWriter(this.#write(meta, state));
     return this.#writer;
   }
 
-  *#write(checkpoint: Checkpoint): Generator<undefined, void> {
-    const { meta, state } = checkpoint;
+  *#write(meta: SnapshotFields, stateLines: Iterable<string>): Generator<undefined, void> {
     const frozenView = this.engine.freeze();
     try {
+      const state = yield* collectStateLines(stateLines);
       this.fileBytes = yield* this.#snapshots.save(meta, state, this.#formatLines(frozenView));
+      this.newestCheckpoint = { meta, state };
     } finally {
       frozenView.return?.();
       this.#writer = undefined;
     }
-    this.newestCheckpoint = checkpoint;
   }
 
   openSource(): SnapshotSource {

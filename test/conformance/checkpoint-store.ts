@@ -58,6 +58,32 @@ export function describeCheckpointStore(name: string, createStore: StoreFactory)
       store.close();
     });
 
+    test('a checkpoint reads a large state in steps, and ignores what is applied between them', () => {
+      const { fs, store, writer } = createStoreWithCheckpoint();
+      const { readResults } = readContents(store);
+      const state = Array.from({ length: 8 }, (_, i) => String(i).repeat(100_000));
+      let readCount = 0;
+      function* readLines(): Iterable<string> {
+        for (const line of state) {
+          readCount += 1;
+          yield line;
+        }
+      }
+
+      const meta = { index: 6, term: 1 };
+      const checkpointWriter = store.beginCheckpoint(meta, readLines());
+      writeRandomVersions(writer, new Random('later'), 20);
+      store.engine.compact(writer.revision);
+      for (let steps = 1; !checkpointWriter.advance(); steps++) {
+        expect(readCount).toBeLessThanOrEqual(steps + 1);
+        store.engine.doBackgroundWork();
+      }
+
+      const reopened = reopenAfterCrash(fs);
+      finishBackgroundWork(reopened.engine);
+      expect(readContents(reopened)).toEqual({ newest: { meta, state }, readResults });
+    });
+
     test('a checkpoint is durable, and is recovered with all its metadata, state lines and versions', () => {
       const fs = newDisk();
       const store = open(fs);

@@ -211,6 +211,20 @@ describe('StateMachine', () => {
     expect(restoreFrom([])).toThrow(CorruptionError);
   });
 
+  it('captures state lines that later commands do not change', () => {
+    const machine = new StateMachine(new ModelEngine());
+    applyCommand(machine, { kind: 'openSession', id: undefined });
+    apply(machine, { kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
+    applyCommand(machine, createSessionCommand(1, put('a', '1', 7n)));
+    const lines = machine.formatStateLines();
+    const captured = machine.captureStateLines();
+
+    applyCommand(machine, createLogCommand(put('b', '1', 7n), { id: 1, seq: 2, ackedBelow: 2 }));
+    apply(machine, { kind: 'leaseClock', clockMs: 1000, leaderAppliedIndex: machine.appliedIndex });
+    apply(machine, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
+    expect([...captured]).toEqual(lines);
+  });
+
   it('rejects bytes that are not a command, and applies nothing', () => {
     const machine = new StateMachine(new ModelEngine());
     expect(() => machine.apply(1, Uint8Array.of(0x15, 0, 0x99))).toThrow(CorruptionError);

@@ -98,7 +98,7 @@ export function startClusterWithData(storage: StorageChoice): NodeNetwork {
 
 /** Simulates a bug that makes all nodes write checkpoints that have valid checksums but cannot be restored. */
 export function breakCheckpoints(): void {
-  vi.spyOn(StateMachine.prototype, 'formatStateLines').mockReturnValue(['{"revision":0}']);
+  vi.spyOn(StateMachine.prototype, 'captureStateLines').mockReturnValue(['{"revision":0}']);
 }
 
 /**

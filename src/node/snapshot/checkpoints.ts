@@ -113,7 +113,7 @@ export class Checkpoints {
   }
 
   /** Begins a checkpoint of the current state, at `position`. Only one checkpoint may be in progress at a time. */
-  begin(position: LogPosition, config: Config, state: readonly string[]): CheckpointWriter {
+  begin(position: LogPosition, config: Config, state: Iterable<string>): CheckpointWriter {
     const { index, term } = position;
     return this.#store.beginCheckpoint({ index, term, config: toPlainConfig(config) }, state);
   }

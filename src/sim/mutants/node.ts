@@ -25,7 +25,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant(
     'snapshot-without-sessions',
     'The snapshot lacks the session table, so that a node that starts from it applies retries twice and diverges from the others.',
-    { selectSnapshotState: (lines) => lines.filter((line) => !line.startsWith('{"session"')) },
+    { selectSnapshotState: (lines) => [...lines].filter((line) => !line.startsWith('{"session"')) },
   ),
   // oxide-kv (Rust), node.rs:1897: an error from the write-ahead log is ignored, and the client gets a success
   // response.

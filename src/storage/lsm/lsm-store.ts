@@ -85,11 +85,10 @@ export class LsmStore implements CheckpointStore {
     return levels.reduce((bytes, tables) => bytes + sumTableBytes(tables), checkpoint?.bytes ?? 0);
   }
 
-  beginCheckpoint(meta: SnapshotFields, state: readonly string[]): CheckpointWriter {
+  beginCheckpoint(meta: SnapshotFields, state: Iterable<string>): CheckpointWriter {
     assert(meta.index >= (this.newestCheckpoint?.meta.index ?? 0), 'The checkpoint index must not decrease');
     assert(!('format' in meta || 'stateLines' in meta), 'The store adds these fields itself');
-    const checkpoint = { meta, state };
-    return this.engine.beginFlush(checkpoint, () => {
+    return this.engine.beginFlush(meta, state, (checkpoint) => {
       this.newestCheckpoint = checkpoint;
     });
   }
