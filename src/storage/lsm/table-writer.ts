@@ -39,7 +39,7 @@ import { fromLatin1, writeUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import { readFreeBytes, removeQuietly, discardUnfinishedFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
-import type { Version } from '../version-engine.ts';
+import { PAUSE, type Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { BlockBuilder } from './block-builder.ts';
 import { BLOCK_BYTES_MAX, BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
@@ -67,8 +67,8 @@ const VERSIONS_PER_STEP = 512;
 const BYTES_PER_STEP = 256 * 1024;
 
 /**
- * Writes a run to tables, in short steps. A table may slightly exceed `tableBytesMax`. If the generator fails or is
- * aborted, it removes its files.
+ * Writes a run to tables, in short steps. A {@link PAUSE} in the run ends a step. A table may slightly exceed
+ * `tableBytesMax`. If the generator fails or is aborted, it removes its files.
  *
  * @returns the metadata of the tables. The files are synced, but the caller must still sync the directory.
  */
@@ -97,6 +97,11 @@ export function* writeTables(
 
   try {
     for (const version of run) {
+      if (version === PAUSE) {
+        yield undefined;
+        continue;
+      }
+
       // All versions of a key must be in the same table, because a reader reads only one table per level, except in
       // level 0.
       if (writer !== undefined && writer.estimatedBytes >= tableBytesMax && version.key !== lastKey) {

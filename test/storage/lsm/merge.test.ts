@@ -4,8 +4,9 @@ import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { mergeRuns, filterVisible, dropCompacted } from '../../../src/storage/lsm/merge.ts';
 import type { Run } from '../../../src/storage/lsm/table-format.ts';
+import { writeTables } from '../../../src/storage/lsm/table-writer.ts';
 import { type Version, isTombstone } from '../../../src/storage/version-engine.ts';
-import { randomBelow, compareRunOrder, put, tombstone } from './table-support.ts';
+import { createTableDisk, randomBelow, compareRunOrder, put, tombstone } from './table-support.ts';
 
 /** A run (a sorted sequence of versions) that records how far it was read and whether it was closed. */
 class TrackedRun implements Run {
@@ -166,6 +167,25 @@ describe('dropCompacted()', () => {
         expect(filterVisibleNaively(kept, revision), `seed ${seed}`).toEqual(filterVisibleNaively(all, revision));
       }
     }
+  });
+
+  test.each([
+    { count: 20, valueBytes: 1_000_000, readsPerStepMax: 2 },
+    { count: 20_000, valueBytes: 0, readsPerStepMax: 2100 },
+  ])('lets a merge pause while it drops values of $valueBytes bytes', ({ count, valueBytes, readsPerStepMax }) => {
+    const value = 'v'.repeat(valueBytes);
+    const run = new TrackedRun(Array.from({ length: count }, (_, i) => put('a', count - i, value)));
+    const files = { directory: 'tables', firstNumber: 1, lastNumber: 1, tableBytesMax: Infinity };
+    const settings = { ...files, blockBytes: 512, bloomBitsPerKey: 10 };
+    const steps = writeTables(createTableDisk(), dropCompacted(run, count, true), settings);
+
+    let step = steps.next();
+    for (; step.done !== true; step = steps.next()) {
+      expect(run.readCount).toBeLessThanOrEqual(readsPerStepMax);
+      run.readCount = 0;
+    }
+    expect(run.readCount).toBeLessThanOrEqual(readsPerStepMax);
+    expect(step.value).toMatchObject([{ versionCount: 1 }]);
   });
 
   test('closing the iterator closes the underlying run', () => {
