@@ -25,6 +25,7 @@ import { FIELDS_BYTES_MAX } from '../src/net/http2/hpack.ts';
 import { LIMITS } from '../src/net/protocol.ts';
 import { BACKUPS_MAX } from '../src/node/backup.ts';
 import { HISTORY_BYTES_MAX, HISTORY_RATIO_MAX, HISTORY_REVISIONS } from '../src/node/compaction-rules.ts';
+import { HISTORY_GROWTH_FACTOR } from '../src/node/history-compaction.ts';
 import { PAUSED_READS_MAX } from '../src/node/read-queue.ts';
 import { RAFT_CONFIG } from '../src/raft/config.ts';
 import { MEMBERS_MAX } from '../src/raft/membership.ts';
@@ -87,7 +88,9 @@ test('each row of the table of limits has the numbers of the code', () => {
     'any other response, except a plain range in key order': [RANGE_BYTES_MAX],
     'leases, including locks and keys with a `ttlMs`': [LEASES_MAX],
     'sessions, and their responses': [SESSIONS_MAX, SESSIONS_BYTES_MAX],
-    'the history, by default': [HISTORY_REVISIONS, HISTORY_BYTES_MAX, HISTORY_RATIO_MAX],
+    'the history, by default': [HISTORY_REVISIONS],
+    'the size of its old keys and values': [HISTORY_BYTES_MAX, HISTORY_RATIO_MAX],
+    'its changes, by default': [HISTORY_REVISIONS * HISTORY_GROWTH_FACTOR],
     'the nodes of a new cluster in one process': [findLargestValid((nodes) => ({ nodes }))],
     'members, including learners': [MEMBERS_MAX],
     'connections to a node': [SERVER_LIMITS.connectionsMax],

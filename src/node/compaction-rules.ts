@@ -6,9 +6,9 @@
 /** The number of revisions that a store retains by default. */
 export const HISTORY_REVISIONS = 100_000;
 /**
- * The history may grow to `HISTORY_BYTES_MAX`, or to `HISTORY_RATIO_MAX` times the size of the data if that is more.
- * The limit is low because the memory engine keeps the history in the heap. It is just enough for
- * {@link HISTORY_REVISIONS} small values.
+ * The old keys and values may grow to `HISTORY_BYTES_MAX`, or the history to `HISTORY_RATIO_MAX` times the size of the
+ * data if that is more. The limit is low because the memory engine keeps the history in the heap. It is just enough for
+ * {@link HISTORY_REVISIONS} small changes, and the quarter by which the history grows between two compactions.
  */
 export const HISTORY_BYTES_MAX = 16 * 2 ** 20;
 export const HISTORY_RATIO_MAX = 1 / 4;
@@ -26,6 +26,8 @@ export interface HistoryState {
    */
   readonly historyBytes: number;
   readonly historyBytesMax: number;
+  /** The size to which a history above its limit is reduced. */
+  readonly retainedBytes: number;
   /** The size of the keys that exist, measured in the same way as the history. */
   readonly dataBytes: number;
   /** Whether the cluster rejects writes that add data. */
@@ -38,7 +40,7 @@ export interface HistoryState {
   readonly largeDeletion: { readonly revision: number; readonly bytes: number; readonly isDue: boolean } | undefined;
   /** Whether the last compaction was that of a large deletion. */
   readonly hasManyTombstones: boolean;
-  /** Returns the revision whose compaction leaves a history of about this size, or 0 if the engine cannot tell. */
+  /** Returns the revision whose compaction leaves a history of about this size. */
   readonly findRevisionForSize: (historyBytes: number) => number;
 }
 
@@ -114,22 +116,12 @@ function dropLargeDeletion({ largeDeletion }: HistoryState): Verdict {
 }
 
 /**
- * A history above its limit is halved. A deletion takes no new memory, so until it is due it counts only in a full
- * store.
+ * A history above its limit loses its oldest part. A deletion takes no new memory, so until it is due it counts only in
+ * a full store.
  */
 function limitBytes(state: HistoryState): Verdict {
-  const { revision, historyBytes, historyBytesMax, isStoreFull, largeDeletion } = state;
+  const { historyBytes, historyBytesMax, retainedBytes, isStoreFull, largeDeletion } = state;
   const graceBytes = isStoreFull ? 0 : (largeDeletion?.bytes ?? 0);
   if (historyBytes <= historyBytesMax + graceBytes) return undefined;
-
-  // If a few values are large, compacting half of the revisions may free hardly any bytes.
-  const neededRevision = state.findRevisionForSize(historyBytesMax / 2 + graceBytes);
-  return Math.min(revision, Math.max(findMiddleRevision(state), neededRevision));
-}
-
-export function findMiddleRevision({
-  compactedRevision,
-  revision,
-}: Pick<HistoryState, 'compactedRevision' | 'revision'>): number {
-  return Math.ceil((compactedRevision + revision) / 2);
+  return state.findRevisionForSize(retainedBytes + graceBytes);
 }

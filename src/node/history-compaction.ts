@@ -1,25 +1,25 @@
 /** Measures the history of the keys and the room for it, for the rules in compaction-rules.ts. */
+import { OLD_VERSION_OVERHEAD_BYTES } from '../kv/history-size.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
-import { OLD_VERSION_OVERHEAD_BYTES } from '../kv/store.ts';
 import type { Raft } from '../raft/raft.ts';
 import {
   HISTORY_BYTES_MAX,
   HISTORY_RATIO_MAX,
   HISTORY_REVISIONS,
   chooseCompactionRevision,
-  findMiddleRevision,
 } from './compaction-rules.ts';
 import type { DiskQuota } from './disk-quota.ts';
 import type { NodeOptions } from './env.ts';
 import { computeHistoryBytes } from './heap-shares.ts';
 import type { MemoryQuota } from './memory-quota.ts';
-import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 /** The compaction of a large deletion waits this long for the watches that want the previous values. */
 const DELETION_GRACE_MS = 10_000;
 /** The history may take this fraction of the spare disk space. */
 const SPARE_DISK_RATIO = 1 / 4;
 const NEAR_LIMIT_RATIO = 3 / 4;
+/** To keep compactions rare, the history grows by a quarter between them, as in `StateMachine.findDueCompaction`. */
+export const HISTORY_GROWTH_FACTOR: number = 5 / 4;
 
 interface Deletion {
   readonly revision: number;
@@ -29,7 +29,6 @@ interface Deletion {
 
 interface HistoryContext {
   readonly options: Pick<NodeOptions, 'historyRevisions' | 'historyBytesMax'>;
-  readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'store' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'lacksWriteQuorum'>;
   readonly memoryQuota: Pick<MemoryQuota, 'spareBytes' | 'usage'>;
@@ -59,31 +58,57 @@ export class HistoryCompaction {
 
   /** The size limit of the history. It is 0 in a full store, where the history is the first thing to be dropped. */
   get bytesMax(): number {
-    const { machine, options, raft, quota, memoryQuota } = this.#node;
+    const { options, raft, quota, memoryQuota } = this.#node;
     const heapBytesMax = computeHistoryBytes(memoryQuota.spareBytes);
     if (options.historyBytesMax !== undefined) return Math.min(options.historyBytesMax, heapBytesMax);
 
     const areDisksFull = raft.lacksWriteQuorum && (quota.writeBlockReason ?? 'space') === 'space';
     const diskBytesMax = areDisksFull ? 0 : Math.max(0, quota.spareBytes * SPARE_DISK_RATIO);
+    return Math.min(this.#usualBytesMax, diskBytesMax, heapBytesMax);
+  }
 
-    const { revision, compactedRevision, liveBytes } = machine.store;
-    const overheadBytes = (revision - compactedRevision) * OLD_VERSION_OVERHEAD_BYTES;
-    const usualBytesMax = Math.max(HISTORY_BYTES_MAX + overheadBytes, liveBytes * HISTORY_RATIO_MAX);
-    return Math.min(usualBytesMax, diskBytesMax, heapBytesMax);
+  /** The size limit while there is enough room. */
+  get #usualBytesMax(): number {
+    const bytesMax = HISTORY_BYTES_MAX + this.#computeOverheadAllowance(HISTORY_GROWTH_FACTOR);
+    return Math.max(bytesMax, this.#node.machine.store.liveBytes * HISTORY_RATIO_MAX);
+  }
+
+  /**
+   * The size to which a history above its limit is reduced. If room is short, that is half of the limit. Otherwise it
+   * is enough for as many small changes as the store retains revisions.
+   */
+  get #retainedBytes(): number {
+    const { bytesMax } = this;
+    if (bytesMax !== this.#usualBytesMax) return bytesMax / 2;
+
+    const smallChangesBytes = HISTORY_BYTES_MAX / HISTORY_GROWTH_FACTOR + this.#computeOverheadAllowance(1);
+    return Math.max(smallChangesBytes, bytesMax / 2);
+  }
+
+  /**
+   * The overhead of versions does not count against {@link HISTORY_BYTES_MAX}, up to the number of versions that single
+   * writes would leave. It must not depend on the revisions in the history, or transactions would shorten the history.
+   */
+  #computeOverheadAllowance(growthFactor: number): number {
+    const { machine, options } = this.#node;
+    const versionsMax = Math.max(HISTORY_REVISIONS, options.historyRevisions ?? 0) * growthFactor;
+    return Math.min(machine.store.historyVersionCount, versionsMax) * OLD_VERSION_OVERHEAD_BYTES;
   }
 
   /** The revision that the rules about size are soon going to compact to, as far as this node can tell, or 0. */
   get upcomingRevision(): number {
     const { store } = this.#node.machine;
     const isNearLimit = store.historyBytes > this.bytesMax * NEAR_LIMIT_RATIO;
-    return Math.max(this.#largeDeletion?.revision ?? 0, isNearLimit ? findMiddleRevision(store) : 0);
+    const middleRevision = isNearLimit ? store.findCompactionRevision(store.historyBytes / 2) : 0;
+    return Math.max(this.#largeDeletion?.revision ?? 0, middleRevision);
   }
 
   /**
    * Notices large deletions. Call it in every turn, also on a follower, which may lead when their compaction is due.
    */
   trackDeletions(nowMs: number): void {
-    const { revision, compactedRevision, liveBytes, keyCount, historyBytes } = this.#node.machine.store;
+    const { store } = this.#node.machine;
+    const { revision, compactedRevision, liveBytes, keyCount, historyBytes } = store;
     const dataBytes = liveBytes + keyCount * OLD_VERSION_OVERHEAD_BYTES;
     if (dataBytes < this.#dataBytes) this.#lastDeletion = { revision, dueMs: nowMs + DELETION_GRACE_MS };
     this.#deletedBytes = Math.max(0, this.#deletedBytes + this.#dataBytes - dataBytes);
@@ -92,8 +117,7 @@ export class HistoryCompaction {
     const previous = this.#largeDeletion;
     if (previous !== undefined && previous.revision > compactedRevision) return;
 
-    // Forget what has been compacted. Right after a partial compaction, `historyBytes` is too rough to tell how much
-    // the later deletions have left.
+    // Forget what has been compacted.
     if (previous === undefined) {
       this.#deletedBytes = Math.min(this.#deletedBytes, historyBytes);
     } else {
@@ -102,15 +126,22 @@ export class HistoryCompaction {
     }
     if (this.#lastDeletion.revision <= compactedRevision) this.#deletedBytes = 0;
 
-    const { bytesMax } = this;
-    const hasExceededLimit = previous !== undefined || historyBytes > bytesMax;
-    const isLarge = hasExceededLimit && this.#deletedBytes > bytesMax / 2;
-    this.#largeDeletion = isLarge ? { ...this.#lastDeletion, bytes: this.#deletedBytes } : undefined;
+    const retainedBytes = this.#retainedBytes;
+    const hasExceededLimit = historyBytes > (previous === undefined ? this.bytesMax : retainedBytes);
+    if (!hasExceededLimit || this.#deletedBytes <= retainedBytes) {
+      this.#largeDeletion = undefined;
+      return;
+    }
+
+    // The newest part of a deletion in many transactions stays in the history, like any other changes.
+    const { dueMs, revision: lastRevision } = this.#lastDeletion;
+    const dueRevision = Math.min(lastRevision, store.findCompactionRevision(retainedBytes));
+    this.#largeDeletion = { revision: dueRevision, dueMs, bytes: this.#deletedBytes };
   }
 
   /** Returns the revision up to which a leader should compact now, if any. Call {@link trackDeletions} first. */
   findDueRevision(nowMs: number): number | undefined {
-    const { machine, options, checkpoints, raft, quota, memoryQuota } = this.#node;
+    const { machine, options, raft, quota, memoryQuota } = this.#node;
     const { revision, compactedRevision, historyBytes } = machine.store;
     const deletion = this.#largeDeletion;
     return chooseCompactionRevision({
@@ -119,6 +150,7 @@ export class HistoryCompaction {
       oldestRetainedRevision: machine.findDueCompaction(options.historyRevisions ?? HISTORY_REVISIONS),
       historyBytes,
       historyBytesMax: this.bytesMax,
+      retainedBytes: this.#retainedBytes,
       dataBytes: this.#dataBytes,
       isStoreFull: raft.lacksWriteQuorum || memoryQuota.usage.level === 'full',
       lacksWriteQuorum: raft.lacksWriteQuorum,
@@ -129,7 +161,7 @@ export class HistoryCompaction {
         isDue: nowMs >= deletion.dueMs,
       },
       hasManyTombstones: compactedRevision === this.#tombstoneRevision,
-      findRevisionForSize: (bytes) => checkpoints.engine.findCompactionRevision?.(bytes) ?? 0,
+      findRevisionForSize: (bytes) => machine.store.findCompactionRevision(bytes),
     });
   }
 }

@@ -3,7 +3,7 @@
  * snapshot-store.ts manages the files.
  *
  * ```text
- * {"format":5,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
+ * {"format":6,"stateLines":3,"index":1234,"term":7,…}    the header, with any fields that the writer adds
  * …                                                      `stateLines` lines of state, then versions (version-lines.ts)
  * {"end":true,"lines":56,"crc32":"0123abcd"}             the end line: the number of lines between it and the header, and the CRC-32 of all earlier bytes
  * ```
@@ -33,7 +33,7 @@ interface SnapshotMeta {
  */
 export type SnapshotFields = SnapshotMeta & Readonly<Record<string, unknown>>;
 
-export const SNAPSHOT_FORMAT = 5;
+export const SNAPSHOT_FORMAT = 6;
 
 /** A file is read, and sent to a peer, in slices of this size. */
 export const SNAPSHOT_SLICE_BYTES: number = 64 * 1024;

@@ -46,7 +46,7 @@ describe('oxide-kv inspect', () => {
         '      7 entries, 1 to 6, terms 1 to 2',
         '    wal/000002.wal  245 B, 2 records',
         '      4 entries, 7 to 10, term 2',
-        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 513 B, format 5',
+        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 513 B, format 6',
         '  Valid: 5 files, 1.4 KiB, every byte read',
         '',
       ].join('\n'),

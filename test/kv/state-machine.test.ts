@@ -254,7 +254,8 @@ describe('StateMachine', () => {
       8 * bytesPerVersion,
       8 * bytesPerVersion,
       9 * bytesPerVersion,
-      (9 * bytesPerVersion) / 2,
+      // Such a short history is one span, of whose ten revisions six remain.
+      Math.floor(9 * bytesPerVersion * 0.6),
       0,
     ]);
   });

@@ -8,13 +8,14 @@ const HEALTHY: HistoryState = {
   oldestRetainedRevision: undefined,
   historyBytes: 500,
   historyBytesMax: 1000,
+  retainedBytes: 800,
   dataBytes: 32_000,
   isStoreFull: false,
   lacksWriteQuorum: false,
   diskLevel: 'ok',
   largeDeletion: undefined,
   hasManyTombstones: false,
-  findRevisionForSize: () => 0,
+  findRevisionForSize: (bytes) => 100 - bytes / 20,
 };
 const FULL = { isStoreFull: true, lacksWriteQuorum: true, diskLevel: 'full', historyBytesMax: 0 } as const;
 const DELETION = { revision: 90, bytes: 5000, isDue: false };
@@ -36,13 +37,7 @@ const SITUATIONS: readonly Situation[] = [
     { ...AFTER_DELETION, largeDeletion: { ...DELETION, isDue: true } },
     90,
   ],
-  ['limitBytes', 'halves the revisions', { historyBytes: 1001 }, 60],
-  [
-    'limitBytes',
-    'goes further if the newest values are large',
-    { historyBytes: 1001, findRevisionForSize: () => 95 },
-    95,
-  ],
+  ['limitBytes', 'leaves the retained size', { historyBytes: 1001 }, 60],
   ['limitBytes', 'gives a deletion no grace in a full store', { ...AFTER_DELETION, isStoreFull: true }, 60],
 ];
 

@@ -59,7 +59,7 @@ describe.each([{ kind: 'memory' }, { kind: 'lsm', options: LSM_OPTIONS }] as con
     const store = new TestStore({ storage }, ['a'], 68);
     expect(store.status.dataBytes).toBeGreaterThan(17 * MIB);
     const revision = store.deletePrefix('a');
-    // The first compaction frees nothing, but leaves a much too low estimate of the history.
+    // The first compaction frees nothing.
     for (const each of [revision - 1, revision]) {
       store.write({ kind: 'compact', revision: each });
       store.wait(1000);

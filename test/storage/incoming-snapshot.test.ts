@@ -80,12 +80,12 @@ describe('IncomingSnapshot', () => {
   });
 
   test('reports a newer format as `newerFormat`, not as damage', () => {
-    const bytes = buildSnapshotBytes({ ...POSITION, format: 6 }, []);
+    const bytes = buildSnapshotBytes({ ...POSITION, format: 7 }, []);
     const incoming = openIncoming(newDisk(), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
       kind: 'newerFormat',
-      reason: 'it has format 6, but this program supports only formats up to 5; upgrade oxide-kv',
+      reason: 'it has format 7, but this program supports only formats up to 6; upgrade oxide-kv',
     });
   });
 

@@ -216,22 +216,6 @@ describe('MemoryEngine', () => {
       'newest version first',
     );
   });
-
-  test('findCompactionRevision() returns the revision to compact to, so that the history fits the given number of bytes', () => {
-    const engine = new MemoryEngine();
-    const put = (revision: number, bytes: number): void => {
-      const value = 'x'.repeat(bytes);
-      engine.put({ key: 'k', revision, subRevision: 0, createRevision: 1, version: revision, lease: 0n, value });
-    };
-    for (let revision = 1; revision <= 3000; revision++) put(revision, revision <= 2990 ? 10 : 100_000);
-    expect(engine.findCompactionRevision(2_000_000)).toBe(0);
-    const revision = engine.findCompactionRevision(450_000);
-    engine.compact(revision);
-    finishBackgroundWork(engine);
-    // The current version and the four before it remain.
-    expect([revision, engine.versionCount]).toEqual([2996, 5]);
-    expect(engine.findCompactionRevision(450_000)).toBe(0);
-  });
 });
 
 test('a version is measured once when it is added, and not when it is dropped or its size is known', () => {

@@ -48,7 +48,7 @@ describe('MemoryStore', () => {
         .split('\n')
         .slice(0, -2),
     ).toEqual([
-      '{"format":5,"stateLines":1,"index":3,"term":1,"config":[1]}',
+      '{"format":6,"stateLines":1,"index":3,"term":1,"config":[1]}',
       '{"sessions":0}',
       '{"key":"color","value":"green \\"é\\"","revision":2,"subRevision":0,"createRevision":1,"version":2}',
       '{"key":"color","value":"blue","revision":1,"subRevision":0,"createRevision":1,"version":1,"lease":"-17"}',

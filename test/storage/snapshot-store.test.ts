@@ -78,7 +78,7 @@ describe('SnapshotStore', () => {
     });
     const text = Buffer.from(crashedFs.peekFile(getSnapshotPath(12))).toString();
     expect(text).toMatch(
-      /^\{"format":5,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
+      /^\{"format":6,"stateLines":4,"index":12,"term":3,"sessions":\[1,\{"id":2\}\]\}\n.*\n\{"end":true,"lines":4,"crc32":"[0-9a-f]{8}"\}\n$/s,
     );
   });
 
@@ -319,10 +319,10 @@ describe('SnapshotStore', () => {
   test('explains why it rejects a snapshot with a newer format', () => {
     const fs = newDisk();
     const store = openStore(fs);
-    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 6, more: true }, ['a']));
+    fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 7, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
     expect(() => readNewest(store)).toThrow(
-      /^Cannot open snapshot ".*9.jsonl": it has format 6, but this program supports only formats up to 5; upgrade oxide-kv$/,
+      /^Cannot open snapshot ".*9.jsonl": it has format 7, but this program supports only formats up to 6; upgrade oxide-kv$/,
     );
   });
 

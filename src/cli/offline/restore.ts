@@ -213,7 +213,7 @@ class RestoredStateBuilder {
    */
   buildStateLines(revision: number): readonly string[] {
     const { leases } = this.#backup;
-    const counters = { keyCount: this.#keyCount, liveBytes: this.#liveBytes, historyBytes: 0, hash: this.hash.toHex() };
+    const counters = { keyCount: this.#keyCount, liveBytes: this.#liveBytes, history: [], hash: this.hash.toHex() };
     // The store counts as compacted up to its first revision, because a backup contains no history.
     const lines = [
       formatCountersLine({ revision, compactedRevision: revision, isCompactedAtZero: false, ...counters }),

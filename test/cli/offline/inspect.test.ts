@@ -149,7 +149,7 @@ describe('inspect()', () => {
 
   test('counts the versions in a snapshot', () => {
     const { snapshots } = inspectDirectory(createDataDirectory('memory'), false);
-    expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 5, verified: false }]);
+    expect(snapshots).toMatchObject([{ index: 4, term: 1, versions: 3, format: 6, verified: false }]);
   });
 
   test('distinguishes a torn tail from damage', () => {
