@@ -51,6 +51,8 @@ interface Peer {
   isAccepted: boolean;
   /** Whether the peer's hello is valid, but one of the two nodes has yet to adopt the restore id of the other. */
   isAdoptionPending: boolean;
+  /** Whether the peer's hello has named a restore, even if the hello was rejected. */
+  isRestored: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasAcceptedOurHello: boolean;
   /**
@@ -361,6 +363,7 @@ export class Handshakes {
     const isAccepted = isValid && hello.restoreId === this.#peerStore.restoreId;
     peer.isAccepted = isAccepted;
     peer.isAdoptionPending = isValid && !isAccepted;
+    peer.isRestored = hello.restoreId !== '';
     if (isValid) peer.hello = hello;
     if (isAccepted) {
       peer.hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
@@ -426,13 +429,15 @@ export class Handshakes {
   }
 
   /**
-   * A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count.
+   * A sentence that says which peer rejects this node and why, or undefined if none does. Only accepted peers count,
+   * with one exception: a node without any state yields to a restored member. Otherwise a majority of empty nodes would
+   * elect a leader, and serve an empty store in place of the restored one.
    */
   get receivedRejectionText(): string | undefined {
-    for (const [id, { isAccepted, receivedRejection }] of this.#peers) {
-      if (isAccepted && receivedRejection !== undefined && receivedRejection.configIndex >= this.#configIndex) {
-        return formatRejection(id, receivedRejection);
-      }
+    for (const [id, { addedAtIndex, isAccepted, isRestored, receivedRejection }] of this.#peers) {
+      if (receivedRejection === undefined || receivedRejection.configIndex < this.#configIndex) continue;
+      const mustYield = isRestored && addedAtIndex !== undefined && canAdoptRestoreId(this.#getOwnOrigin(id));
+      if (isAccepted || mustYield) return formatRejection(id, receivedRejection);
     }
     return undefined;
   }
@@ -522,6 +527,10 @@ export class Handshakes {
     const isPeerJoining = !hello.initialMembers.includes(from) || peer.addedAtIndex !== 0;
     if (isSelfJoining && canAdoptRestoreId(own)) return undefined;
     if (isPeerJoining && canAdoptRestoreId(other)) return undefined;
+
+    // A member that has run in this cluster before has lost its disk. Another restore would lose the writes since then.
+    const hasRunHere = this.#peerStore.getDirectory(from, 0) !== undefined;
+    if (hasRunHere && canAdoptRestoreId(other)) return this.#describeWiped(from);
     return describeRestoreMismatch(other, own, (id) => this.#describeRemedy(id));
   }
 
@@ -585,6 +594,7 @@ export class Handshakes {
       addedAtIndex,
       isAccepted: false,
       isAdoptionPending: false,
+      isRestored: false,
       hasAcceptedOurHello: false,
       knowsOurBootId: previousPeer?.knowsOurBootId ?? false,
       hello: previousPeer?.hello,

@@ -6,9 +6,26 @@ import type { NodeId } from '../../src/raft/entry.ts';
 import { openDataDirectory } from '../../src/storage/data-directory.ts';
 import { createDisk, restore } from '../cli/offline/backups.ts';
 import type { NodeNetwork } from '../support/node-network.ts';
-import { BACKUP, changeMembers, isReady, listProblems, startRestoredNodes } from './restored-cluster.ts';
+import {
+  BACKUP,
+  changeMembers,
+  isReady,
+  listProblems,
+  prepareRestoredNodes,
+  startRestoredNodes,
+} from './restored-cluster.ts';
 
 const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
+
+/** Lets n1 and n2 elect a leader before they meet n3. */
+function startThirdNodeLate(restores: readonly (number | undefined)[]): NodeNetwork {
+  const cluster = prepareRestoredNodes(restores);
+  for (const id of [1, 2]) cluster.start(id);
+  cluster.run(cluster.nowMs + 4000);
+  cluster.start(3);
+  cluster.run(cluster.nowMs + 3000);
+  return cluster;
+}
 
 function addMember(cluster: NodeNetwork): NodeId {
   const id = cluster.join();
@@ -35,12 +52,22 @@ describe('nodes that begin from different states', () => {
     });
   });
 
+  test('found no empty store beside a restored node', () => {
+    const cluster = startRestoredNodes([undefined, undefined, 1]);
+    expect(cluster.leader).toBeUndefined();
+    for (const id of [1, 2, 3]) {
+      expect(cluster.submitAndWait(id, { kind: 'ready' })).toMatchObject({
+        message: expect.stringContaining(RESTORE_REMEDY),
+      });
+    }
+  });
+
   test.each([
     ['another restore', [1, 1, 2]],
     ['an empty directory', [1, 1, undefined]],
-    ['a restore, beside empty directories', [undefined, undefined, 1]],
+    ['a restore, beside a cluster that began empty', [undefined, undefined, 1]],
   ])('leave out the node that comes from %s', (_, restores) => {
-    const cluster = startRestoredNodes(restores);
+    const cluster = startThirdNodeLate(restores);
     const stateHash = cluster.host(3).runningNode.stateHash;
     expect(cluster.submitAndWait(1, createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
     cluster.run(cluster.nowMs + 3000);
@@ -58,7 +85,7 @@ describe('nodes that begin from different states', () => {
     ['a restored cluster', [1, 1, 2]],
     ['a cluster that began empty', [undefined, undefined, 1]],
   ])('do not mislead a node that joins %s, even if it meets the stray node first', (_, restores) => {
-    const cluster = startRestoredNodes(restores);
+    const cluster = startThirdNodeLate(restores);
     cluster.partition([
       [1, 2],
       [3, 4],
@@ -90,11 +117,21 @@ describe('a restored cluster', () => {
     cluster.wipe(2);
     cluster.start(2);
     cluster.run(cluster.nowMs + 3000);
-    expect(listProblems(cluster, 1)).toContain('If n2 has only lost its disk, remove n2 and add it again');
+    expect(listProblems(cluster, 1)).toMatch(/n2 is on a new data directory.*remove n2 and add it again/);
+    expect(listProblems(cluster, 2)).toContain('If n2 has only lost its disk, remove n2 and add it again');
 
     changeMembers(cluster, { kind: 'remove', node: 2 });
     changeMembers(cluster, { kind: 'add', node: 2, address: '' });
     expectOneStore(cluster, [2, 1, 3]);
+  });
+
+  test('does not become an empty store when a majority has lost its disks', () => {
+    const cluster = startRestoredNodes([1, 1, 1]);
+    for (const id of [1, 2]) cluster.wipe(id);
+    for (const id of [1, 2]) cluster.start(id);
+    cluster.run(cluster.nowMs + 5000);
+    expect([1, 2, 3].filter((id) => isReady(cluster, id))).toEqual([]);
+    expect(listProblems(cluster, 3)).toContain('Too many voters have lost their data');
   });
 
   test.each([1, 4])('repairs n%i after damage to its snapshot', (id) => {

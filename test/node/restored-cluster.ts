@@ -30,14 +30,19 @@ export function restoreNode(fs: CrashFileSystem, nodeId: NodeId, nodeCount: numb
   runToEnd(work);
 }
 
-/** Starts one node for each element of `restores`: the number of its restore, or undefined for an empty directory. */
-export function startRestoredNodes(restores: readonly (number | undefined)[]): NodeNetwork {
+/** Creates a stopped node for each element of `restores`: the number of its restore, or undefined for an empty disk. */
+export function prepareRestoredNodes(restores: readonly (number | undefined)[]): NodeNetwork {
   const cluster = new NodeNetwork({ nodes: restores.length, seed: 1, raft: TIMING });
   for (const [i, restoreNumber] of restores.entries()) {
     cluster.wipe(i + 1);
     if (restoreNumber !== undefined) restoreNode(cluster.host(i + 1).fs, i + 1, restores.length, restoreNumber);
   }
+  return cluster;
+}
 
+/** Starts the nodes of {@link prepareRestoredNodes}, and gives them time to elect a leader. */
+export function startRestoredNodes(restores: readonly (number | undefined)[]): NodeNetwork {
+  const cluster = prepareRestoredNodes(restores);
   for (const { id } of cluster.hosts) cluster.start(id);
   cluster.run(cluster.nowMs + 4000);
   return cluster;
