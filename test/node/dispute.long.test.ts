@@ -154,6 +154,23 @@ test('no lease expires while its renewals are refused', () => {
   expect(cluster.host(1).keyValueText).toContain('pear');
 });
 
+test('a difference is found while a full disk keeps the last entries from being committed', () => {
+  const cluster = startRestoredNodes([1, 1, 1]);
+  cluster.messages.startDropping(({ envelope }) => envelope.kind === 'corruptionCheck');
+  cluster.crash(3);
+  corruptState(cluster, 2);
+  runFor(cluster, 3000);
+  const leader = cluster.runUntilElected().id;
+  const { fs } = cluster.host(leader === 1 ? 2 : 1);
+  fs.capacityBytes = fs.usedBytes;
+  for (let i = 0; i < 40; i++) cluster.submit(leader, createWriteRequest(createPut(`k${i}`, 'v'.repeat(3000))));
+  runFor(cluster, 1000);
+
+  cluster.messages.stopDropping();
+  runFor(cluster, 2 * CHECK_INTERVAL_MS + 1000);
+  for (const id of [1, 2]) expect(cluster.submitAndWait(id, READ)).toMatchObject(REFUSAL);
+});
+
 test('missing hashes alone stop no voter', () => {
   const cluster = startRestoredNodes([1, 1, 1]);
   cluster.messages.startDropping(({ envelope }) => envelope.kind === 'corruptionCheck');
