@@ -36,7 +36,8 @@ const REJECTED_HELLO_INTERVAL_MS = 1000;
 const HELLO_ATTEMPTS_MAX = 16;
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
 const JOIN_REMEDY =
-  'a node that joins needs an empty directory, an --id of its own, and --peers with the addresses of all initial members';
+  'a node that joins needs an empty directory, an --id of its own, ' +
+  'and the same --cluster as the members or, if they have none, --peers with the addresses of all initial members';
 
 /**
  * A duplicate is a second process that uses the id of a running peer. It is assumed to be gone if it has not connected

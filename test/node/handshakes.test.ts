@@ -190,7 +190,8 @@ describe('Handshakes', () => {
       'that was started to join another cluster',
       { cluster: 'other', initialMembers: [] },
       'n2 belongs to another cluster: to "other", not to "test"; a node that joins needs an empty directory, ' +
-        'an --id of its own, and --peers with the addresses of all initial members',
+        'an --id of its own, and the same --cluster as the members or, if they have none, ' +
+        '--peers with the addresses of all initial members',
     ],
     [
       'that was started with other initial members',
