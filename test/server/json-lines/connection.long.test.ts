@@ -147,6 +147,7 @@ describe('json lines: requests and replies', () => {
         storage: 'ok',
         problems: [],
         revision: 7,
+        is_disputed: false,
         compacted_revision: 2,
         engine: { kind: 'memory', versions: 5, bytes: 50 },
       },
