@@ -17,9 +17,21 @@ export interface Still extends Moment {
   readonly caption: string;
 }
 
+/** A caption, then the motion that it announces, and then a rest. The numbers are indexes of stills. */
+export interface Step {
+  readonly caption: string;
+  /** The caption appears, and the picture waits for it to be read. */
+  readonly firstIndex: number;
+  /** The picture begins to move. */
+  readonly motionIndex: number;
+  /** The motion has ended. This is the last still of the step. */
+  readonly restIndex: number;
+}
+
 export interface Recording {
   readonly trace: Trace;
   readonly stills: readonly Still[];
+  readonly steps: readonly Step[];
   /** The requests and replies that a figure of logs draws. */
   readonly exchanges: readonly Exchange[];
   /** The URL fragment that opens the whole run in free play. */
@@ -61,34 +73,36 @@ async function record(section: Section): Promise<Recording> {
   const run = await Run.start({ lesson: section }, { commands: [], endMs: 0 }, new AbortController().signal);
   const { time } = run.executor;
   const findPresent = (): Moment => ({ frameIndex: time.trace().length - 1, nowMs: run.nowMs });
-  let still: Still = { ...findPresent(), caption: section.caption };
+  const start = findPresent();
 
   // The whole script runs first, because only the future tells whether a message changes anything.
-  const steps: { end: Moment; caption: string | undefined }[] = [];
+  const stepEnds: { end: Moment; caption: string }[] = [];
   for (const [line = '', caption] of section.script.map((each) => each.split(' => '))) {
     const action = parseAction(line);
     await waitForNextLine(action, run.executor.perform(action));
-    steps.push({ end: findPresent(), caption });
+    if (caption !== undefined) stepEnds.push({ end: findPresent(), caption });
   }
   const trace = [...time.trace()];
   const fragment = [section.name, await time.share()].join(RUN_SEPARATOR);
   await run.close();
 
-  const exchanges = section.shows.includes('logs') ? listExchanges(trace, still.frameIndex) : [];
-  const stills = [still];
-  for (const { end, caption } of steps) {
+  const exchanges = section.shows.includes('logs') ? listExchanges(trace, start.frameIndex) : [];
+  const stills: Still[] = [{ ...start, caption: section.caption }];
+  const steps: Step[] = [];
+  for (const { end, caption } of stepEnds) {
+    const previousRest = at(stills, stills.length - 1);
+    const firstIndex = stills.length;
+    const readingStill = { ...previousRest, caption };
+    stills.push(...Array.from({ length: Math.ceil(computeReadingMs(caption) / STILL_MS) }, () => readingStill));
+
+    const motionIndex = stills.length;
     const moments = section.shows.includes('timers')
-      ? listTimerMoments(trace, section, still, end)
-      : listLogMoments(trace, exchanges, still, end);
-    for (const moment of moments) {
-      still = { ...moment, caption: still.caption };
-      stills.push(still);
-    }
-    if (caption === undefined) continue;
-    still = { ...still, caption };
-    stills.push(...Array.from({ length: Math.ceil(computeReadingMs(caption) / STILL_MS) }, () => still));
+      ? listTimerMoments(trace, section, previousRest, end)
+      : listLogMoments(trace, exchanges, previousRest, end);
+    stills.push(...moments.map((moment) => ({ ...moment, caption })));
+    steps.push({ caption, firstIndex, motionIndex, restIndex: stills.length - 1 });
   }
-  return { trace, exchanges, fragment, stills: [...stills.filter((each) => each !== still), still] };
+  return { trace, exchanges, fragment, stills, steps };
 }
 
 /** Lists one moment for each still after `start`, up to `end`. A picture with timers skips no time. */
