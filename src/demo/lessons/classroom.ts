@@ -1,7 +1,8 @@
 /**
- * The progress that students' browsers report to the classroom server, the counts that the teacher sees, and the
- * answers that the teacher has revealed.
+ * The progress that students' browsers report to the classroom server, the counts that the teacher sees, the answers
+ * that the teacher has revealed, and the section on the projector.
  */
+import { ESSAY } from './essay.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
 /** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
@@ -12,6 +13,14 @@ export interface ProgressReport {
   readonly solvedLessons: readonly string[];
   /** Maps the name of each step that has a question to the key of the answer that the student chose. */
   readonly answers: ReadonlyMap<string, string>;
+}
+
+/** The server's response to a report. */
+export interface ClassState {
+  /** The lessons whose answers the page must not show. */
+  readonly withheldLessons: readonly string[];
+  /** The section on the projector, which the page follows. It is present only while an answer is withheld. */
+  readonly teacherSection?: string | undefined;
 }
 
 /** Maps a key to a number of students. A missing key means zero. */
@@ -78,6 +87,7 @@ export class Classroom {
   /** The students by their random ids, in the order in which they joined. */
   readonly #students: Map<string, ProgressReport & { readonly ipAddress: string }> = new Map();
   readonly #teacherIds: Set<string> = new Set();
+  #teacherSection: string | undefined;
   #withheldLessons: readonly string[] = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
     question ? [name] : [],
   );
@@ -91,12 +101,19 @@ export class Classroom {
     this.#withheldLessons = this.#withheldLessons.filter((name) => !revealedLessons.includes(name));
   }
 
+  /** Records the section on the projector. A name that is not that of a section changes nothing. */
+  recordTeacherSection(name: string): void {
+    if (ESSAY.some((section) => section.name === name)) this.#teacherSection = name;
+  }
+
   /**
-   * Returns the lessons whose answers a browser must not show. Without a teacher there is no class, and nothing is
-   * withheld.
+   * Returns what the class asks of a browser. A class lasts from the teacher's arrival until no answer is withheld any
+   * more, and asks nothing of the teacher's own browser.
    */
-  listWithheldLessons(id: string): readonly string[] {
-    return this.#teacherIds.size === 0 || this.#teacherIds.has(id) ? [] : this.#withheldLessons;
+  getState(id: string): ClassState {
+    const isClassRunning = this.#teacherIds.size > 0 && this.#withheldLessons.length > 0;
+    if (!isClassRunning || this.#teacherIds.has(id)) return { withheldLessons: [] };
+    return { withheldLessons: this.#withheldLessons, teacherSection: this.#teacherSection };
   }
 
   /**

@@ -5,7 +5,7 @@ import { type DiagramContent, buildDiagramContent } from '../lessons/diagram-con
 import { FIGURE_8_NAME, listFigureSteps } from '../lessons/figure-8.ts';
 import { runsOnAfterViolation } from '../lessons/level.ts';
 import { findLeader } from '../lessons/run-history.ts';
-import { useClassroom } from './classroom.tsx';
+import { useClassroom } from './classroom-client.ts';
 import { Cluster } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
 import { FigureSteps } from './figure-8.tsx';
@@ -31,7 +31,8 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const lessonName = scene?.name ?? '';
   const isSolved = view.isSolved && view.isOwnRun;
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
-  const { isWithheld, vote } = useClassroom(progress, [lessonName])(lessonName);
+  const { getQuestionState } = useClassroom(progress, ({ withheldLessons }) => withheldLessons.includes(lessonName));
+  const { isWithheld, vote } = getQuestionState(lessonName);
   useEffect(() => {
     player.setAnswerWithheld(isWithheld);
     if (vote !== undefined) void player.predict(vote);

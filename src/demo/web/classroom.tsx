@@ -1,10 +1,11 @@
-/** The browser's side of the classroom: a student's reports to the server, and the teacher's view for the projector. */
-import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
-import { FREE_PLAY_NAME, LESSONS_BY_NAME } from '../lessons/lesson-names.ts';
-import { type ClassSummary, type ProgressReport, encodeReport, isLoopbackUrl } from '../lessons/classroom.ts';
+/** The teacher's view for the projector. */
+import { type ReactNode, useEffect, useState } from 'react';
+import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
+import { type ClassSummary, isLoopbackUrl } from '../lessons/classroom.ts';
 import { ESSAY, SECTIONS } from '../lessons/essay.ts';
 import type { Question } from '../lessons/lesson.ts';
 import { LEVELS } from '../lessons/levels.ts';
+import { hasServer, usePolling, useSectionAnnouncement } from './classroom-client.ts';
 import { Figure } from './figure.tsx';
 import { getOrSetStoredValue } from './progress.ts';
 import { formatText, SafetyProperties } from './prose.tsx';
@@ -20,10 +21,6 @@ const EMPTY_SUMMARY: ClassSummary = {
 };
 const CONNECTION_LOST_TEXT = 'The server does not respond. Is "oxide-kv learn" still running?';
 const ACCESS_DENIED_TEXT = 'This view needs the teacher’s link that "oxide-kv learn" printed when it last started.';
-const POLL_INTERVAL_MS = 1500;
-const REQUEST_TIMEOUT_MS = 5000;
-/** After this many failed requests in a row, the server counts as gone, and is asked less often. */
-const FAILURES_MAX = 10;
 
 /** All lessons (sections of the essay, and levels), each with its kind and its number within that kind. */
 const NUMBERED_LESSONS = Object.entries({ Section: ESSAY, Level: LEVELS }).flatMap(([kind, lessons]) =>
@@ -32,79 +29,6 @@ const NUMBERED_LESSONS = Object.entries({ Section: ESSAY, Level: LEVELS }).flatM
 type NumberedLesson = (typeof NUMBERED_LESSONS)[number];
 /** What the teacher can put on the projector: every section, and the levels that have a question. */
 const SLIDES = NUMBERED_LESSONS.filter(({ kind, question }) => kind === 'Section' || question !== undefined);
-
-/** Whether this page was served by `oxide-kv learn`. A copy of the page from anywhere else makes no requests. */
-function hasServer(): boolean {
-  return location.protocol !== 'file:' && document.documentElement.hasAttribute('data-classroom');
-}
-
-/** Returns the random id by which the server recognizes this browser after a reload, and in another tab. */
-function getStudentId(): string | undefined {
-  const digits = Array.from(crypto.getRandomValues(new Uint8Array(32)), (byte) => (byte % 16).toString(16));
-  return getOrSetStoredValue('student') ?? getOrSetStoredValue('student', digits.join(''));
-}
-
-/**
- * Sends a request whenever its URL changes, and repeats it after a failure and for as long as `shouldRepeat` says so.
- * Returns the latest body, the number of failures since then, and whether the latest failure was a 403.
- */
-function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) => boolean) {
-  const [state, setState] = useState<{ body?: T; failureCount: number; isDenied?: boolean }>({ failureCount: 0 });
-  const getDelayMs = useEffectEvent((body: T | undefined) => {
-    if (body !== undefined) return shouldRepeat(body) ? POLL_INTERVAL_MS : undefined;
-    return state.failureCount < FAILURES_MAX ? POLL_INTERVAL_MS : 4 * POLL_INTERVAL_MS;
-  });
-
-  useEffect(() => {
-    let isCurrent = true;
-    const poll = async (): Promise<void> => {
-      if (!isCurrent || url === undefined) return;
-      const options = { method: 'PUT', keepalive: true, signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS) };
-      const response = await fetch(`${url}&student=${getStudentId()}`, options).catch(() => undefined);
-      const body: T | undefined = response?.ok ? await response.json().catch(() => undefined) : undefined;
-      if (!isCurrent) return;
-
-      if (body !== undefined) setState({ body, failureCount: 0 });
-      else setState((old) => ({ ...old, failureCount: old.failureCount + 1, isDenied: response?.status === 403 }));
-      const delayMs = getDelayMs(body);
-      if (delayMs !== undefined) setTimeout(() => void poll(), delayMs);
-    };
-
-    void poll();
-    return () => {
-      isCurrent = false;
-    };
-  }, [url]);
-
-  return state;
-}
-
-/**
- * What a class changes about one question. `vote` is the vote that counts, for a student who comes back to an open
- * question.
- */
-interface QuestionState {
-  readonly isWithheld: boolean;
-  readonly vote: string | undefined;
-}
-
-/**
- * Reports the student's progress whenever it changes, and asks again for as long as the answer of one of `shownLessons`
- * is withheld. Returns a function that gives the state of a lesson's question.
- */
-export function useClassroom(report: ProgressReport, shownLessons: readonly string[]): (name: string) => QuestionState {
-  const url = hasServer() && report.currentLesson !== '' ? `report?${encodeReport(report)}` : undefined;
-  const { body, failureCount } = usePolling<readonly string[]>(url, (lessons) =>
-    shownLessons.some((name) => lessons.includes(name)),
-  );
-  return (name) => {
-    // An answer is also withheld until the server's first response. If the server has gone, nobody could reveal it any
-    // more.
-    const mayBeWithheld = hasServer() && LESSONS_BY_NAME.get(name)?.question !== undefined;
-    const isWithheld = (body?.includes(name) ?? mayBeWithheld) && failureCount < FAILURES_MAX;
-    return { isWithheld, vote: isWithheld && body !== undefined ? report.answers.get(name) : undefined };
-  };
-}
 
 /** Whether the URL requests the teacher's view. */
 export function isTeacherUrl(): boolean {
@@ -122,6 +46,7 @@ export function TeacherView(): ReactNode {
   const viewUrl = encodeURIComponent(location.origin + location.pathname);
   const url = [`class?token=${token}&view=${viewUrl}`, ...revealedLessons].join('&reveal=');
   const { body: summary = EMPTY_SUMMARY, failureCount, isDenied } = usePolling<ClassSummary>(url, () => true);
+  useSectionAnnouncement(token, chosenLesson?.name);
 
   return (
     <div className="teacher">

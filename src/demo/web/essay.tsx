@@ -2,7 +2,7 @@
 import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
-import { useClassroom } from './classroom.tsx';
+import { useClassroom } from './classroom-client.ts';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
 import { Icon } from './glyphs.tsx';
@@ -18,7 +18,8 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
   const [place, setPlace] = useState(initialName);
   const [progress, setProgress] = useState(() => recordProgress(place, false, undefined));
   const [dialog, setDialog] = useState<'levels' | 'contents'>();
-  const getQuestionState = useClassroom({ ...progress, currentLesson: place }, NAMES);
+  // The essay keeps asking, because a teacher may begin a class or go to another section at any time.
+  const { getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
   const isInClass = NAMES.some((name) => getQuestionState(name).isWithheld);
 
   const onVote = (name: string, key: string): void => setProgress(recordProgress(name, false, key));

@@ -97,13 +97,28 @@ test.each([
 test('withholds each answer from students once a teacher has come, until the teacher reveals it', async () => {
   const names = QUESTIONS.map(({ name }) => name);
   expect(await getStatus('PUT', `class?token=${ANN}&student=${ANN}&reveal=${SECTION_NAME}`)).toBe(403);
-  expect(await put(`report?student=${ANN}&place=free`)).toEqual([]);
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: [] });
   await readSummary();
-  expect(await put(`report?student=${ANN}&place=free`)).toEqual(names);
-  expect(await put(`report?student=${TEACHER}&place=free`)).toEqual([]);
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: names });
+  expect(await put(`report?student=${TEACHER}&place=free`)).toEqual({ withheldLessons: [] });
   await readSummary(`&reveal=${SECTION_NAME}`);
   await readSummary();
-  expect(await put(`report?student=${ANN}&place=free`)).toEqual(names.slice(1));
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: names.slice(1) });
+});
+
+test("tells students the teacher's section, until the teacher stops withholding answers", async () => {
+  const inSection = { teacherSection: SECTION_NAME };
+  await readSummary(`&section=${SECTION_NAME}`);
+  expect(await put(`report?student=${ANN}`)).toMatchObject(inSection);
+  expect(await put(`report?student=${TEACHER}`)).toEqual({ withheldLessons: [] });
+
+  await readSummary();
+  for (const name of ['', LEVEL_NAME, '__proto__', '%22%5D<b>']) await readSummary(`&section=${name}`);
+  expect(await getStatus('PUT', `class?token=${ANN}&section=tour-1`)).toBe(403);
+  expect(await put(`report?student=${ANN}&section=tour-1`)).toMatchObject(inSection);
+
+  await readSummary(QUESTIONS.map(({ name }) => `&reveal=${name}`).join(''));
+  expect(await put(`report?student=${ANN}`)).toEqual({ withheldLessons: [] });
 });
 
 test("does not count the teacher's browser, whether it reports before or after it opens the teacher's view", async () => {

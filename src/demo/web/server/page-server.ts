@@ -3,8 +3,9 @@
  *
  * ```text
  * GET /                                       the page
- * PUT /report?student=ID&…                    takes a student's progress (see `encodeReport`), returns the withheld lessons
+ * PUT /report?student=ID&…                    takes a student's progress (see `encodeReport`), returns a `ClassState`
  * PUT /class?token=TOKEN&view=URL&reveal=…    takes the lessons that the teacher reveals, returns a `ClassSummary`
+ *           &section=NAME                     also takes the section on the projector
  * ```
  *
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects
@@ -173,7 +174,7 @@ export class PageServer {
     const id = query.get('student') ?? '';
     if (!/^[\da-f]{32}$/.test(id)) return reject(response, 400, 'This report is invalid. Reload the page');
     this.#classroom.record(id, remoteAddress, parseReport(query));
-    return sendJson(response, this.#classroom.listWithheldLessons(id));
+    return sendJson(response, this.#classroom.getState(id));
   }
 
   #acceptTeacher(query: URLSearchParams, response: ServerResponse): void {
@@ -183,6 +184,8 @@ export class PageServer {
       return reject(response, 403, 'Open the teacher\'s link that "oxide-kv learn" has printed');
     }
     this.#classroom.recordTeacher(query.get('student') ?? '', query.getAll('reveal'));
+    this.#classroom.recordTeacherSection(query.get('section') ?? '');
+
     const url = this.#chooseJoinUrl(query.get('view') ?? '');
     const { data, size } = encode(url, { border: 3 });
     const path = data.flatMap((row, y) => row.map((isDark, x) => (isDark ? `M${x} ${y}h1v1h-1z` : ''))).join('');
