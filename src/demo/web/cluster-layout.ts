@@ -11,6 +11,8 @@ export interface Ring {
   readonly radius: number;
   /** The centre of each server, by its id. */
   readonly centers: ReadonlyMap<number, Point>;
+  /** Whether the labels are beside the servers, instead of above or below them. */
+  readonly hasSideLabels: boolean;
 }
 
 /** The rectangle that a label covers. Messages are not placed inside it. */
@@ -55,14 +57,22 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   const height = isPhone ? 2 * ry + ([3, 5].includes(ids.length) ? 110 : 130) : 540;
   // On a phone, a crowded ring leaves room for the client above it.
   const top = isPhone && isCrowded ? 20 : 0;
+  const centers = placeServers(ids, [width / 2, top + height / 2], rx, ry);
+  return { width, height: top + height, radius, centers, hasSideLabels: false };
+}
+
+/** Lays out a flat ring for a projector, where height is scarce and the size of the text depends on it. */
+export function layOutWideRing(ids: readonly number[]): Ring {
+  const [width, height] = [700, 264];
+  const centers = placeServers(ids, [width / 2, height / 2], 225, 102);
+  return { width, height, radius: 30, centers, hasSideLabels: true };
+}
+
+function placeServers(ids: readonly number[], [x, y]: Point, rx: number, ry: number): Ring['centers'] {
   const step = (2 * Math.PI) / ids.length;
   // A ring with an odd number of servers has no server at the bottom, so the ring is moved down to look centred.
   const shift = (1 + Math.cos(Math.floor(ids.length / 2) * step)) / 2;
-  const centerEntries = ids.map((id, i): [number, Point] => [
-    id,
-    [width / 2 + rx * Math.sin(i * step), top + height / 2 + ry * (shift - Math.cos(i * step))],
-  ]);
-  return { width, height: top + height, radius, centers: new Map(centerEntries) };
+  return new Map(ids.map((id, i) => [id, [x + rx * Math.sin(i * step), y + ry * (shift - Math.cos(i * step))]]));
 }
 
 /** Measures the line from one server to another. */
@@ -77,6 +87,13 @@ export function measureLink(ring: Ring, from: number, to: number): { center: Poi
 export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount: number): Area {
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const halfHeight = (lineCount * LINE_HEIGHT) / 2;
+  if (ring.hasSideLabels) {
+    const side = x < ring.width / 2 ? -1 : 1;
+    // The label of the server at the top stays above the links that leave it.
+    const lift = x === ring.width / 2 ? 18 : 0;
+    return { center: [x + side * (ring.radius + 12 + halfWidth), y - lift], halfWidth, halfHeight };
+  }
+
   const outwardShift = ring.centers.size > 6 ? (x - ring.width / 2) / 6 : 0;
   const center: Point = [
     Math.max(halfWidth, Math.min(ring.width - halfWidth, x + outwardShift)),

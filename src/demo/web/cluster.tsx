@@ -5,6 +5,7 @@ import { Client } from './client.tsx';
 import {
   type Area,
   layOutRing,
+  layOutWideRing,
   LINE_HEIGHT,
   measureLink,
   MESSAGE_SPACING,
@@ -31,6 +32,8 @@ interface ClusterProps {
   readonly trace: Trace;
   /** The moment to draw, at or after the time of the frame. */
   readonly nowMs: number;
+  /** Whether the ring is stretched to fill a projector. */
+  readonly isWide?: boolean;
   readonly selection?: Selection;
   /** Without this callback, the picture is a figure of the essay: it is compact, and has no buttons and no client. */
   readonly onSelect?: ((selection: Selection) => void) | undefined;
@@ -40,10 +43,11 @@ interface ClusterProps {
  * Draws the cluster and its legend. If the user prefers reduced motion, nothing is animated between the frames of the
  * trace.
  */
-export function Cluster({ frame, trace, nowMs, selection, onSelect }: ClusterProps): ReactNode {
+export function Cluster({ frame, trace, nowMs, isWide = false, selection, onSelect }: ClusterProps): ReactNode {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
-  const ring = layOutRing(ids, useIsPhone() || onSelect === undefined);
+  const isCompact = useIsPhone() || onSelect === undefined;
+  const ring = isWide ? layOutWideRing(ids) : layOutRing(ids, isCompact);
   const fullArcMs = useMemo(() => findLongestTimeoutMs(trace), [trace]);
 
   const messageId = selection?.kind === 'message' ? selection.id : undefined;

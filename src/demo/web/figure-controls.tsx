@@ -1,36 +1,51 @@
 /** The controls below a figure, with which the reader moves through its run or takes it over. */
 import { type KeyboardEvent, type MouseEvent, type ReactNode, useCallback, useEffect, useRef, useState } from 'react';
-import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Frame } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { CrashRun, describeAvailability } from './crash-run.ts';
 import { Icon } from './glyphs.tsx';
-import { computeReadingMs, type Still } from './recording.ts';
+import type { Playback } from './playback.ts';
+import { computeReadingMs, type Step } from './recording.ts';
 
-/** The buttons and the slider that move through the stills up to `lastIndex`. They are disabled while that is 0. */
+/** The buttons and the slider that move through the steps of a run. They are disabled while there are no steps. */
 export function Transport(props: {
-  stills: readonly Still[];
-  index: number;
-  lastIndex: number;
-  isPlaying: boolean;
-  onSeek: (index: number, shouldPlay: boolean) => void;
+  section: Section;
+  steps: readonly Step[];
+  caption: string;
+  playback: Playback;
+  /** Is called before each move. */
+  onUse: () => void;
   children: ReactNode;
 }): ReactNode {
-  const { stills, index, lastIndex, isPlaying, onSeek } = props;
+  const { section, steps, caption, playback, onUse } = props;
+  const { index, isPlaying } = playback;
+  const lastIndex = steps.at(-1)?.restIndex ?? 0;
   const disabled = lastIndex === 0;
-  const marks = stills.flatMap((each, i) => (!disabled && each.caption !== stills[i - 1]?.caption ? i : []));
+  const marks = disabled ? [] : [{ caption: section.caption, restIndex: 0 }, ...steps];
   const pausedIcon = index > 0 && index === lastIndex ? 'restart' : 'play';
 
-  const showPrevious = (): void => onSeek(marks.filter((i) => i <= index).at(-2) ?? 0, false);
-  const showNext = (): void => onSeek(marks.find((i) => i > index) ?? lastIndex, false);
-  const toggle = (): void => onSeek(index === lastIndex ? 0 : index, !isPlaying);
-  // A still is too small a step for a key, so the arrows move from caption to caption.
+  const show = (newIndex: number): void => {
+    onUse();
+    playback.show(newIndex);
+  };
+  const showPrevious = (): void => show(steps.filter(({ firstIndex }) => firstIndex <= index).at(-2)?.restIndex ?? 0);
+  const playNext = (): void => {
+    onUse();
+    const step = steps.find(({ restIndex }) => restIndex > index);
+    if (step !== undefined) playback.playStep(step);
+  };
+  const toggle = (): void => {
+    onUse();
+    if (isPlaying) playback.show(index);
+    else playback.play(index === lastIndex ? 0 : index, lastIndex);
+  };
+  // A still is too small a step for a key, so the arrows move from rest to rest.
   const skip = (event: KeyboardEvent): void => {
     if (event.key !== 'ArrowLeft' && event.key !== 'ArrowRight') return;
     event.preventDefault();
     if (event.key === 'ArrowLeft') showPrevious();
-    else showNext();
+    else playNext();
   };
 
   return (
@@ -41,23 +56,23 @@ export function Transport(props: {
       <button className="quiet" disabled={disabled} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
         <Icon name={isPlaying ? 'pause' : pausedIcon} />
       </button>
-      <button className="quiet" disabled={disabled} aria-label="Next caption" onClick={showNext}>
+      <button className="quiet" disabled={disabled} aria-label="Next caption" onClick={playNext}>
         <Icon name="step" />
       </button>
       <label>
-        {marks.map((i) => (
-          <i key={i} style={{ left: `${(100 * i) / lastIndex}%` }}>
-            {/\((\w)\)\*/.exec(at(stills, i).caption)?.[1]}
+        {marks.map((step) => (
+          <i key={step.restIndex} style={{ left: `${(100 * step.restIndex) / lastIndex}%` }}>
+            {/\((\w)\)\*/.exec(step.caption)?.[1]}
           </i>
         ))}
         <input
           type="range"
           aria-label="Time"
-          aria-valuetext={stills[index]?.caption.replaceAll(/[`*]/g, '')}
+          aria-valuetext={caption.replaceAll(/[`*]/g, '')}
           disabled={disabled}
           max={lastIndex}
           value={index}
-          onChange={({ target }) => onSeek(target.valueAsNumber, false)}
+          onChange={({ target }) => show(target.valueAsNumber)}
           onKeyDown={skip}
         />
       </label>

@@ -24,7 +24,7 @@ export interface Step {
   readonly firstIndex: number;
   /** The picture begins to move. */
   readonly motionIndex: number;
-  /** The motion has ended. This is the last still of the step. */
+  /** The motion has ended. The stills between this one and the next step repeat it. */
   readonly restIndex: number;
 }
 
@@ -46,6 +46,8 @@ const TIMER_SPEED = 0.12;
 /** A reader needs this long to notice a new caption, and this long for each of its words. */
 const NOTICE_MS = 1000;
 const WORD_MS = 250;
+/** A figure that plays by itself shows the result of a step for this long, before the next caption appears. */
+const REST_MS = 1200;
 
 const recordings = new Map<Section, Promise<Recording>>();
 
@@ -91,9 +93,10 @@ async function record(section: Section): Promise<Recording> {
   const steps: Step[] = [];
   for (const { end, caption } of stepEnds) {
     const previousRest = at(stills, stills.length - 1);
+    if (steps.length > 0) stills.push(...holdStill(previousRest, REST_MS));
+
     const firstIndex = stills.length;
-    const readingStill = { ...previousRest, caption };
-    stills.push(...Array.from({ length: Math.ceil(computeReadingMs(caption) / STILL_MS) }, () => readingStill));
+    stills.push(...holdStill({ ...previousRest, caption }, computeReadingMs(caption)));
 
     const motionIndex = stills.length;
     const moments = section.shows.includes('timers')
@@ -103,6 +106,10 @@ async function record(section: Section): Promise<Recording> {
     steps.push({ caption, firstIndex, motionIndex, restIndex: stills.length - 1 });
   }
   return { trace, exchanges, fragment, stills, steps };
+}
+
+function holdStill(still: Still, durationMs: number): Still[] {
+  return Array.from({ length: Math.ceil(durationMs / STILL_MS) }, () => still);
 }
 
 /** Lists one moment for each still after `start`, up to `end`. A picture with timers skips no time. */
