@@ -3,8 +3,9 @@
  */
 import { at } from '../../lib/assert.ts';
 import type { Frame, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import type { Section } from '../lessons/essay.ts';
 import { readField } from '../lessons/delivery-preview.ts';
-import { findLogEnd } from '../lessons/run-history.ts';
+import { findEntry, findLogEnd } from '../lessons/run-history.ts';
 
 /** A point in the playback of a trace. */
 export interface Moment {
@@ -29,16 +30,20 @@ export interface Exchange {
   readonly deliveredIndex: number;
   /** Why the receiver said no without looking at its log. */
   readonly objection: 'old term' | 'already voted' | undefined;
-  /** The log indexes of the two entries that the receiver compares. Index 0 stands for an empty log. */
-  readonly comparison: { readonly senderIndex: number; readonly receiverIndex: number } | undefined;
+  readonly comparison: Comparison | undefined;
+}
+
+/** The log indexes of the two entries that the receiver of a request compares. Index 0 stands for an empty log. */
+interface Comparison {
+  readonly senderIndex: number;
+  readonly receiverIndex: number;
+  readonly isMatch: boolean;
 }
 
 /** A message on its way. `progress` runs from 0 to 1. */
 export interface Flight {
   readonly message: Message;
   readonly progress: number;
-  readonly isLost: boolean;
-  readonly hasHeadStart: boolean;
 }
 
 export interface ComparedCell {
@@ -50,9 +55,17 @@ export interface ComparedCell {
 /** What a figure draws of its exchanges at one moment. */
 export interface Causes {
   readonly flights: readonly Flight[];
-  /** The replies of the latest round. They outlast their flight, so that a paused figure still shows the outcome. */
+  /** The replies of the current step. They outlast their flight, so that a figure at rest still shows the outcome. */
   readonly answers: readonly { readonly reply: Message; readonly objection: Exchange['objection'] }[];
+  /** The two cells of one comparison, or none. */
   readonly comparedCells: readonly ComparedCell[];
+}
+
+/** The link from a leader or a candidate to another running server. */
+export interface Link {
+  readonly from: number;
+  readonly to: number;
+  readonly fault: Frame['links'][number]['fault'] | undefined;
 }
 
 /** The latest request of a client. */
@@ -64,13 +77,18 @@ export interface ClientCall {
   readonly answer: { readonly text: string; readonly isOk: boolean } | undefined;
 }
 
-/** Lists the exchanges from frame `firstIndex` on that ask for a vote, carry entries, or change a server. */
-export function listExchanges(trace: Trace, firstIndex: number): readonly Exchange[] {
+/**
+ * Lists the exchanges from frame `firstIndex` on that ask for a vote, carry entries, or change a part of a server that
+ * the figure shows.
+ */
+export function listExchanges(trace: Trace, firstIndex: number, shows: Section['shows']): readonly Exchange[] {
   const arrivals = new Map(trace.flatMap(({ received }, i) => received.map(({ id }) => [id, i] as const)));
   const changesReceiver = (message: Message | undefined): boolean => {
     const index = message && arrivals.get(message.id);
     if (message === undefined || index === undefined) return false;
-    return summarize(findServer(trace[index - 1], message.to)) !== summarize(findServer(trace[index], message.to));
+    const before = findServer(trace[index - 1], message.to);
+    const after = findServer(trace[index], message.to);
+    return summarize(before, shows) !== summarize(after, shows);
   };
 
   return trace.slice(firstIndex).flatMap((frame, offset) => {
@@ -115,8 +133,11 @@ function findServer(frame: Frame | undefined, id: number): ServerState | undefin
   return frame?.servers.find((server) => server.id === id);
 }
 
-function summarize(server: ServerState | undefined): string {
-  return JSON.stringify([server?.role, server?.currentTerm, server?.log, server?.commitIndex, server?.progress]);
+/** Returns what a figure shows of a server, as a text that can be compared. */
+function summarize(server: ServerState | undefined, shows: Section['shows']): string {
+  const commitIndex = shows.includes('commitment') && server?.commitIndex;
+  const nextIndex = shows.includes('nextIndex') && server?.progress.at(-1)?.nextIndex;
+  return JSON.stringify([server?.role, server?.currentTerm, server?.log, commitIndex, nextIndex]);
 }
 
 function findObjection(request: Message, { currentTerm, votedFor }: ServerState): Exchange['objection'] {
@@ -125,73 +146,97 @@ function findObjection(request: Message, { currentTerm, votedFor }: ServerState)
   return request.rpc === 'RequestVote' && hasVotedForAnother ? 'already voted' : undefined;
 }
 
-function findComparison(request: Message, receiver: ServerState): Exchange['comparison'] {
+function findComparison(request: Message, receiver: ServerState): Comparison | undefined {
   if (request.rpc === 'RequestVote') {
-    return { senderIndex: readField(request, 'lastLogIndex'), receiverIndex: findLogEnd(receiver).index };
+    const senderIndex = readField(request, 'lastLogIndex');
+    const { index, term } = findLogEnd(receiver);
+    const isMatch = index === senderIndex && term === readField(request, 'lastLogTerm');
+    return { senderIndex, receiverIndex: index, isMatch };
   }
   if (request.rpc !== 'AppendEntries') return undefined;
   const index = readField(request, 'prevLogIndex');
-  return { senderIndex: index, receiverIndex: index };
+  const isMatch = (findEntry(receiver, index)?.term ?? 0) === readField(request, 'prevLogTerm');
+  return { senderIndex: index, receiverIndex: index, isMatch };
 }
 
-/** Lists the messages of `exchanges` that are on their way. */
+/**
+ * Lists the links of the first server that sends requests. Followers never talk to each other, and a crashed server
+ * needs no cut to explain its silence, so a figure leaves those links out.
+ */
+export function listLinks({ servers, links }: Frame): readonly Link[] {
+  const running = servers.filter(({ status }) => status === 'running');
+  const from = running.find(({ role }) => role !== 'follower')?.id;
+  if (from === undefined) return [];
+  const receivers = running.filter(({ id }) => id !== from);
+  return receivers.map(({ id: to }) => ({
+    from,
+    to,
+    fault: links.find((link) => link.from === from && link.to === to)?.fault,
+  }));
+}
+
+/** Lists the messages of `exchanges` that are on their way. A lost message is left out, since its cut is drawn. */
 export function listFlights(frame: Frame, exchanges: readonly Exchange[], nowMs: number): readonly Flight[] {
   return frame.pending.flatMap(({ message, status }) => {
     const { id, sentMs, dueMs } = message;
-    const exchange = exchanges.find(({ request, reply }) => request.id === id || reply?.id === id);
-    const isLost = status === 'lost';
-    if (exchange === undefined || dueMs === undefined || (isLost && nowMs > dueMs)) return [];
+    const isDrawn = exchanges.some(({ request, reply }) => request.id === id || reply?.id === id);
+    const canArrive = status !== 'lost' && findServer(frame, message.to)?.status === 'running';
+    if (!isDrawn || !canArrive || dueMs === undefined) return [];
 
     // A message that is due waits at a busy receiver.
-    const progress = Math.min(1, (nowMs - sentMs) / (dueMs - sentMs));
-    return { message, progress, isLost, hasHeadStart: exchange.hasHeadStart && message.kind === 'request' };
+    return { message, progress: Math.min(1, (nowMs - sentMs) / (dueMs - sentMs)) };
   });
 }
 
 /**
- * Returns what to draw at a moment. Cells are compared only for `checkedRpcs`, whose checks the text has introduced.
+ * Returns what to draw at a moment of the step that began at `stepStart`. What was over by then is no longer drawn,
+ * because it does not belong to the caption. Cells are compared only for the RPCs in `shows`, whose checks the text has
+ * introduced.
  */
 export function findCauses(
   trace: Trace,
   exchanges: readonly Exchange[],
   { frameIndex, nowMs }: Moment,
-  checkedRpcs: readonly string[],
+  stepStart: Moment,
+  shows: Section['shows'],
 ): Causes {
   const frame = at(trace, frameIndex);
-  const sent = exchanges.filter(({ sentIndex }) => sentIndex <= frameIndex);
 
-  // A round lasts until the next command, or until the next request has left. At the instant of a win, the figure
-  // thus still shows the votes.
-  const departed = sent.filter(({ request }) => request.sentMs < nowMs);
-  const commandFrame = trace
-    .slice(0, frameIndex + 1)
-    .findLast(({ events }) => events.some(({ kind }) => kind === 'command'));
-  const roundStartMs = Math.max(commandFrame?.atMs ?? 0, ...departed.map(({ request }) => request.sentMs));
-  const current = departed.filter(({ request, reply }, i) => {
+  // A leader's new entry is seen in its log before the copies leave. A candidate's requests come with its timeout.
+  const departed = exchanges.filter(({ request, sentIndex, hasHeadStart }) => {
+    const hasLeft = request.sentMs < nowMs || hasHeadStart || request.rpc === 'RequestVote';
+    return sentIndex <= frameIndex && hasLeft;
+  });
+  const current = departed.filter(({ request, reply, deliveredIndex }, i) => {
     const sender = findServer(frame, request.from);
     const hasSenderMovedOn = sender?.status !== 'running' || sender.currentTerm > (reply ?? request).term;
-    const endMs = (reply ?? request).dueMs ?? Infinity;
     const isReplaced = departed.slice(i + 1).some((later) => isOnSameLink(later.request, request));
-    return endMs > roundStartMs && !hasSenderMovedOn && !isReplaced;
+    return deliveredIndex > stepStart.frameIndex && !hasSenderMovedOn && !isReplaced;
   });
 
   const answers = current.flatMap(({ reply, objection, deliveredIndex }) =>
     reply !== undefined && deliveredIndex <= frameIndex ? { reply, objection } : [],
   );
-  const comparedCells = current.flatMap(({ request, reply, comparison, deliveredIndex }) => {
-    if (comparison === undefined || !checkedRpcs.includes(request.rpc)) return [];
-    const hasFailed = deliveredIndex <= frameIndex && reply?.kind === 'rejected';
-    return [
-      { server: request.from, index: comparison.senderIndex, hasFailed: false },
-      { server: request.to, index: comparison.receiverIndex, hasFailed },
-    ];
-  });
+  const checked = current.filter(({ request }) => shows.includes(request.rpc));
+  return { flights: listFlights(frame, departed, nowMs), answers, comparedCells: chooseCells(checked, frameIndex) };
+}
 
-  // A leader's new entry is seen in its log before the copies leave. A candidate's requests come with its timeout.
-  const visible = sent.filter(
-    (each) => departed.includes(each) || each.hasHeadStart || each.request.rpc === 'RequestVote',
-  );
-  return { flights: listFlights(frame, visible, nowMs), answers, comparedCells };
+/**
+ * Chooses the one comparison that says most about a round: that of two different entries, if there is one. If a server
+ * says no without looking at its log, an outline would suggest the wrong reason.
+ */
+function chooseCells(round: readonly Exchange[], frameIndex: number): readonly ComparedCell[] {
+  if (round.some(({ objection }) => objection !== undefined)) return [];
+  const comparing = round.filter(({ comparison }) => comparison !== undefined);
+  const chosen = comparing.find(({ comparison }) => comparison?.isMatch === false) ?? comparing[0];
+  if (chosen?.comparison === undefined) return [];
+
+  const { request, reply, comparison, deliveredIndex } = chosen;
+  const hasFailed = deliveredIndex <= frameIndex && reply?.kind === 'rejected';
+  return [
+    { server: request.from, index: comparison.senderIndex, hasFailed: false },
+    { server: request.to, index: comparison.receiverIndex, hasFailed },
+  ];
 }
 
 /** Whether a request or a response travels in this frame. A crashed server sends none: its client just gives up. */

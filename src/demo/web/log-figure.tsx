@@ -1,10 +1,19 @@
 /** The logs in a figure of the essay, with the links and their messages to the left, and the client to the right. */
 import type { ReactNode } from 'react';
 import { at } from '../../lib/assert.ts';
-import type { Frame, Message, ServerState } from '../../sim/time-travel/trace.ts';
+import type { Message, ServerState } from '../../sim/time-travel/trace.ts';
+import { readField } from '../lessons/delivery-preview.ts';
 import type { Section } from '../lessons/essay.ts';
 import { findLeader } from '../lessons/run-history.ts';
-import { type Causes, type ClientCall, findCauses, findClientCall, type Flight } from './causes.ts';
+import {
+  type Causes,
+  type ClientCall,
+  findCauses,
+  findClientCall,
+  type Flight,
+  type Link,
+  listLinks,
+} from './causes.ts';
 import { chooseBadge, describeRole, getLegendLabel } from './cluster.tsx';
 import {
   Box,
@@ -26,15 +35,17 @@ import {
   HEIGHT,
   LINKS_WIDTH,
   measureRoute,
+  MESSAGE_HEIGHT,
+  MESSAGE_WIDTH,
+  placeClientMessage,
+  placeFault,
+  placeMessage,
   type Route,
   routeClient,
   routeLink,
 } from './log-figure-layout.ts';
 import { Heading, Row } from './logs.tsx';
-import type { Recording, Still } from './recording.ts';
-
-/** The distance between a message and the entries that it pulls. */
-const ENTRY_SPACING = 21;
+import { findStepStart, type Recording, type Still } from './recording.ts';
 
 /** Draws one still. If the reader prefers reduced motion, each message stands in the middle of its arrow. */
 export function LogFigure(props: { shows: Section['shows']; recording: Recording; still: Still }): ReactNode {
@@ -42,7 +53,8 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
   const { trace, stills, exchanges } = recording;
   const isStatic = useMedia('(prefers-reduced-motion: reduce)');
   const frame = at(trace, still.frameIndex);
-  const causes = findCauses(trace, exchanges, still, shows);
+  const causes = findCauses(trace, exchanges, still, findStepStart(recording, still), shows);
+  const flights = isStatic ? causes.flights.map((flight) => ({ ...flight, progress: 0.5 })) : causes.flights;
   const call = findClientCall(trace, at(stills, 0).frameIndex, still);
 
   const hasStateMachines = shows.includes('stateMachine');
@@ -66,13 +78,13 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
 
   return (
     <div className="log-figure">
-      <Network {...{ frame, isStatic }} flights={causes.flights} />
+      <Network {...{ flights, shows }} links={listLinks(frame)} />
       <table className="logs">
         <Heading {...table} />
         <tbody>{rows}</tbody>
       </table>
       {call && <Client call={call} progress={isStatic ? 0.5 : (still.clientProgress ?? 0)} />}
-      <Legend {...causes} />
+      <Legend {...{ causes, shows }} />
     </div>
   );
 }
@@ -97,65 +109,41 @@ function Server({ server, causes }: { server: ServerState; causes: Causes }): Re
   );
 }
 
-function Network({
-  frame,
-  flights,
-  isStatic,
-}: {
-  frame: Frame;
-  flights: readonly Flight[];
-  isStatic: boolean;
-}): ReactNode {
-  const ids = frame.servers.map(({ id }) => id);
+function Network(props: { links: readonly Link[]; flights: readonly Flight[]; shows: Section['shows'] }): ReactNode {
+  const { links, flights, shows } = props;
   return (
     <svg className="links" viewBox={`${-LINKS_WIDTH} 0 ${LINKS_WIDTH} ${HEIGHT}`}>
-      {ids.flatMap((a) => ids.map((b) => a < b && <Link key={`${a}-${b}`} {...{ a, b, frame }} />))}
-      {flights.map(
-        ({ message: { id, from, to, term }, isLost }) =>
-          !isLost && <Arrow key={id} route={routeLink(from, to)} term={term} />,
-      )}
-      {frame.links.map((link) => (
-        <Fault key={`${link.from}-${link.to}`} {...{ link, frame }} />
+      {links.map(({ from, to, fault }) => (
+        <Stroke
+          key={to}
+          d={formatPath(routeLink(from, to))}
+          stroke="var(--wire)"
+          strokeDasharray={fault === 'cut' ? '2 4' : undefined}
+        />
       ))}
-      {flights.toReversed().map((flight) => (
-        <MessageInFlight key={flight.message.id} {...flight} isStatic={isStatic} />
+      {flights.map(({ message: { id, from, to, term } }) => (
+        <Arrow key={id} route={routeLink(from, to)} term={term} />
+      ))}
+      {links.map((link) => (
+        <Fault key={link.to} {...link} />
+      ))}
+      {flights.map((flight) => (
+        <MessageInFlight key={flight.message.id} {...{ flight, shows }} />
       ))}
     </svg>
   );
 }
 
-/** Followers never talk to each other, so their links recede while there is a leader or a candidate. */
-function isIdleLink({ servers }: Frame, a: number, b: number): boolean {
-  const senders = servers.filter(({ status, role }) => status === 'running' && role !== 'follower');
-  return senders.length > 0 && !senders.some(({ id }) => id === a || id === b);
-}
-
-function Link({ a, b, frame }: { a: number; b: number; frame: Frame }): ReactNode {
-  const ends = new Set([a, b]);
-  const isCut = frame.links.some(({ from, to, fault }) => fault === 'cut' && ends.has(from) && ends.has(to));
-  const isDown = frame.servers.some(({ id, status }) => ends.has(id) && status === 'crashed');
+function Fault({ to, fault }: Link): ReactNode {
+  if (fault === undefined) return undefined;
   return (
-    <Stroke
-      d={formatPath(routeLink(a, b))}
-      stroke="var(--wire)"
-      strokeDasharray={isCut || isDown ? '2 4' : undefined}
-      opacity={isIdleLink(frame, a, b) ? 0.2 : 1}
-    />
-  );
-}
-
-/**
- * Marks a cut in the middle of its link. Any other fault is named further on, where a slow message does not hide it.
- */
-function Fault({ link: { from, to, fault }, frame }: { link: Frame['links'][number]; frame: Frame }): ReactNode {
-  const route = routeLink(from, to);
-  const { point } = followRoute(route, measureRoute(route) * (fault === 'cut' ? 0.5 : 0.72));
-  return (
-    <PositionedGroup point={point} data-fault={fault} opacity={isIdleLink(frame, from, to) ? 0.15 : 1}>
+    <PositionedGroup point={placeFault(to)} data-fault={fault}>
       {fault === 'cut' ? (
-        <Stroke d="M-5-4l10 3m-10 2l10 3" stroke="var(--bad)" strokeWidth={1.7} />
+        <Stroke d="M-4 5l3-10m2 10l3-10" stroke="var(--bad)" strokeWidth={1.7} />
       ) : (
-        <text className="halo">{fault}</text>
+        <text className="halo" x={-7}>
+          {fault}
+        </text>
       )}
     </PositionedGroup>
   );
@@ -172,36 +160,42 @@ function Arrow({ route, term }: { route: Route; term: number }): ReactNode {
   );
 }
 
-function MessageInFlight({
-  message,
-  progress,
-  isLost,
-  hasHeadStart,
-  isStatic,
-}: Flight & { isStatic: boolean }): ReactNode {
-  const { from, to, term, entries } = message;
-  const route = routeLink(from, to);
-  const length = measureRoute(route);
-
-  // A request starts where the arcs of its sender have parted. A lost one gets as far as the cut.
-  const requestStart = Math.max(length * (hasHeadStart ? 0.5 : 0.25), entries.length * 30);
-  const start = message.kind === 'request' && !isLost ? requestStart : 11;
-  const end = isLost ? length / 2 - 10 : length - 14;
-  const distance = isStatic ? Math.min(end, length * 0.53) : start + (end - start) * progress;
-  const { point, degrees } = followRoute(route, distance);
-
+function MessageInFlight({ flight, shows }: { flight: Flight; shows: Section['shows'] }): ReactNode {
+  const { message } = flight;
+  const { center, height } = placeMessage(flight);
   return (
-    <g className={isLost ? 'message is-lost' : 'message'} data-from={from} data-to={to}>
-      {entries.map((entry, i) => (
-        <Command key={entry.index} {...entry} point={followRoute(route, distance - ENTRY_SPACING * (i + 1)).point} />
-      ))}
-      <PositionedGroup point={point} term={term}>
-        <g transform="scale(0.8)">
-          <path d="M11.5-4l6 4-6 4z" fill="var(--c)" transform={`rotate(${degrees})`} />
-          <RpcGlyph {...message} />
-        </g>
+    <g className="message" data-from={message.from} data-to={message.to}>
+      <PositionedGroup point={center} term={message.term}>
+        {message.entries.length === 0 && <Glyph {...{ message, shows }} />}
+        {message.entries.map((entry, i) => (
+          <Command key={entry.index} {...entry} point={[0, (i + 0.5) * MESSAGE_HEIGHT - height / 2]} />
+        ))}
       </PositionedGroup>
     </g>
+  );
+}
+
+/** Returns the `commitIndex` that a heartbeat carries, if the figure is about that. */
+function findCarriedCommitIndex(message: Message, shows: Section['shows']): number | undefined {
+  const isShown = message.rpc === 'heartbeat' && message.kind === 'request' && shows.includes('heartbeat');
+  return isShown ? readField(message, 'leaderCommit') : undefined;
+}
+
+/** Draws a message without entries, within a square of `MESSAGE_HEIGHT`. */
+function Glyph({ message, shows }: { message: Message; shows: Section['shows'] }): ReactNode {
+  const commitIndex = findCarriedCommitIndex(message, shows);
+  if (commitIndex === undefined) {
+    return (
+      <g transform="scale(0.82)">
+        <RpcGlyph {...message} />
+      </g>
+    );
+  }
+  return (
+    <>
+      <Box width={MESSAGE_HEIGHT} height={MESSAGE_HEIGHT} rx={3} fill="var(--c)" />
+      <text className="on-fill">{commitIndex}</text>
+    </>
   );
 }
 
@@ -209,8 +203,8 @@ function MessageInFlight({
 function Command({ point, command, term = 0 }: { point: Point; command: string; term?: number }): ReactNode {
   return (
     <PositionedGroup point={point} term={term}>
-      <Box width={26} height={15} rx={4} fill="var(--tint)" stroke="var(--c)" />
-      <text className="command">{command}</text>
+      <Box width={MESSAGE_WIDTH} height={MESSAGE_HEIGHT} rx={4} fill="var(--tint)" stroke="var(--c)" />
+      <text>{command}</text>
     </PositionedGroup>
   );
 }
@@ -218,7 +212,7 @@ function Command({ point, command, term = 0 }: { point: Point; command: string; 
 function Client({ call, progress }: { call: ClientCall; progress: number }): ReactNode {
   const { server, command, phase, answer } = call;
   const route = answer === undefined ? routeClient(server) : routeClient(server).toReversed();
-  const { point } = followRoute(route, measureRoute(route) * progress);
+  const point = placeClientMessage(server, answer === undefined ? progress : 1 - progress);
   const kind = answer?.isOk === true ? 'accepted' : 'rejected';
   const states: Record<ClientCall['phase'], ReactNode> = {
     sending: 'sending',
@@ -247,12 +241,19 @@ function Client({ call, progress }: { call: ClientCall; progress: number }): Rea
 }
 
 /** Names the shapes that are in the picture, and the reason of a refusal that no outlined cell explains. */
-function Legend({ flights, answers, comparedCells }: Causes): ReactNode {
+function Legend({ causes, shows }: { causes: Causes; shows: Section['shows'] }): ReactNode {
+  const { flights, answers, comparedCells } = causes;
   const messagesByLabel = new Map<string, Message>();
   for (const { message } of flights) {
-    if (message.kind === 'request') messagesByLabel.set(getLegendLabel(message), message);
+    const commitIndex = findCarriedCommitIndex(message, shows);
+    const suffix = commitIndex === undefined ? '' : ` with commitIndex ${commitIndex}`;
+    messagesByLabel.set(getLegendLabel(message) + suffix, message);
   }
-  for (const { reply, objection } of answers) messagesByLabel.set(objection ?? getLegendLabel(reply), reply);
+  for (const { reply, objection } of answers) {
+    if (objection === undefined) continue;
+    messagesByLabel.delete(getLegendLabel(reply));
+    messagesByLabel.set(objection, reply);
+  }
 
   return (
     <div className="legend">
@@ -266,8 +267,9 @@ function Legend({ flights, answers, comparedCells }: Causes): ReactNode {
       )}
       {[...messagesByLabel].map(([label, message]) => (
         <span key={label}>
-          <InlineSvg>
-            <RpcGlyph {...message} />
+          <InlineSvg term={message.entries[0]?.term ?? message.term}>
+            {message.entries.length === 0 && <RpcGlyph {...message} />}
+            {message.entries.length > 0 && <Box width={21} height={15} rx={4} fill="var(--tint)" stroke="var(--c)" />}
           </InlineSvg>
           {label}
         </span>

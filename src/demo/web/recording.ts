@@ -71,6 +71,11 @@ export function createStillFragment({ trace, stills, fragment }: Recording, { fr
   return [fragment, formatMoment(commands.length, nowMs)].join(RUN_SEPARATOR);
 }
 
+/** Returns the moment at which the step of a still begins. Steps are told apart by their captions. */
+export function findStepStart({ stills, steps }: Recording, { caption }: Still): Moment {
+  return at(stills, steps.find((step) => step.caption === caption)?.firstIndex ?? 0);
+}
+
 async function record(section: Section): Promise<Recording> {
   const run = await Run.start({ lesson: section }, { commands: [], endMs: 0 }, new AbortController().signal);
   const { time } = run.executor;
@@ -88,7 +93,7 @@ async function record(section: Section): Promise<Recording> {
   const fragment = [section.name, await time.share()].join(RUN_SEPARATOR);
   await run.close();
 
-  const exchanges = section.shows.includes('logs') ? listExchanges(trace, start.frameIndex) : [];
+  const exchanges = section.shows.includes('logs') ? listExchanges(trace, start.frameIndex, section.shows) : [];
   const stills: Still[] = [{ ...start, caption: section.caption }];
   const steps: Step[] = [];
   for (const { end, caption } of stepEnds) {

@@ -34,8 +34,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   'tour-6': [
     'n1-5 log ',
     'n1 log x=1@1, n2-5 log ',
-    'n3 received AppendEntries',
-    'n1-5 log x=1@1, n1-5 commit 0',
+    'n2-5 received AppendEntries, n1-5 log x=1@1, n1-5 commit 0',
     'n1 knows n4 has 1, client ok',
   ],
   'tour-7': [
@@ -45,20 +44,21 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   ],
   'tour-8': [
     'n1 applied 2, n2 log x=1@1 y=2@1, n2-5 applied 1',
-    'n2 received heartbeat, n2 applied 2',
-    'n1-5 applied 2',
+    '4 heartbeats fly, n1 commit 2, n2-5 applied 1',
+    'n2-5 received heartbeat, n1-5 commit 2, n1-5 applied 2',
   ],
   'tour-11': ['n1 leader 1, n2 leader 2, n1>n2 cut', 'n1 leader 1, 0 faulty links', 'n1 follower 2, n2 leader 2'],
   'tour-12': [
     'n1 leader 1, n1 log x=1@1 y=2@1, n1 commit 1, n2 leader 2, n2-5 log x=1@1 z=3@2',
     '0 faulty links, n1 follower 2, n1 log x=1@1 y=2@1, n1 applied 1',
+    'n1 log x=1@1 y=2@1, n1 answered unknown',
     'n1-5 log x=1@1 z=3@2',
   ],
   'tour-13': [
-    'n5 log x=1@1, n2 leader 2, n2 log x=1@1 y=2@1 z=3@2, n2 sends n5 index 3',
+    'n5 log x=1@1, n2 leader 2, n2 log x=1@1 y=2@1, n2 sends n5 index 3',
     'n5 was to continue after 2@1, n5 log x=1@1, n2 sends n5 index 3',
     'n2 sends n5 index 2, n5 log x=1@1',
-    'n5 received entries from 2, n1-5 log x=1@1 y=2@1 z=3@2',
+    'n5 received entries from 2, n1-5 log x=1@1 y=2@1, n2 sends n5 index 3',
   ],
   'tour-10': [
     'n1 crashed, n1-3 log x=1@1 y=2@1, n4-5 log x=1@1, n2 commit 2',
@@ -70,10 +70,9 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 crashed, n3-5 log y=5@1',
     'n5 leader 3, n3-5 voted n5',
     'n5 log y=5@1 x=9@3',
-    'n5 crashed, n3-4 log y=5@1',
-    'n1 candidate 3, n1 commit 0',
-    'n1 candidate 3, n3 voted n5, n3 rejected n1',
-    'n1 leader 4, n1 commit 0',
+    'n5 crashed, n3-4 log y=5@1, n1 follower 2, n1 commit 0',
+    'n1 candidate 3, n3 voted n5, n3 rejected n1, n1>n4 cut',
+    'n1 leader 4, n1-3 voted n1, n1 commit 0',
     'n1-3 log y=5@1 x=7@2, n1 knows n2 has 2, n1 knows n3 has 2, n1 commit 0, n2-3 commit 1, n1>n4 cut',
   ],
   'tour-16': [
@@ -82,13 +81,14 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n5 candidate 4, n2-3 voted n1, n2-3 rejected n5',
     'n5 leader 5',
     'n2-5 log y=5@1 x=9@3, n1 log y=5@1 x=7@2',
+    'n1 follower 5, n1 was to continue after 2@3, n1 log y=5@1 x=7@2',
     'n1-5 log y=5@1 x=9@3, n1 follower 5, n5 leader 5',
   ],
   'tour-17': [
     'n1 leader 4, n1-3 log y=5@1 x=7@2, n4 log y=5@1',
     'n1 log y=5@1 x=7@2 z=1@4',
     'n1-3 log y=5@1 x=7@2 z=1@4, n1 commit 0',
-    'n1 commit 3',
+    'n1 commit 3, client ok',
   ],
 };
 
@@ -112,6 +112,7 @@ function listFacts(fromIndex: number): readonly string[] {
   const trace = executor.time.trace();
   const { servers, links, pending } = at(trace, trace.length - 1);
   const received = trace.slice(fromIndex).flatMap((frame) => frame.received);
+  const events = trace.slice(fromIndex).flatMap((frame) => frame.events);
   const voteReplies = received.filter(({ rpc, kind }) => rpc === 'RequestVote' && kind !== 'request');
   const firstDeadlineMs = Math.min(...servers.map(({ electionTimer }) => electionTimer?.deadlineMs ?? Infinity));
   return [
@@ -137,6 +138,7 @@ function listFacts(fromIndex: number): readonly string[] {
       return `n${to} was to continue after ${previous.join('@')}`;
     }),
     ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} rejected n${to}`),
+    ...events.flatMap((each) => (each.kind === 'response' ? `n${each.server} answered ${each.outcome}` : [])),
     `${links.length} faulty links`,
     `${pending.filter(({ message }) => message.name === 'Heartbeat').length} heartbeats fly`,
     `client ${executor.lastRequestStatus}`,
