@@ -5,6 +5,7 @@ import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
 import { useClassroom } from './classroom-client.ts';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
+import { FollowTeacher, isSectionCentered } from './follow-teacher.tsx';
 import { Icon } from './glyphs.tsx';
 import { Navigation, ThemeButton } from './header.tsx';
 import { recordProgress } from './progress.ts';
@@ -19,7 +20,7 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
   const [progress, setProgress] = useState(() => recordProgress(place, false, undefined));
   const [dialog, setDialog] = useState<'levels' | 'contents'>();
   // The essay keeps asking, because a teacher may begin a class or go to another section at any time.
-  const { getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
+  const { classState, getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
   const isInClass = NAMES.some((name) => getQuestionState(name).isWithheld);
 
   const onVote = (name: string, key: string): void => setProgress(recordProgress(name, false, key));
@@ -37,6 +38,7 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
         <span className="grow" />
         <ThemeButton />
       </header>
+      <FollowTeacher teacherSection={classState?.teacherSection} place={place} onFollow={setPlace} />
       <main>
         {NAMES.map((name, i) => (
           <Place key={name} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>
@@ -104,8 +106,7 @@ function Place(props: {
   useEffect(() => {
     const enter = (): void => {
       // A link may have been followed a moment ago, before the page has reacted to it.
-      const { top = 0, bottom = 0 } = ref.current?.getBoundingClientRect() ?? {};
-      if (top > innerHeight / 2 || bottom < innerHeight / 2) return;
+      if (!isSectionCentered(name)) return;
 
       const mayRewriteAddress = location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1));
       if (mayRewriteAddress) history.replaceState(null, '', `#${name}`);

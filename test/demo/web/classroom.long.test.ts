@@ -11,6 +11,7 @@ const SECTION = at(SECTIONS, 1);
 const QUESTION = defined(SECTION.question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 const VERDICT = /Your prediction was right|The answer is:/;
+const WAY_BACK = 'Back to your teacher’s section';
 
 const removeMarkup = (text: string): string => text.replaceAll(/[`*]/g, '');
 const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
@@ -145,17 +146,61 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await student.getByText(VERDICT).waitFor();
   });
 
-  test('a student gets the answer if the server has gone', async () => {
-    await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+  test('a student follows the teacher, except after scrolling away, in a level, and after the class', async () => {
+    const announce = (query: string): Promise<unknown> =>
+      fetch(`${server.urls[0]}class?token=${server.teacherToken}&${query}`, { method: 'PUT' });
+    // The student's page is open before the class begins.
+    const student = await openPage('');
+    await student.setViewportSize({ width: 390, height: 664 });
+    const wayBack = student.getByRole('link', { name: WAY_BACK });
+    const readPlace = (): Promise<string> =>
+      student.evaluate(`document.elementFromPoint(innerWidth / 2, innerHeight / 2).closest('main > section').id`);
+    await announce('section=tour-3');
+    await student.waitForURL(/#tour-3$/);
+    await announce('section=tour-2');
+    await expect.poll(readPlace).toBe('tour-2');
+    expect(await wayBack.count()).toBe(0);
+
+    await student.locator('#tour-11').evaluate((section) => section.scrollIntoView());
+    await announce('section=tour-4');
+    await expect.poll(() => wayBack.getAttribute('href')).toBe('#tour-4');
+    expect(await readPlace()).toBe('tour-11');
+    await wayBack.click();
+    await wayBack.waitFor({ state: 'detached' });
+    await announce('section=tour-6');
+    await expect.poll(readPlace).toBe('tour-6');
+
+    // The page of this level keeps asking the server, because the answer to its question is withheld.
+    const level = defined(
+      LEVELS.find(({ question }) => question !== undefined),
+      'level',
+    );
+    await student.goto(`${server.urls[0]}#${level.name}`);
+    await student.locator('.goal').waitFor();
+    await announce('section=tour-7');
+    await student.waitForResponse(async (response) => (await response.text()).includes('"teacherSection":"tour-7"'));
+    await student.goBack();
+    await wayBack.waitFor();
+    expect(await readPlace()).toBe('tour-6');
+
+    await announce([...SECTIONS, ...LEVELS].map(({ name }) => `reveal=${name}`).join('&'));
+    await wayBack.waitFor({ state: 'detached' });
+  });
+
+  test('a student gets the answer, and is no longer called back, if the server has gone', async () => {
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}&section=tour-11`, { method: 'PUT' });
     const student = await openPage(SECTION.name);
     // A fake clock shortens the pauses between the retries.
     await student.clock.install();
     await clickChoice(student, 0);
     await student.getByText('Your teacher will reveal').waitFor();
+    const wayBack = student.getByRole('link', { name: WAY_BACK });
+    await wayBack.waitFor();
     await server.close();
     const readVerdictCount = (): Promise<number> =>
       student.clock.fastForward(1500).then(() => student.getByText(VERDICT).count());
     await expect.poll(readVerdictCount).toBe(1);
+    expect(await wayBack.count()).toBe(0);
   });
 
   test('the teacher sees how many students are playing a level, and how many have solved it', async () => {
