@@ -20,7 +20,7 @@ import { recordProgress } from './progress.ts';
 import { listHiddenParts } from './scene.ts';
 import { ViolationSummary, SpaceTimeDiagram } from './space-time.tsx';
 import { Timeline } from './timeline.tsx';
-import { type ToolAction, isAllowed, listMessageActions, listServerActions } from './tools.ts';
+import { type ToolAction, isAllowed, isBehindMore, listMessageActions, listServerActions } from './tools.ts';
 
 export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);
@@ -189,6 +189,7 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
     ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),
     ...(message === undefined ? [] : listMessageActions(frame, message.id)),
   ].filter(isOffered);
+  const moreActions = actions.filter(({ command }) => isBehindMore(scene, frame, command));
 
   const nextMessage = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
   useKeys({
@@ -213,7 +214,8 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
             frame={frame}
             selection={selection}
             deliveryPreview={message && previewDelivery(message, frame, scene.lesson)}
-            actions={actions}
+            actions={actions.filter((action) => !moreActions.includes(action))}
+            moreActions={moreActions}
             onCommand={(command) => void player.runCommand(command)}
           />
         </section>

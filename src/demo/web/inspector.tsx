@@ -1,9 +1,10 @@
 /** The selected server or message, with its fields as Figure 2 of the paper names them. */
-import type { ReactNode } from 'react';
+import { type ReactNode, useState } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
 import { findLogEnd } from '../lessons/run-history.ts';
 import { describeRole } from './cluster.tsx';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
+import { MoreButton } from './more-button.tsx';
 import { formatText } from './prose.tsx';
 import type { ToolAction } from './tools.ts';
 import { listVoterGroups } from './votes.tsx';
@@ -14,6 +15,8 @@ interface InspectorProps {
   /** What the receiver will do with the selected message. */
   readonly deliveryPreview?: DeliveryPreview | undefined;
   readonly actions?: readonly ToolAction[];
+  /** The actions that wait behind "More". */
+  readonly moreActions?: readonly ToolAction[];
   readonly onCommand?: (command: string) => void;
   /**
    * Whether the servers run a student's code. If so, the inspector does not predict their behaviour, and `lastApplied`
@@ -25,9 +28,16 @@ interface InspectorProps {
 
 /** Shows the selection, and the actions that are possible on it. */
 export function Inspector(props: InspectorProps): ReactNode {
-  const { frame, selection, deliveryPreview, actions = [], onCommand, isStudentCode = false } = props;
+  const { frame, selection, deliveryPreview, actions = [], moreActions = [], onCommand, isStudentCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(({ message }) => selection?.kind === 'message' && message.id === selection.id);
+
+  const [isExpanded, setExpanded] = useState(false);
+  const drawButton = ({ label, command, key }: ToolAction): ReactNode => (
+    <button key={label} title={command} onClick={() => onCommand?.(command)}>
+      {label} {key !== undefined && <kbd aria-hidden="true">{key === 'Enter' ? '↵' : key}</kbd>}
+    </button>
+  );
 
   return (
     <>
@@ -40,11 +50,9 @@ export function Inspector(props: InspectorProps): ReactNode {
         </p>
       )}
       <div className="actions inspector-actions">
-        {actions.map(({ label, command, key }) => (
-          <button key={label} title={command} onClick={() => onCommand?.(command)}>
-            {label} {key !== undefined && <kbd aria-hidden="true">{key === 'Enter' ? '↵' : key}</kbd>}
-          </button>
-        ))}
+        {actions.map(drawButton)}
+        {moreActions.length > 0 && <MoreButton label="More actions" isExpanded={isExpanded} onChange={setExpanded} />}
+        {isExpanded && moreActions.map(drawButton)}
       </div>
     </>
   );

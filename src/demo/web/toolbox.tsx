@@ -3,16 +3,18 @@
  */
 import { type ReactNode, useState } from 'react';
 import type { PanelProps } from './dialogs.tsx';
+import { MoreButton } from './more-button.tsx';
 import {
   type ToolAction,
   createPartitionCommand,
   healsNothing,
   isAllowed,
+  isBehindMore,
   listClusterActions,
   listLinkActions,
 } from './tools.ts';
 
-/** Draws those tools that the scene allows. */
+/** Draws those tools that the scene allows. Free play keeps the less common ones behind "More". */
 export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
   const ids = frame.servers.map(({ id }) => id);
   // The order in which two servers are chosen gives the direction of their link.
@@ -20,6 +22,11 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
   const chosenIds = clickedIds.filter((id) => ids.includes(id));
   const toggle = (id: number): void =>
     setClickedIds(chosenIds.includes(id) ? chosenIds.filter((each) => each !== id) : [...chosenIds, id]);
+
+  const [isExpanded, setExpanded] = useState(false);
+  const isFreePlay = scene.kind === 'free';
+  const clusterActions = listClusterActions(scene);
+  const moreActions = clusterActions.filter(({ command }) => isBehindMore(scene, frame, command));
 
   const isActionAllowed = ({ command }: ToolAction): boolean => isAllowed(scene, command);
   const drawButtons = (actions: readonly ToolAction[], isEnabled = true): ReactNode =>
@@ -40,15 +47,18 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
     label: 'Partition',
     command: createPartitionCommand(scene, ids, isValidPartition ? chosenIds : [from]),
   };
+  const linkActions = isFreePlay && !isExpanded ? [] : listLinkActions(from, to);
   const selectionPurposes = [
     ...(isActionAllowed(partition) ? ['one side of a partition'] : []),
-    ...(listLinkActions(from, to).some(isActionAllowed) ? ['the sender and then the receiver of a link'] : []),
+    ...(linkActions.some(isActionAllowed) ? ['the sender and then the receiver of a link'] : []),
   ];
 
   return (
     <div className="toolbox">
       <div role="group" aria-label="Clients and cluster">
-        {drawButtons(listClusterActions(scene))}
+        {drawButtons(clusterActions.filter((action) => !moreActions.includes(action)))}
+        {isFreePlay && <MoreButton label="More tools" isExpanded={isExpanded} onChange={setExpanded} />}
+        {isExpanded && drawButtons(moreActions)}
       </div>
       {selectionPurposes.length > 0 && (
         <div role="group" aria-label="Network">
@@ -57,10 +67,10 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
             <button key={id} aria-pressed={chosenIds.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
           ))}
           {drawButtons([partition], isValidPartition)}
-          {drawButtons(listLinkActions(from, to), chosenIds.length === 2)}
+          {drawButtons(linkActions, chosenIds.length === 2)}
         </div>
       )}
-      {scene.kind === 'free' && <CommandLine onCommand={(command) => void player.runCommand(command)} />}
+      {isExpanded && <CommandLine onCommand={(command) => void player.runCommand(command)} />}
     </div>
   );
 }

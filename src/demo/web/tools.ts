@@ -23,6 +23,16 @@ export function isAllowed({ lesson }: Scene, command: string): boolean {
   return !isLevel(lesson) || lesson.allowedCommands.some((tool) => matchesCommand(tool, command));
 }
 
+/**
+ * Whether the button of a command waits behind "More". A level offers only a few commands, and shows them all. A
+ * command that ends a fault, such as `thaw`, is in view for as long as it has something to end.
+ */
+export function isBehindMore({ kind }: Scene, { pending }: Frame, command: string): boolean {
+  if (kind === 'level') return false;
+  if (command === 'release') return !pending.some(({ status }) => status === 'held');
+  return /^(?:freeze|snapshot|remove|add|power cut|hold|duplicate)\b/.test(command);
+}
+
 /** Whether a command would heal links that have no fault. The page does not offer such a move. */
 export function healsNothing(command: string, { links }: Frame): boolean {
   const usefulCommands = links.flatMap(({ from, to }) => ['heal', `heal n${from}>n${to}`]);

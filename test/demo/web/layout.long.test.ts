@@ -8,6 +8,8 @@ import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const LAPTOP = { width: 1280, height: 720 };
 const PHONE = { width: 390, height: 844 };
+/** This is what a browser's own bars leave of that phone. */
+const SHORT_PHONE = { width: 390, height: 664 };
 const SCENES = [...LEVELS, { name: 'free', title: 'Free play' }];
 
 /**
@@ -83,10 +85,22 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     }
   }
 
-  test('every scene shows only what has been introduced, with no covered or ambiguous button', async () => {
+  /** Checks that a scene opens with its goal and Run in view. The early levels and free play also show a move. */
+  async function checkFirstScreen(name: string): Promise<void> {
+    const levelIndex = LEVELS.findIndex((level) => level.name === name);
+    const parts = name === 'free' ? ['.inspector-actions .more'] : ['.goal', '.lesson .primary'];
+    if (levelIndex < 11) parts.push('.inspector-actions button');
+    for (const part of parts) {
+      expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${name}`).toBe(true);
+    }
+  }
+
+  test('every scene opens with its goal, shows only what has been introduced, and has no covered or ambiguous button', async () => {
     const lastParts = new Map<string, string>();
     for (const scene of SCENES) {
+      await page.setViewportSize(SHORT_PHONE);
       await openScene(scene);
+      await checkFirstScreen(scene.name);
       lastParts.set(scene.name, await page.evaluate(FIND_LAST_PART_SCRIPT));
       await checkLayout(scene.name);
     }
@@ -117,14 +131,19 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     }
   });
 
-  test.each(LEVELS.slice(0, 11))('$title opens on a phone with Run and a move in view', async (level) => {
-    await page.setViewportSize(PHONE);
-    await openScene(level);
-    for (const part of ['.lesson .primary', '.inspector-actions button']) {
-      expect(await page.evaluate(`[...document.querySelectorAll('${part}')].some((each) => isInView(each))`)).toBe(
-        true,
-      );
+  test('free play keeps the less common actions behind "More", and their keys work meanwhile', async () => {
+    await page.setViewportSize(LAPTOP);
+    await openScene({ name: 'free', title: 'Free play' });
+    const lessCommon = page.getByRole('button', { name: /^(?:Freeze|Snapshot|Power cut|Add server|Lossy)$/ });
+    expect(await lessCommon.or(page.getByLabel('Command')).count()).toBe(0);
+    await page.keyboard.press('z');
+    await page.getByRole('button', { name: 'Thaw' }).click();
+
+    for (const name of ['More actions', 'More tools']) {
+      await page.getByRole('button', { name, expanded: false }).press('Space');
     }
+    await expect.poll(() => lessCommon.count()).toBe(5);
+    expect(await page.getByRole('button', { name: /^More/, expanded: true }).count()).toBe(2);
   });
 
   test('a win by a violation begins with Solved and the explanation', async () => {

@@ -327,6 +327,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
   test('cuts a link, partitions the cluster and accepts a typed command in free play', async () => {
     const page = await openPage('free', { reducedMotion: 'reduce' });
     const network = page.getByRole('group', { name: 'Network' });
+    await click(page, 'More tools');
     for (const name of ['n2', 'n1', 'Cut', 'Partition']) await network.getByRole('button', { name }).click();
     await page.getByLabel('Command').fill('crash n4');
     await page.keyboard.press('Enter');
