@@ -20,7 +20,10 @@ export interface Section extends LessonSetup {
   readonly action?: string;
   /** Whether the reader can crash and restart servers in the figure itself. Other figures link to free play. */
   readonly hasSwitches?: true;
-  /** The script lines that the figure plays. In `line => caption`, the caption appears when the line has finished. */
+  /**
+   * The script lines that the figure plays. `line => caption` ends a step, whose motion is all lines since the previous
+   * caption. A caption appears before that motion, announces all that moves, and must still be true afterwards.
+   */
   readonly script: readonly string[];
 }
 
@@ -77,7 +80,10 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     caption: 'Five key-value servers, simulated in your browser.',
     action: 'Crash the leader',
     hasSwitches: true,
-    script: ['crash n1 => n1 has crashed. There is no leader.', 'run until leader n2 => n2 is the new leader.'],
+    script: [
+      'crash n1 => n1 crashes, and leaves the others without a leader.',
+      'run until leader n2 => The other four elect n2 as their new leader.',
+    ],
     explanation:
       'The other four chose a new leader to put the writes in order, with nothing but messages that can be late or lost. This page builds up the rules of Raft, one at a time.',
   },
@@ -89,7 +95,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     prelude: [],
     caption: 'Each arc is what is left of a randomized timeout.',
     question: createQuestion('Which server starts an election?', 'n1 (right)', 'n3', 'All five at once'),
-    script: ['run until candidate => n1 times out, and begins term 1.'],
+    script: ['run until candidate => The arcs run down. n1 times out first, and begins term 1.'],
     explanation:
       'The shortest timeout elapsed first. n1 became a **candidate**: it raised its term and voted for itself. Because the timeouts are randomized, one server usually has a head start (§5.2).',
   },
@@ -100,11 +106,11 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     shows: ['ring', 'terms', 'timers', 'RequestVote'],
     timeoutOrder: [5],
     prelude: ['run until candidate', 'run 0.5ms'],
-    caption: 'Colour always means the term: blue is term 1.',
+    caption: 'Four requests are on their way. Colour always means the term: blue is term 1.',
     question: createQuestion('How many votes does n5 need in all?', 'Two', 'Three (right)', 'All five'),
     script: [
-      'run until n2 voted for n5 => The others adopt term 1, and grant their votes.',
-      'run until leader n5 => The third vote makes n5 the leader.',
+      'run until n4 voted for n5 => The requests arrive. The others adopt term 1, and grant their votes.',
+      'run until leader n5 => n5 has its own vote. Two more arrive, and make it the leader.',
     ],
     explanation:
       'Three of five are a **majority**: more than half of all servers, whether or not they are running. n5 need not wait for the other two, which might have crashed (§5.2).',
@@ -113,16 +119,39 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     name: 'tour-4',
     title: 'Two candidates',
     text: 'Randomness can be unlucky. Here n2 timed out just before the RequestVote of n1 reached it. Both are candidates in term 1, and they compete for the remaining votes.',
-    shows: ['ring', 'terms', 'timers', 'RequestVote'],
-    prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term'],
-    caption: 'Each candidate has its own vote so far.',
+    shows: ['ring', 'terms', 'timers', 'RequestVote', 'heartbeat'],
+    seed: 32,
+    prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term', 'run 1ms'],
+    caption: 'Each candidate has its own vote so far, and has asked all others.',
     question: createQuestion('Can both become leader of term 1?', 'Yes', 'No (right)'),
     script: [
-      'run until leader n1 => n1 has three votes. Too few are left for n2.',
-      'run until follower n2 => n2 hears from the winner, and follows it.',
+      'run 4ms => n4 and n5 vote for n1, and n3 for n2. All other requests are refused.',
+      'run until leader n1 => The replies leave n2 with two votes, and n1 with three. n1 wins, and tells the others.',
+      'run 10ms => Its messages, called **heartbeats**, arrive. All reply, and n2 becomes a follower.',
     ],
     explanation:
-      'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader. If the votes split so that nobody wins, a timeout starts the next term (§5.2).',
+      'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader. A candidate that hears from the leader of its term becomes a follower again (§5.2).',
+  },
+  {
+    name: 'tour-18',
+    title: 'One voter fewer',
+    text: 'In this run, n5 is down. Again n1 and n2 have timed out almost together, and are candidates in term 1. The RequestVote of n1 will be the first to reach n4, and that of n2 the first to reach n3.',
+    shows: ['ring', 'terms', 'timers', 'RequestVote'],
+    // No timeout is arranged here: this seed makes two of them collide by chance.
+    seed: 227,
+    timeoutOrder: [],
+    prelude: ['crash n5', 'run until two candidates in one term', 'run 1ms'],
+    caption: 'Four servers are running, and two of them ask for votes.',
+    question: createQuestion('Who wins this election?', 'n1', 'n2', 'Nobody (right)'),
+    script: [
+      'run 4ms => n4 votes for n1, and n3 for n2. All other requests are refused, or reach nobody.',
+      'run 5ms => The replies arrive. Each candidate gets two votes, and needs three.',
+      'run until candidate n3 => The arcs run down. This time n3 alone times out, and asks for votes in term 2.',
+      'run 5ms => The other three adopt term 2, and grant their votes.',
+      'run until leader n3 => The votes arrive, and make n3 the leader of term 2.',
+    ],
+    explanation:
+      'This is a **split vote**: term 1 ends without a leader. The next timeout begins a new term, with new votes. Each server picks its timeout at random every time, so the same tie is unlikely to repeat (§5.2).',
   },
   {
     name: 'tour-5',
@@ -130,12 +159,12 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     text: 'n1 leads, and no client has anything to write. But the election timers of the followers never stop. If one of them runs out, that follower starts an election.',
     shows: ['ring', 'terms', 'timers', 'heartbeat'],
     prelude: ELECTED,
-    caption: 'The arcs are running down.',
+    caption: 'Each follower has an arc: the time until its election timeout.',
     question: createQuestion('What prevents another election?', 'A fixed time in office', 'More messages (right)'),
     script: [
-      'run 31ms => n1 sends a heartbeat to every follower.',
-      'run 10ms => Each heartbeat restarts a timer, so no arc runs out.',
-      'run 55ms',
+      'run 31ms => The arcs run down a little. Then n1 sends a heartbeat to every follower.',
+      'run 10ms => Each heartbeat restarts the timer of a follower, which replies.',
+      'run 50ms => Soon the next round does the same. So no arc ever runs out.',
     ],
     explanation:
       'The leader sends **heartbeats** at intervals much shorter than the election timeout, and each restarts the timer of a follower. A term has no fixed length: it lasts until somebody times out (§5.2).',
@@ -149,9 +178,11 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     caption: 'n1 leads term 1.',
     question: createQuestion('How do the followers find out?', 'From n1', 'By timeout (right)', 'From a client'),
     script: [
-      'crash n1 => n1 has crashed, and its heartbeats stop.',
-      'run until candidate => n2 times out first, and begins term 2.',
-      'run until leader n2 => n2 has three votes, and leads term 2.',
+      'crash n1 => n1 crashes, and sends no more heartbeats.',
+      'run until candidate => The arcs run down. n2 times out first, and asks for votes in term 2.',
+      'run until n4 voted for n2 => n3, n4 and n5 adopt term 2, and grant their votes. n1 stays silent.',
+      'run until leader n2',
+      'run 10ms => The votes make n2 the leader. It sends heartbeats, and its followers reply.',
     ],
     explanation:
       'They never know for sure: a crashed leader and an unreachable one are equally silent. A timer runs out, and a new term begins. Five servers keep working with any two down, because three are still a majority (§5.2).',

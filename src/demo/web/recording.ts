@@ -40,7 +40,7 @@ export interface Recording {
 
 export const STILL_MS = 16;
 /** The ratios of virtual time to real time, while messages fly and while only timers run. */
-const MESSAGE_SPEED = 0.004;
+const MESSAGE_SPEED = 0.0025;
 const TIMER_SPEED = 0.12;
 
 /** A reader needs this long to notice a new caption, and this long for each of its words. */

@@ -1,7 +1,7 @@
 /** The picture of one still of a section's run. */
 import type { MouseEventHandler, ReactNode } from 'react';
 import { at } from '../../lib/assert.ts';
-import type { Trace } from '../../sim/time-travel/trace.ts';
+import type { ServerState, Trace } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { Cluster } from './cluster.tsx';
 import { LogFigure } from './log-figure.tsx';
@@ -40,12 +40,23 @@ function RingFigure(props: { shows: Section['shows']; trace: Trace; still: Still
   const frame = at(trace, still.frameIndex);
   const pending = frame.pending.filter(({ message, status }) => shows.includes(message.rpc) && status !== 'lost');
   // The ring prints `faults` below a role. No server in a ring has any, so that line is free for the votes.
-  const servers = frame.servers.map((each) =>
-    each.role === 'candidate' && shows.includes('RequestVote')
-      ? { ...each, faults: [`votes: ${each.votes.length}`] }
-      : each,
-  );
+  const servers = frame.servers.map((each) => ({
+    ...each,
+    faults: shows.includes('RequestVote') ? describeVote(each) : [],
+  }));
   return <Cluster trace={trace} frame={{ ...frame, servers, pending }} nowMs={still.nowMs} isWide={isWide} />;
+}
+
+/** Says how many votes a candidate has, or for whom a follower has voted. The list has at most one line. */
+function describeVote({
+  status,
+  role,
+  votes,
+  votedFor,
+}: Pick<ServerState, 'status' | 'role' | 'votes' | 'votedFor'>): string[] {
+  if (status === 'crashed' || role === 'leader') return [];
+  if (role === 'candidate') return [`votes: ${votes.length}`];
+  return votedFor === undefined ? [] : [`voted for n${votedFor}`];
 }
 
 /** Gives a screen reader the facts that the picture shows. */
@@ -53,6 +64,7 @@ function describeStill({ shows }: Section, { trace }: Recording, { frameIndex, n
   const facts = at(trace, frameIndex).servers.map(({ electionTimer: timer, log, ...server }) => [
     `n${server.id} ${server.status === 'crashed' ? 'crashed' : server.role}`,
     shows.includes('terms') && `term ${server.currentTerm}`,
+    shows.includes('ring') && shows.includes('RequestVote') && describeVote(server).join(),
     shows.includes('timers') && timer !== undefined && `${Math.round(timer.deadlineMs - nowMs)} ms left`,
     shows.includes('logs') && `log: ${log.map((each) => `${each.command} of term ${each.term}`).join(', ') || 'empty'}`,
     shows.includes('commitment') && `knows of ${server.commitIndex} committed`,

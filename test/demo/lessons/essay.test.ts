@@ -22,15 +22,43 @@ afterAll(async () => {
 
 /**
  * The facts that a section states, in the format of {@link listFacts} and separated by commas. The first string must
- * hold before the script, and each further one at the next caption. `n2-5` stands for each of those servers.
+ * hold before the script, and each further one at the rest of the next step. `n2-5` stands for each of those servers.
  */
 const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   'tour-1': ['n1 leader 1', 'n1 crashed, n2-5 follower 1', 'n2 leader 2'],
   'tour-2': ['n1-5 follower 0, n1 times out next', 'n1 candidate 1, n1 voted n1, n2-5 follower 0'],
-  'tour-3': ['n5 candidate 1, n5 has 1 votes', 'n1-3 voted n5, n5 candidate 1', 'n5 leader 1, n5 received 2 votes'],
-  'tour-4': ['n1-2 candidate 1, n1-2 has 1 votes', 'n1 leader 1, n1 received 2 votes, n2 candidate 1', 'n2 follower 1'],
-  'tour-5': ['n1 leader 1, 0 heartbeats fly', '4 heartbeats fly', 'n2-5 received heartbeat, n1 leader 1'],
-  'tour-9': ['n1 leader 1, 0 heartbeats fly', 'n1 crashed', 'n2 candidate 2', 'n2 leader 2, n2 received 2 votes'],
+  'tour-3': [
+    'n5 candidate 1, n5 has 1 votes, 4 RequestVotes fly',
+    'n1-4 follower 1, n1-4 voted n5, n5 candidate 1',
+    'n5 leader 1, n5 received 2 votes',
+  ],
+  'tour-4': [
+    'n1-2 candidate 1, n1-2 has 1 votes, 8 RequestVotes fly',
+    'n4-5 voted n1, n3 voted n2, n1-2 has 1 votes, 0 RequestVotes fly',
+    'n1 leader 1, n1 received 2 votes, n2 candidate 1, n2 has 2 votes, n4-5 rejected n2, 4 heartbeats fly',
+    'n2-5 received heartbeat, n2 follower 1, 0 messages fly',
+  ],
+  'tour-18': [
+    'n5 crashed, n1-2 candidate 1, n3-4 follower 0, 8 RequestVotes fly',
+    'n4 voted n1, n3 voted n2, n1-2 has 1 votes, 0 RequestVotes fly',
+    'n1-2 candidate 1, n1-2 has 2 votes, n2-3 rejected n1, n1 rejected n2, n4 rejected n2, 0 messages fly',
+    'n3 candidate 2, n1-2 candidate 1, n4 follower 1, 4 RequestVotes fly',
+    'n1-2 follower 2, n4 follower 2, n1-4 voted n3, n3 candidate 2',
+    'n3 leader 2',
+  ],
+  'tour-5': [
+    'n1 leader 1, 0 heartbeats fly',
+    '4 heartbeats fly',
+    'n2-5 received heartbeat, 0 messages fly',
+    'n1 leader 1, n2-5 follower 1, 0 messages fly',
+  ],
+  'tour-9': [
+    'n1 leader 1, 0 heartbeats fly',
+    'n1 crashed',
+    'n2 candidate 2, n3-5 follower 1, 4 RequestVotes fly',
+    'n3-5 follower 2, n3-5 voted n2, n2 candidate 2',
+    'n2 leader 2, n3-5 received heartbeat, 0 messages fly',
+  ],
   'tour-6': [
     'n1-5 log ',
     'n1 log x=1@1, n2-5 log ',
@@ -96,6 +124,7 @@ const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
   'tour-2': 'n1',
   'tour-3': 'Three',
   'tour-4': 'No',
+  'tour-18': 'Nobody',
   'tour-5': 'More messages',
   'tour-9': 'By timeout',
   'tour-7': 'Three',
@@ -141,6 +170,8 @@ function listFacts(fromIndex: number): readonly string[] {
     ...events.flatMap((each) => (each.kind === 'response' ? `n${each.server} answered ${each.outcome}` : [])),
     `${links.length} faulty links`,
     `${pending.filter(({ message }) => message.name === 'Heartbeat').length} heartbeats fly`,
+    `${pending.filter(({ message }) => message.rpc === 'RequestVote' && message.kind === 'request').length} RequestVotes fly`,
+    `${pending.length} messages fly`,
     `client ${executor.lastRequestStatus}`,
   ];
 }

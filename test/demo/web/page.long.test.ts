@@ -147,9 +147,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
         else await section.getByRole('button', { name: 'Next caption' }).tap();
       }
     }
-    expect(shownParts.slice(0, 12)).toEqual([
+    expect(shownParts.slice(0, 13)).toEqual([
       '.server',
-      ...Array.from({ length: 5 }, () => '.server .timer'),
+      ...Array.from({ length: 6 }, () => '.server .timer'),
       '.logs',
       '.logs',
       '.logs .state-machine',

@@ -19,13 +19,27 @@ function pickState({ servers, pending, links }: Frame): unknown {
   return { servers, pending, links };
 }
 
-test.each(SECTIONS)('the figure "$title" rests at each caption for long enough to read it', async (section) => {
-  const { stills } = await recordSection(section);
-  // The first caption stands before the run, and the last one after it.
-  for (const caption of [...new Set(stills.map((still) => still.caption))].slice(1, -1)) {
-    const group = stills.filter((still) => still.caption === caption);
-    const resting = group.filter(({ nowMs }) => nowMs === at(group, 0).nowMs);
-    expect(resting.length * STILL_MS, caption).toBeGreaterThanOrEqual(1000 + 250 * caption.split(' ').length);
+test.each(SECTIONS)('nothing moves in "$title" but after a caption, and before a rest', async (section) => {
+  const { stills, steps } = await recordSection(section);
+  // The lines after the last caption would not be played.
+  expect(section.script.at(-1)).toContain(' => ');
+  expect(steps.map(({ caption }) => caption)).toEqual(section.script.flatMap((line) => line.split(' => ').slice(1)));
+
+  const countMoments = (fromIndex: number, toIndex: number): number =>
+    new Set(stills.slice(fromIndex, toIndex).map((still) => JSON.stringify({ ...still, caption: '' }))).size;
+  for (const [i, { caption, firstIndex, motionIndex, restIndex }] of steps.entries()) {
+    const endIndex = steps[i + 1]?.firstIndex ?? stills.length;
+    expect(new Set(stills.slice(firstIndex, endIndex).map((still) => still.caption))).toEqual(new Set([caption]));
+
+    expect(countMoments(firstIndex - 1, motionIndex), caption).toBe(1);
+    expect((motionIndex - firstIndex) * STILL_MS, caption).toBeGreaterThanOrEqual(
+      1000 + 250 * caption.split(' ').length,
+    );
+    expect(countMoments(motionIndex - 1, restIndex + 1), caption).toBeGreaterThan(1);
+    expect(countMoments(restIndex, endIndex), caption).toBe(1);
+    // The last rest has no end.
+    const restMs = i === steps.length - 1 ? Infinity : (endIndex - restIndex) * STILL_MS;
+    expect(restMs, caption).toBeGreaterThan(1000);
   }
 });
 
@@ -54,7 +68,12 @@ test.each(SECTIONS)('no still of "$title" links to a moment at which the next ev
 });
 
 test('a run that was taken over can be shared', async () => {
-  const recording = await recordSection(at(SECTIONS, 5));
+  const recording = await recordSection(
+    defined(
+      SECTIONS.find(({ name }) => name === 'tour-9'),
+      'section',
+    ),
+  );
   const player = await openPlayer(createStillFragment(recording, at(recording.stills, 20)));
   await player.runCommand('crash n3');
   const copy = await openPlayer(defined(await player.share(), 'link'));
