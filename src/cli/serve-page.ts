@@ -48,8 +48,8 @@ export async function servePage(args: Args, context: Context, fragment?: string)
       for (const url of urls) {
         if (url !== studentUrl && !isLoopbackUrl(url)) out.line(`Another address of this machine: ${url}`);
       }
-      if (isForClassroom) out.line(`The teacher's view (keep this link to yourself): ${teacherLink}`);
-      if (name !== undefined) out.line(`The same view at the students' address: ${studentUrl}${teacherFragment}`);
+      if (isForClassroom) out.line(`The lecture for the projector (keep this link to yourself): ${teacherLink}`);
+      if (name !== undefined) out.line(`The same lecture at the students' address: ${studentUrl}${teacherFragment}`);
       out.line('Press Ctrl-C to stop the server.');
       if (out.isTty) openBrowser(isForClassroom && fragment === undefined ? teacherLink : urls[0] + suffix, context);
     }

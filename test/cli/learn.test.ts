@@ -38,7 +38,7 @@ test("prints a QR code and the teacher's link for a classroom, even if there is 
   const link = /^Students open (.*)$/m.exec(text)?.[1] ?? '';
   expect(link).toMatch(/^http:\/\/(?!0\.0\.0\.0)[\d.]+:\d+\/$/);
   for (const line of renderUnicodeCompact(link, { border: 3 }).split('\n')) expect(text).toContain(line);
-  expect(text).toMatch(/^The teacher's view .*\/#teacher=[\da-f]{32}$/m);
+  expect(text).toMatch(/^The lecture for the projector .*\/#teacher=[\da-f]{32}$/m);
 });
 
 test.each([

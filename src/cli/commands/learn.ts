@@ -6,8 +6,8 @@ export const command: CliCommand = {
   name: 'learn',
   positionals: [],
   description: [
-    'Serves a page that teaches Raft with an interactive essay, levels and free play, and opens it in your browser. The cluster on the page is simulated: the nodes of the store run in the browser, in virtual time. Press Ctrl-C to stop the server.',
-    "With --host 0.0.0.0, a class can join by a QR code, and every browser runs its own cluster. The command also prints a private link to the teacher's view, which shows the progress of the class and how the students answered each question. Once that view has been opened, students see an answer only after the teacher has revealed it.",
+    'Serves a page that teaches Raft with an interactive essay, a lecture, levels and free play, and opens it in your browser. The cluster on the page is simulated: the nodes of the store run in the browser, in virtual time. Press Ctrl-C to stop the server.',
+    "With --host 0.0.0.0, a class can join by a QR code, and every browser runs its own cluster. The command also prints the teacher's private link to the lecture: slides for a projector, through which PageDown leads, with the votes of the class and its progress in the levels. Once that link has been opened, phones follow the lecture, and students see an answer only after the projector has shown it.",
     'The variable BROWSER names the program that opens the page, with any arguments. With BROWSER=none, or without a terminal, the command only prints the address.',
   ],
   options: { ...PAGE_SERVER_OPTIONS, '--json': 'Print the links as JSON, and do not open a browser' },

@@ -36,7 +36,7 @@ export interface ClassSummary {
   readonly solvedCountByLesson: Counts;
   /** The number of students who have voted on each question, by the name of its lesson. */
   readonly voteCountByLesson: Counts;
-  /** The votes for each answer, only for revealed questions, so that the projector sways nobody. */
+  /** The votes for each answer, by the name of the question's lesson. */
   readonly votes: Record<string, Counts>;
   /** The lessons whose answers the teacher has not revealed yet. */
   readonly withheldLessons: readonly string[];
@@ -147,7 +147,7 @@ export class Classroom {
       for (const name of solvedLessons) increment(summary.solvedCountByLesson, name);
       for (const [name, key] of answers) {
         increment(summary.voteCountByLesson, name);
-        if (!this.#withheldLessons.includes(name)) increment((summary.votes[name] ??= {}), key);
+        increment((summary.votes[name] ??= {}), key);
       }
     }
     return summary;

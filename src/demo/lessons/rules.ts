@@ -36,6 +36,10 @@ export const PROPERTIES: Readonly<Record<SafetyProperty, readonly [section: stri
   ],
 };
 
+/** The names and statements of the five properties of Figure 3. */
+export const SAFETY_PROPERTIES: readonly (readonly [name: string, readonly [section: string, text: string]])[] =
+  Object.entries(PROPERTIES).filter(([name]) => name !== 'Linearizability');
+
 /**
  * Each rule takes two lines. The first has the format `mutants that break the rule | name | section`, and the second
  * says what the rule demands.

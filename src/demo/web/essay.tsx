@@ -2,6 +2,7 @@
 import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
+import { LECTURE_FRAGMENT } from '../lessons/slides.ts';
 import { useClassroom } from './classroom-client.ts';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
@@ -36,6 +37,11 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
       <header>
         <Navigation current="essay" onShowLevels={() => setDialog('levels')} />
         <span className="grow" />
+        {!isInClass && (
+          <a className="button quiet" href={`#${LECTURE_FRAGMENT}`} title="Show the essay as slides for a projector">
+            Lecture
+          </a>
+        )}
         <ThemeButton />
       </header>
       <FollowTeacher teacherSection={classState?.teacherSection} place={place} onFollow={setPlace} />

@@ -1,5 +1,5 @@
 /** The controls below a figure, with which the reader moves through its run or takes it over. */
-import { type KeyboardEvent, type MouseEvent, type ReactNode, useCallback, useEffect, useRef, useState } from 'react';
+import { type KeyboardEvent, type ReactNode, useCallback, useEffect, useRef, useState } from 'react';
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Frame } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
@@ -88,15 +88,10 @@ export function TakeOverLink(props: {
   onLeave: () => void;
 }): ReactNode {
   const { section, fragment, onLeave } = props;
-  const leave = ({ currentTarget: link }: MouseEvent<HTMLAnchorElement>): void => {
+  const leave = (): void => {
     onLeave();
-    if (link.closest('.essay') === null) {
-      // The teacher's view stays open, because its address does not hold the slide.
-      link.target = '_blank';
-    } else {
-      // Back must return here, but the address names the section in the middle of the screen, which may be a neighbour.
-      history.replaceState(null, '', `#${section.name}`);
-    }
+    // Back must return here, but the address names the section in the middle of the screen, which may be a neighbour.
+    history.replaceState(null, '', `#${section.name}`);
   };
 
   return (

@@ -6,6 +6,7 @@ import { LEVELS } from '../lessons/levels.ts';
 import { describeRule } from '../lessons/rules.ts';
 import type { PanelProps } from './dialogs.tsx';
 import { Icon } from './glyphs.tsx';
+import { getLecturePlace } from './lecture-address.ts';
 
 export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
   const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;
@@ -47,13 +48,20 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
 export function Navigation(props: { current: string; levelNumber?: number; onShowLevels: () => void }): ReactNode {
   const { current, levelNumber = 0, onShowLevels } = props;
   const getClassName = (part: string): string => `button quiet ${part === current ? 'current' : ''}`;
+  const lecturePlace = current === 'essay' ? undefined : getLecturePlace();
   return (
     <>
       <Brand caption="simulated in your browser" />
       <nav aria-label="Main">
-        <a className={getClassName('essay')} href="#tour-1">
-          Essay
-        </a>
+        {lecturePlace === undefined ? (
+          <a className={getClassName('essay')} href="#tour-1">
+            Essay
+          </a>
+        ) : (
+          <a className="button primary" href={`#${lecturePlace}`}>
+            Back to the lecture
+          </a>
+        )}
         <button className={getClassName('level')} aria-haspopup="dialog" onClick={onShowLevels}>
           {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
           {levelNumber > 0 && <span className="muted wide-only">of {LEVELS.length}</span>}

@@ -4,15 +4,18 @@ import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
 import { ESSAY } from '../lessons/essay.ts';
 import { App } from './app.tsx';
-import { isTeacherUrl, TeacherView } from './classroom.tsx';
 import { Essay } from './essay.tsx';
 import { LabView } from './lab-view.tsx';
+import { Lecture } from './lecture.tsx';
+import { parseLectureFragment, rememberLecturePlace } from './lecture-address.ts';
 import { Player } from './player.ts';
 
 const rootElement = defined(document.querySelector('#root') ?? undefined, 'root element');
 const root = createRoot(rootElement);
 const player = new Player();
 let isAnimating = false;
+/** This is the key of the lecture, so that an address that is typed into an open lecture replaces its place. */
+let lectureOpenCount = 0;
 
 /**
  * Returns the fragment of the URL. In a page from the classroom server, the `data-address` attribute provides a
@@ -26,12 +29,14 @@ function readFragment(): string {
 
 function openCurrentUrl(): void {
   player.setPlaying(false);
-  if (isTeacherUrl()) {
-    root.render(<TeacherView key={location.hash} />);
+  const fragment = readFragment();
+  const lectureProps = parseLectureFragment(fragment);
+  if (lectureProps !== undefined) {
+    rememberLecturePlace(undefined);
+    root.render(<Lecture key={++lectureOpenCount} {...lectureProps} />);
     return;
   }
 
-  const fragment = readFragment();
   // The lab embeds a failing run in a copy of this page.
   const failureJson = rootElement.getAttribute('data-failure');
   if (failureJson !== null && fragment === '') {

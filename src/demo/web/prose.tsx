@@ -3,7 +3,7 @@
  * HTML.
  */
 import type { ReactNode } from 'react';
-import { PROPERTIES } from '../lessons/rules.ts';
+import { SAFETY_PROPERTIES } from '../lessons/rules.ts';
 import { createTermStyle } from './glyphs.tsx';
 
 const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
@@ -48,10 +48,9 @@ export function Paragraphs({ texts }: { readonly texts: readonly (string | undef
 
 /** Lists the five safety properties of Figure 3. */
 export function SafetyProperties(): ReactNode {
-  const properties = Object.entries(PROPERTIES).filter(([name]) => name !== 'Linearizability');
   return (
     <ol className="prose">
-      {properties.map(([name, [paperSection, text]]) => (
+      {SAFETY_PROPERTIES.map(([name, [paperSection, text]]) => (
         <li key={name}>{formatText(`**${name}** (${paperSection}). ${text}`)}</li>
       ))}
     </ol>

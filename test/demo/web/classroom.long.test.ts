@@ -3,6 +3,7 @@ import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
+import type { Slide } from '../../../src/demo/lessons/slides.ts';
 import { PageServer } from '../../../src/demo/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
@@ -13,11 +14,22 @@ const CHOICES = [...QUESTION.choices.values()];
 const VERDICT = /Your prediction was right|The answer is:/;
 const WAY_BACK = 'Back to your teacher’s section';
 
-const removeMarkup = (text: string): string => text.replaceAll(/[`*]/g, '');
 const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
 
 async function clickChoice(student: Page, index: number): Promise<void> {
   await findSection(student).getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
+}
+
+/** Presses PageDown until the lecture shows a slide of this kind. */
+async function turnTo(teacher: Page, kind: Slide['kind']): Promise<void> {
+  while ((await teacher.getByRole('figure').getAttribute('data-kind')) !== kind) {
+    await teacher.keyboard.press('PageDown');
+  }
+}
+
+async function stopWithholding(teacher: Page): Promise<void> {
+  await teacher.getByRole('button', { name: 'Progress' }).click();
+  await teacher.getByRole('button', { name: 'Stop withholding answers' }).click();
 }
 
 describe('the classroom', NEEDS_CHROMIUM, () => {
@@ -51,12 +63,13 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   afterAll(() => browser.close());
 
-  test('the teacher sees only the first answer of each student, and can reveal the correct answer', async () => {
+  test('the teacher sees only the first answer of each student, and the tally comes before the answer', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
     await teacher.getByRole('img', { name: `QR code of ${server.urls[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
     await teacher.reload();
-    await teacher.getByLabel('Question').selectOption(SECTION.name);
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'question');
     const votesRegion = teacher.getByRole('region', { name: 'Votes' });
     const readVotes = async (): Promise<number[]> => (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
     const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
@@ -66,9 +79,9 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await clickChoice(ben, 1);
     await votesRegion.getByText('2 of 2 have answered').waitFor();
     expect(await votesRegion.innerText()).not.toContain('Correct');
-    await votesRegion.getByRole('img', { name: /^n1 follower/ }).waitFor();
+    await teacher.getByRole('img', { name: /^n1 follower/ }).waitFor();
 
-    // A student who comes back finds the vote, sees no run, and can read on.
+    // A student who comes back finds the vote, and sees no run.
     await ann.reload();
     await ann.getByText('Your teacher will reveal').waitFor();
     await findSection(ann)
@@ -77,42 +90,55 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(await findSection(ann).getByRole('slider').isDisabled()).toBe(true);
     expect(await findSection(ann).innerText()).not.toContain('The shortest timeout');
     expect(await ann.getByRole('button', { name: 'Show me' }).count()).toBe(0);
-    await ann.getByRole('heading', { name: 'What Raft guarantees' }).evaluate((title) => title.scrollIntoView());
-    await teacher.getByLabel('Question').selectOption('');
-    const lastRow = teacher.getByRole('region', { name: 'Essay' }).getByRole('listitem').last();
-    await expect.poll(() => lastRow.locator('b').innerText()).toBe('1');
-    await teacher.getByLabel('Question').selectOption(SECTION.name);
 
     // Even a browser that has forgotten its first answer cannot vote again.
     await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
     await ben.reload();
     await clickChoice(ben, 0);
     await ben.goto(`${server.urls[0]}#free`);
+    await teacher.keyboard.press('p');
     await teacher.getByText('1 in free play').waitFor();
+    await teacher.keyboard.press('q');
+    await teacher.getByRole('img', { name: /^QR code/ }).waitFor();
+    await teacher.keyboard.press('PageDown');
+    await votesRegion.getByText('2 of 2 have answered').waitFor();
     expect(await readVotes()).toEqual([]);
-    expect(await votesRegion.innerText()).toContain('2 of 2 have answered');
 
-    await teacher.getByRole('button', { name: 'Reveal the answer' }).click();
+    await turnTo(teacher, 'tally');
+    await teacher.reload();
     await expect.poll(readVotes).toEqual(expectedVotes);
+    expect(await votesRegion.innerText()).not.toContain('Correct');
+    await turnTo(teacher, 'step');
+    const summary = await (await teacher.waitForResponse(/class\?.*view=/)).json();
+    expect(summary.withheldLessons).toContain(SECTION.name);
+
+    await turnTo(teacher, 'answer');
+    expect(await readVotes()).toEqual(expectedVotes);
     const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
-    await votesRegion.getByRole('img', { name: /^n1 candidate/ }).waitFor();
+    await teacher.getByRole('img', { name: /^n1 candidate/ }).waitFor();
     await ann.getByText(VERDICT).waitFor();
   });
 
-  test('the teacher goes through all sections with "Next", and plays those without a question', async () => {
+  test('a student gets no lecture while answers are withheld, even with a made-up token', async () => {
+    const student = await openPage('');
+    await student.getByRole('link', { name: 'Lecture' }).click();
+    await student.getByRole('figure').waitFor();
+
     const teacher = await openPage(`teacher=${server.teacherToken}`);
-    const next = teacher.getByRole('button', { name: 'Next', exact: true });
-    for (const { text, action, explanation } of SECTIONS) {
-      await next.press('Enter');
-      await teacher.getByText(removeMarkup(text)).waitFor();
-      expect(await teacher.innerText('main')).not.toContain(removeMarkup(explanation));
-      if (action === undefined) continue;
-      await teacher.getByRole('button', { name: action }).click();
-      await teacher.getByText(removeMarkup(explanation)).waitFor();
-    }
-    await next.press('Enter');
-    await teacher.getByText('State Machine Safety').waitFor();
+    await student.getByText('The lecture opens when your teacher').waitFor();
+    await student.getByRole('link', { name: 'Go to the essay' }).click();
+    await student.getByRole('link', { name: 'Free play' }).waitFor();
+    expect(await student.getByRole('link', { name: 'Lecture' }).count()).toBe(0);
+
+    await student.goto(`${server.urls[0]}#teacher=guess`);
+    await student.getByRole('alert').getByText('teacher’s latest link').waitFor();
+    await student.goto(`${server.urls[0]}#lecture/${SECTION.name}/answer-1`);
+    await student.getByText('The lecture opens when your teacher').waitFor();
+    expect(await student.getByRole('figure').count()).toBe(0);
+
+    await stopWithholding(teacher);
+    await student.getByText('✓ Correct').waitFor();
   });
 
   test('a student who has uncovered everything before the class sees no answer in it, and can vote', async () => {
@@ -133,15 +159,17 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   test('a passing error loses neither a vote nor a reveal, and does not blame the link', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
-    await teacher.getByLabel('Question').selectOption(SECTION.name);
+    await teacher.getByText('0 joined').waitFor();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'question');
     const student = await openPage(SECTION.name);
-    await teacher.getByText('1 joined').waitFor();
+    await teacher.getByText('0 of 1 have answered').waitFor();
     await student.route(/report\?/, (route) => route.fulfill({ status: 502 }), { times: 2 });
     await clickChoice(student, 0);
     await teacher.getByText('1 of 1 have answered').waitFor();
     expect(await student.getByText(VERDICT).count()).toBe(0);
     await teacher.route(/reveal=/, (route) => route.fulfill({ status: 502 }), { times: 1 });
-    await teacher.getByRole('button', { name: 'Stop withholding answers' }).click();
+    await stopWithholding(teacher);
     await teacher.getByRole('alert').getByText('does not respond').waitFor();
     await student.getByText(VERDICT).waitFor();
   });
@@ -206,6 +234,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   test('the teacher sees how many students are playing a level, and how many have solved it', async () => {
     const { name, title } = at(LEVELS, 0);
     const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByRole('button', { name: 'Progress' }).click();
     const row = teacher.getByRole('region', { name: 'Levels' }).getByRole('listitem').filter({ hasText: title });
     const student = await openPage(name);
     await row.getByText('1 here').waitFor();
@@ -216,11 +245,6 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const runButton = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
     if (await runButton.isVisible()) await runButton.click();
     await expect.poll(() => row.locator('b').innerText()).toBe('1');
-  });
-
-  test("the teacher's view needs the token", async () => {
-    const student = await openPage('teacher');
-    expect(await student.getByRole('alert').innerText()).toContain('needs the teacher’s link');
   });
 
   test('the page makes no network request when it is opened as a local file', async () => {

@@ -74,14 +74,14 @@ test('counts only the first answer of each student, and remembers the solved lev
   });
 });
 
-test('tells only the number of votes before the reveal, and counts no vote after it', async () => {
+test('tells the teacher the votes before the reveal, and counts no vote after it', async () => {
   const voteCountByLesson = { [SECTION_NAME]: 1 };
+  const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 1 } };
   await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
-  expect(await readSummary()).toEqual(expect.objectContaining({ voteCountByLesson, votes: {} }));
+  expect(await readSummary()).toEqual(expect.objectContaining({ voteCountByLesson, votes }));
 
   await readSummary(`&reveal=${SECTION_NAME}`);
   for (const id of [ANN, BEN]) await put(`report?student=${id}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
-  const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 1 } };
   expect(await readSummary()).toEqual(expect.objectContaining({ studentCount: 2, voteCountByLesson, votes }));
 });
 
@@ -90,7 +90,7 @@ test.each([
   ['http://127.0.0.1:9080/', 'http://hub.school.example/'],
   ['no address', 'http://hub.school.example/'],
   [`https://hub.school.example/${'a'.repeat(4000)}`, 'http://hub.school.example/'],
-])("chooses an address that students can reach for the teacher's view (%#)", async (viewUrl, url) => {
+])("chooses an address that students can reach for the teacher's lecture (%#)", async (viewUrl, url) => {
   expect(await readSummary(`&view=${encodeURIComponent(viewUrl)}`)).toMatchObject({ join: { url } });
 });
 
@@ -121,7 +121,7 @@ test("tells students the teacher's section, until the teacher stops withholding 
   expect(await put(`report?student=${ANN}`)).toEqual({ withheldLessons: [] });
 });
 
-test("does not count the teacher's browser, whether it reports before or after it opens the teacher's view", async () => {
+test("does not count the teacher's browser, whether it reports before or after it opens the teacher's link", async () => {
   await put(`report?student=${TEACHER}&place=free`);
   expect(await readSummary()).toMatchObject({ studentCount: 0 });
   await put(`report?student=${TEACHER}&place=free`);

@@ -77,7 +77,7 @@ export class PageServer {
   readonly urls: readonly [string, ...string[]];
   /** The URL to announce to students. */
   readonly studentUrl: string;
-  /** The secret that opens the teacher's view. */
+  /** The secret with which the lecture leads the class. */
   readonly teacherToken: string = randomBytes(16).toString('hex');
   readonly #server: Server;
   readonly #hostNames: ReadonlySet<string>;
@@ -193,8 +193,8 @@ export class PageServer {
   }
 
   /**
-   * Prefers the address of the teacher's view, which includes the scheme, port and path of a proxy. The server's
-   * address is better if that view was opened on loopback, or at another host than that of `--name`.
+   * Prefers the address of the teacher's page, which includes the scheme, port and path of a proxy. The server's
+   * address is better if that page was opened on loopback, or at another host than that of `--name`.
    */
   #chooseJoinUrl(viewUrl: string): string {
     if (!URL.canParse(viewUrl) || Buffer.byteLength(viewUrl) > JOIN_URL_BYTES_MAX) return this.studentUrl;
