@@ -1,14 +1,16 @@
 /** The figure of a section of the essay: one picture, a caption, and a slider that moves through the recorded run. */
 import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useRef, useState } from 'react';
+import { flushSync } from 'react-dom';
 import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import type { Frame } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
 import { useMedia } from './glyphs.tsx';
+import { finishWithoutYielding } from './node-shims.ts';
 import { type Playback, usePlayback } from './playback.ts';
 import { formatText } from './prose.tsx';
-import { createStillFragment, type Recording, recordSection, type Still } from './recording.ts';
+import { createStillFragment, type Recording, recordSection, recordSectionForPrint, type Still } from './recording.ts';
 import { StillPicture } from './still-picture.tsx';
 
 /** The still at which the reader has left a figure for free play, so that Back returns to it. */
@@ -27,14 +29,10 @@ export function Figure(props: {
 }): ReactNode {
   const { section, isOpen, startsAtEnd = false, onEnd } = props;
   const ref = useRef<HTMLElement>(null);
-  const [recording, setRecording] = useState<Recording>();
-  const [error, setError] = useState<string>();
   // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking
   // at.
   const isWanted = useIsInView(ref, '0px 0px 50%') || (isOpen && !startsAtEnd);
-  useEffect(() => {
-    if (isWanted) recordSection(section).then(setRecording, (cause: unknown) => setError(getErrorMessage(cause)));
-  }, [section, isWanted]);
+  const { recording, error } = useRecording(section, isWanted);
 
   const stills = recording?.stills ?? [];
   const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
@@ -82,6 +80,27 @@ export function Figure(props: {
       </Transport>
     </figure>
   );
+}
+
+/** Records a section as soon as it is wanted, or the page is about to be printed. */
+function useRecording(section: Section, isWanted: boolean): { recording?: Recording; error?: string } {
+  const [result, setResult] = useState<{ recording?: Recording; error?: string }>({});
+  useEffect(() => {
+    const showError = (cause: unknown): void => setResult({ error: getErrorMessage(cause) });
+    const load = (): void => void recordSection(section).then((recording) => setResult({ recording }), showError);
+    if (isWanted) load();
+
+    // The browser prints right after this listener and its microtasks, so neither the run nor React may wait for the
+    // event loop. `load` adds the link to free play afterwards.
+    const loadForPrint = (): void => {
+      const draw = (recording: Recording): void => flushSync(() => setResult({ recording }));
+      void finishWithoutYielding(recordSectionForPrint(section).then(draw, showError));
+      load();
+    };
+    addEventListener('beforeprint', loadForPrint);
+    return () => removeEventListener('beforeprint', loadForPrint);
+  }, [section, isWanted]);
+  return result;
 }
 
 /** Returns the still at `index`. If the reader has made moves, their result stands in as a recording of one frame. */

@@ -12,11 +12,31 @@ const channel = new MessageChannel();
 const pendingCallbacks: (() => void)[] = [];
 /** The number of the current turn of the event loop. */
 let turn = 0;
-channel.port1.addEventListener('message', () => {
+channel.port1.addEventListener('message', runNextTurn);
+channel.port1.start();
+
+/** This is far more than the longest chain of promises that a simulated process settles in one turn. */
+const MICROTASKS_PER_TURN = 200;
+
+function runNextTurn(): void {
   turn += 1;
   pendingCallbacks.shift()?.();
-});
-channel.port1.start();
+}
+
+/**
+ * Runs the callbacks of `setImmediate` from microtasks, until `work` has settled or no callback is left. A simulation
+ * then ends before the browser does anything else, so the page is frozen meanwhile.
+ */
+export async function finishWithoutYielding(work: Promise<unknown>): Promise<void> {
+  let isSettled = false;
+  void Promise.allSettled([work]).then(() => (isSettled = true));
+
+  for (;;) {
+    for (let i = 0; i < MICROTASKS_PER_TURN; i++) await Promise.resolve();
+    if (isSettled || pendingCallbacks.length === 0) return;
+    runNextTurn();
+  }
+}
 
 /**
  * Replaces `setImmediate` of `node:timers`. It uses a message channel, because browsers delay timers by a few

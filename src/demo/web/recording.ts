@@ -34,8 +34,14 @@ export interface Recording {
   readonly steps: readonly Step[];
   /** The requests and replies that a figure of logs draws. */
   readonly exchanges: readonly Exchange[];
-  /** The URL fragment that opens the whole run in free play. */
-  readonly fragment: string;
+  /** The URL fragment that opens the whole run in free play. A recording for print has none. */
+  readonly fragment?: string;
+}
+
+/** A finished run. The browser compresses its text in the background, for which printing cannot wait. */
+interface Simulation {
+  readonly recording: Recording;
+  readonly sharedText: Promise<string>;
 }
 
 export const STILL_MS = 16;
@@ -49,14 +55,24 @@ const WORD_MS = 250;
 /** A figure that plays by itself shows the result of a step for this long, before the next caption appears. */
 const REST_MS = 1200;
 
-const recordings = new Map<Section, Promise<Recording>>();
+const simulations = new Map<Section, Promise<Simulation>>();
 
 /** Plays the prelude and the script of a section, once. The first still is the state before the script. */
-export function recordSection(section: Section): Promise<Recording> {
+export async function recordSection(section: Section): Promise<Recording> {
+  const { recording, sharedText } = await simulateOnce(section);
+  return { ...recording, fragment: [section.name, await sharedText].join(RUN_SEPARATOR) };
+}
+
+/** Returns the recording without its `fragment`. It therefore waits for nothing but `setImmediate` and microtasks. */
+export async function recordSectionForPrint(section: Section): Promise<Recording> {
+  return (await simulateOnce(section)).recording;
+}
+
+function simulateOnce(section: Section): Promise<Simulation> {
   // Sections take turns, so that the first one that is asked for is not slowed down by its neighbours.
-  const recording = recordings.get(section) ?? Promise.allSettled(recordings.values()).then(() => record(section));
-  recordings.set(section, recording);
-  return recording;
+  const simulation = simulations.get(section) ?? Promise.allSettled(simulations.values()).then(() => simulate(section));
+  simulations.set(section, simulation);
+  return simulation;
 }
 
 /** Returns the real time for which a figure rests at a caption. */
@@ -65,7 +81,11 @@ export function computeReadingMs(caption: string): number {
 }
 
 /** Returns the URL fragment that opens free play in the state that a still shows. */
-export function createStillFragment({ trace, stills, fragment }: Recording, { frameIndex, nowMs }: Still): string {
+export function createStillFragment(
+  { trace, stills, fragment }: Recording,
+  { frameIndex, nowMs }: Still,
+): string | undefined {
+  if (fragment === undefined) return undefined;
   const playedFrames = trace.slice(at(stills, 0).frameIndex + 1, frameIndex + 1);
   const commands = playedFrames.flatMap(({ events }) => events.filter(({ kind }) => kind === 'command'));
   return [fragment, formatMoment(commands.length, nowMs)].join(RUN_SEPARATOR);
@@ -76,7 +96,7 @@ export function findStepStart({ stills, steps }: Recording, { caption }: Still):
   return at(stills, steps.find((step) => step.caption === caption)?.firstIndex ?? 0);
 }
 
-async function record(section: Section): Promise<Recording> {
+async function simulate(section: Section): Promise<Simulation> {
   const run = await Run.start({ lesson: section }, { commands: [], endMs: 0 }, new AbortController().signal);
   const { time } = run.executor;
   const findPresent = (): Moment => ({ frameIndex: time.trace().length - 1, nowMs: run.nowMs });
@@ -90,7 +110,7 @@ async function record(section: Section): Promise<Recording> {
     if (caption !== undefined) stepEnds.push({ end: findPresent(), caption });
   }
   const trace = [...time.trace()];
-  const fragment = [section.name, await time.share()].join(RUN_SEPARATOR);
+  const sharedText = time.share();
   await run.close();
 
   const exchanges = section.shows.includes('logs') ? listExchanges(trace, start.frameIndex, section.shows) : [];
@@ -110,7 +130,7 @@ async function record(section: Section): Promise<Recording> {
     stills.push(...moments.map((moment) => ({ ...moment, caption })));
     steps.push({ caption, firstIndex, motionIndex, restIndex: stills.length - 1 });
   }
-  return { trace, exchanges, fragment, stills, steps };
+  return { recording: { trace, exchanges, stills, steps }, sharedText };
 }
 
 function holdStill(still: Still, durationMs: number): Still[] {

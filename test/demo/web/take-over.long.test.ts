@@ -48,7 +48,7 @@ test.each(SECTIONS)('free play opens in the state of a caption of "$title"', asy
   const { stills, trace } = recording;
   const captionStills = stills.filter(({ caption }, i) => caption !== stills[i - 1]?.caption);
   const still = at(captionStills, Math.floor(captionStills.length / 2));
-  const player = await openPlayer(createStillFragment(recording, still));
+  const player = await openPlayer(defined(createStillFragment(recording, still), 'fragment'));
   expect(player.view).toMatchObject({ notice: '', isPlaying: false, scene: { kind: 'free' } });
   expect(pickState(getFrame(player))).toEqual(pickState(at(trace, still.frameIndex)));
 
@@ -74,7 +74,7 @@ test('a run that was taken over can be shared', async () => {
       'section',
     ),
   );
-  const player = await openPlayer(createStillFragment(recording, at(recording.stills, 20)));
+  const player = await openPlayer(defined(createStillFragment(recording, at(recording.stills, 20)), 'fragment'));
   await player.runCommand('crash n3');
   const copy = await openPlayer(defined(await player.share(), 'link'));
   expect(pickState(getFrame(copy))).toEqual(pickState(getFrame(player)));
@@ -88,7 +88,7 @@ test.each(['x', '1-NaN', '1-99999999', '99-400', '1-0'])('a link with the moment
 
 test('the cluster of the first figure works exactly while a majority runs', async () => {
   const recording = await recordSection(at(SECTIONS, 0));
-  const run = new CrashRun(createStillFragment(recording, at(recording.stills, 0)));
+  const run = new CrashRun(defined(createStillFragment(recording, at(recording.stills, 0)), 'fragment'));
   onTestFinished(() => run.close());
   const crashedIds = new Set<number>();
   for (const id of [5, 4, 3, 3, 1, 2, 3, 1, 5, 4, 2, 3, 1, 2, 1, 2, 3, 4, 5, 5]) {
