@@ -3,6 +3,7 @@ import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
 import { LECTURE_FRAGMENT } from '../lessons/slides.ts';
+import { SHEET_NAME } from '../lessons/sheet.ts';
 import { useClassroom } from './classroom-client.ts';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
@@ -11,6 +12,7 @@ import { Icon } from './glyphs.tsx';
 import { Navigation, ThemeButton } from './header.tsx';
 import { recordProgress } from './progress.ts';
 import { formatText, PaperReference, SafetyProperties } from './prose.tsx';
+import { Rules } from './sheet.tsx';
 
 /** A section counts as the reader's place once it has been in the middle of the screen for this long. */
 const SETTLE_MS = 300;
@@ -62,6 +64,12 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
             )}
           </Place>
         ))}
+        <Rules isWithheld={isInClass}>
+          <h2>The rules on one sheet</h2>
+          <a className="button primary" href={`#${SHEET_NAME}`}>
+            Open for printing, with exam questions
+          </a>
+        </Rules>
       </main>
       {dialog === 'levels' && (
         <Dialog name="levels" onClose={() => setDialog(undefined)}>
@@ -91,6 +99,10 @@ function Contents({ place }: { readonly place: string }): ReactNode {
           {title}
         </a>
       ))}
+      <a href={`#${SHEET_NAME}`}>
+        <small />
+        The rules on one sheet
+      </a>
     </nav>
   );
 }
@@ -204,9 +216,16 @@ function Experiment(props: ExperimentProps): ReactNode {
           {choices}
         </div>
       )}
-      <div ref={outcomeRef} className="outcome" data-solved={isDone} tabIndex={-1} aria-live="polite">
+      <div
+        ref={outcomeRef}
+        className="outcome"
+        data-solved={isDone}
+        data-withheld={isWithheld}
+        tabIndex={-1}
+        aria-live="polite"
+      >
         <div key={`${isDone}`}>
-          {question && <b>{isDone ? verdict : '…'}</b>}
+          {question && <b>{isWithheld ? '…' : verdict}</b>}
           <p>{formatText(explanation)}</p>
         </div>
         {!isDone && (

@@ -3,12 +3,14 @@ import { flushSync } from 'react-dom';
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
 import { ESSAY } from '../lessons/essay.ts';
+import { SHEET_NAME } from '../lessons/sheet.ts';
 import { App } from './app.tsx';
 import { Essay } from './essay.tsx';
 import { LabView } from './lab-view.tsx';
 import { Lecture } from './lecture.tsx';
 import { parseLectureFragment, rememberLecturePlace } from './lecture-address.ts';
 import { Player } from './player.ts';
+import { Sheet } from './sheet.tsx';
 
 const rootElement = defined(document.querySelector('#root') ?? undefined, 'root element');
 const root = createRoot(rootElement);
@@ -41,6 +43,12 @@ function openCurrentUrl(): void {
   const failureJson = rootElement.getAttribute('data-failure');
   if (failureJson !== null && fragment === '') {
     root.render(<LabView failure={JSON.parse(failureJson)} />);
+    return;
+  }
+
+  if (fragment === SHEET_NAME) {
+    root.render(<Sheet />);
+    scrollTo(0, 0);
     return;
   }
 

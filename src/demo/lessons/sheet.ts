@@ -1,0 +1,130 @@
+/** The rules of Figure 2 in our own words, as they appear at the end of the essay and on the sheet. */
+
+/** The URL fragment of the sheet. */
+export const SHEET_NAME = 'sheet';
+
+export interface SheetRule {
+  readonly name: string;
+  /** The text ends with its source in the paper, and may contain `code` and **bold** markup. */
+  readonly text: string;
+  /** The section of the essay whose figure shows the rule at work. */
+  readonly sectionName: string;
+}
+
+export const RULE_GROUPS: readonly { readonly title: string; readonly rules: readonly SheetRule[] }[] = [
+  {
+    title: 'Every server',
+    rules: [
+      {
+        name: 'Terms',
+        text: 'A server that sees a higher term, in a request or a reply, first adopts it, clears `votedFor` and becomes a follower. It rejects a request of a lower term, and ignores a reply to a request of an earlier term (§5.1).',
+        sectionName: 'tour-11',
+      },
+      {
+        name: 'Stable storage',
+        text: 'A server writes `currentTerm`, `votedFor` and its log to disk before it sends a message that depends on them. `commitIndex` and `lastApplied` restart at 0 (Figure 2).',
+        sectionName: 'tour-9',
+      },
+      {
+        name: 'Applying',
+        text: 'A server applies the entries up to its `commitIndex` to its state machine, once each and in order (§5.3).',
+        sectionName: 'tour-8',
+      },
+    ],
+  },
+  {
+    title: 'Leader election',
+    rules: [
+      {
+        name: 'Election timeout',
+        text: 'A follower restarts its timer when it gets AppendEntries from the current leader, or grants a vote. If the timer elapses, it becomes a candidate (§5.2).',
+        sectionName: 'tour-2',
+      },
+      {
+        name: 'Candidates',
+        text: 'A candidate increments its term, votes for itself, restarts its timer, and sends RequestVote to all others. Votes of a **majority**, more than half of all servers whether running or not, make it the leader. AppendEntries of the same term makes it a follower (§5.2).',
+        sectionName: 'tour-3',
+      },
+      {
+        name: 'One vote per term',
+        text: 'A server votes for at most one candidate in a term, first come, first served (§5.2).',
+        sectionName: 'tour-4',
+      },
+      {
+        name: 'Randomized timeouts',
+        text: 'A candidate that times out starts an election in the next term. Each timeout is chosen anew at random, so a split vote rarely repeats (§5.2).',
+        sectionName: 'tour-18',
+      },
+      {
+        name: 'Election restriction',
+        text: 'A server votes only for a candidate whose log is at least as **up-to-date** as its own: the last entry has a later term, or the same term and at least the same index (§5.4.1).',
+        sectionName: 'tour-10',
+      },
+      {
+        name: 'Heartbeats',
+        text: 'A leader sends AppendEntries without entries as soon as it is elected, and whenever it is idle (§5.2).',
+        sectionName: 'tour-5',
+      },
+    ],
+  },
+  {
+    title: 'Log replication',
+    rules: [
+      {
+        name: 'Appending',
+        text: 'The leader appends a client’s command with its current term; the first index is 1. It sends each follower the entries from that follower’s `nextIndex` on, and responds to the client once it has applied the entry (§5.3).',
+        sectionName: 'tour-6',
+      },
+      {
+        name: 'Consistency check',
+        text: 'A follower rejects AppendEntries, even a heartbeat, unless it has the preceding entry: one of `prevLogTerm` at `prevLogIndex`. The leader then lowers `nextIndex` and retries (§5.3).',
+        sectionName: 'tour-13',
+      },
+      {
+        name: 'Conflicts',
+        text: 'If an entry of the follower conflicts with a new one (same index, different term), it deletes that entry and all later ones. Then it appends the entries that it lacks (§5.3).',
+        sectionName: 'tour-12',
+      },
+      {
+        name: 'Progress',
+        text: 'A new leader sets each `nextIndex` to the index after its last entry, and each `matchIndex` (what is known to be replicated) to 0. A success raises `matchIndex` to the last index that the request covered, and `nextIndex` to one more (Figure 2).',
+        sectionName: 'tour-13',
+      },
+    ],
+  },
+  {
+    title: 'Commitment',
+    rules: [
+      {
+        name: 'Committing',
+        text: 'The leader commits an entry **of its current term** once a majority stores it, counting itself. That commits all entries before it too (§5.3, §5.4.2).',
+        sectionName: 'tour-7',
+      },
+      {
+        name: 'Earlier terms',
+        text: 'A leader never commits an entry of an earlier term by counting its copies: even on a majority, it may still be overwritten (§5.4.2, Figure 8).',
+        sectionName: 'tour-16',
+      },
+      {
+        name: 'Telling the followers',
+        text: 'AppendEntries carries the leader’s `commitIndex` as `leaderCommit`. A follower that accepts the request raises its own to that, but not beyond the last index that the request covered, and never lowers it (Figure 2).',
+        sectionName: 'tour-8',
+      },
+    ],
+  },
+];
+
+/** The two RPCs of Figure 2, with the fields of their requests and replies. */
+export const RPC_SUMMARIES: readonly string[] = [
+  '**RequestVote:** `term`, `candidateId`, `lastLogIndex`, `lastLogTerm`. Reply: `term`, `voteGranted`.',
+  '**AppendEntries:** `term`, `leaderId`, `prevLogIndex`, `prevLogTerm`, `entries`, `leaderCommit`. Reply: `term`, `success`.',
+];
+
+/** The safety properties of Figure 3, shortened. */
+export const GUARANTEES: readonly string[] = [
+  '**Election Safety.** A term has at most one leader.',
+  '**Leader Append-Only.** A leader only appends to its log.',
+  '**Log Matching.** Logs that have an entry of the same index and term are identical through that index.',
+  '**Leader Completeness.** An entry committed in one term is in the log of every leader of a later term.',
+  '**State Machine Safety.** No two servers apply different entries at the same index.',
+];
