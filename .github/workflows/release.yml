@@ -1,5 +1,5 @@
-# A tag such as v0.1.0 publishes the package, and the demo as a web site. Needs two settings of the repository:
-# the secret NPM_TOKEN (Secrets and variables, Actions), and "GitHub Actions" as the source of Pages (Pages).
+# A tag such as v0.1.0 publishes the package. This needs the secret NPM_TOKEN in the settings of the repository
+# (Secrets and variables, Actions).
 name: release
 on:
   push:
@@ -30,14 +30,6 @@ jobs:
           name: package
           path: oxide-kv-*.tgz
           if-no-files-found: error
-      - name: The page, which is a single file
-        run: |
-          mkdir site
-          cp dist/oxide-kv.html site/
-          cp dist/oxide-kv.html site/index.html
-      - uses: actions/upload-pages-artifact@v3
-        with:
-          path: site
 
   # Only this job has the token. It checks nothing out and installs nothing, so no dependency or test can read it.
   publish:
@@ -58,16 +50,3 @@ jobs:
           npm publish ./oxide-kv-*.tgz --ignore-scripts --provenance --access public
         env:
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
-
-  site:
-    needs: publish
-    runs-on: ubuntu-latest
-    permissions:
-      pages: write
-      id-token: write
-    environment:
-      name: github-pages
-      url: ${{ steps.deployment.outputs.page_url }}
-    steps:
-      - id: deployment
-        uses: actions/deploy-pages@v4

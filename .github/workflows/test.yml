@@ -1,5 +1,6 @@
 # Each push: the newcomer's tests and the smoke test on every supported version of Node.js and on the systems that
-# laptops run, and the whole gate once, split among several machines.
+# laptops run, and the whole gate once, split among several machines. If they pass on main, the page that teaches Raft
+# becomes the repository's web site. For that, choose "GitHub Actions" as the source of Pages in its settings.
 name: test
 on:
   push:
@@ -62,3 +63,62 @@ jobs:
           node-version: '20'
           cache: npm
       - run: .ci/run ${{ matrix.part }}
+
+  page:
+    needs: [test, gate]
+    if: github.event_name == 'push' && github.ref == 'refs/heads/main'
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    permissions:
+      contents: read
+      pages: read
+    outputs:
+      source: ${{ steps.pages.outputs.source }}
+    steps:
+      # GitHub answers 404 if Pages is off, as it is in a new fork. Any other error fails the job.
+      - name: Ask whether Pages is on
+        id: pages
+        run: |
+          if source="$(gh api "repos/$GITHUB_REPOSITORY/pages" --jq .build_type 2>error.txt)"; then
+            echo "source=$source" >>"$GITHUB_OUTPUT"
+          elif ! grep -q 'HTTP 404' error.txt; then
+            cat error.txt
+            exit 1
+          fi
+          [ "$source" = workflow ] || echo '::notice::The page is not deployed, because Pages is not set to "GitHub Actions".'
+        env:
+          GH_TOKEN: ${{ github.token }}
+      - if: steps.pages.outputs.source == 'workflow'
+        uses: actions/checkout@v4
+      - if: steps.pages.outputs.source == 'workflow'
+        uses: actions/setup-node@v4
+        with:
+          node-version: '24'
+          cache: npm
+      - if: steps.pages.outputs.source == 'workflow'
+        name: Build the page, which is a single file
+        run: |
+          node bin/setup.mjs
+          mkdir site
+          cp dist/oxide-kv.html site/
+          cp dist/oxide-kv.html site/index.html
+      - if: steps.pages.outputs.source == 'workflow'
+        uses: actions/upload-pages-artifact@v3
+        with:
+          path: site
+
+  # Only this job may write the site. It checks nothing out and installs nothing, so no dependency runs in it.
+  site:
+    needs: page
+    if: needs.page.outputs.source == 'workflow'
+    runs-on: ubuntu-latest
+    concurrency: pages
+    permissions:
+      pages: write
+      id-token: write
+    environment:
+      name: github-pages
+      url: ${{ steps.deployment.outputs.page_url }}
+    steps:
+      - id: deployment
+        uses: actions/deploy-pages@v4
