@@ -39,6 +39,7 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
       <header>
         <Navigation current="essay" onShowLevels={() => setDialog('levels')} />
         <span className="grow" />
+        <DownloadLink className="button quiet wide-only">Download</DownloadLink>
         {!isInClass && (
           <a className="button quiet" href={`#${LECTURE_FRAGMENT}`} title="Show the essay as slides for a projector">
             Lecture
@@ -267,6 +268,20 @@ function Ending(): ReactNode {
         </div>
       </nav>
       <PaperReference />
+      <DownloadLink className="download">Download this page: one file that works offline</DownloadLink>
     </>
+  );
+}
+
+/**
+ * Saves the page under a name that says what it is. A static web server ignores the query, and the classroom server
+ * answers it with a copy that belongs to no class. A page that was opened from a file needs no such link.
+ */
+function DownloadLink({ className, children }: { className: string; children: ReactNode }): ReactNode {
+  if (location.protocol === 'file:') return undefined;
+  return (
+    <a className={className} href="?download" download="raft.html">
+      {children}
+    </a>
   );
 }

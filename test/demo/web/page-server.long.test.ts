@@ -1,5 +1,6 @@
 /** Tests the server of `oxide-kv learn` with honest and with hostile clients. */
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import { type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
@@ -50,6 +51,12 @@ function readSummary(query = ''): Promise<unknown> {
 
 test('serves the page with the attribute that enables classroom reports', async () => {
   expect(await (await fetch(server.urls[0])).text()).toContain('<html data-classroom');
+});
+
+test('serves the page as it was built to those who download it', async () => {
+  const response = await fetch(`${server.urls[0]}?download`);
+  const built = readFileSync(new URL('../../../dist/oxide-kv.html', import.meta.url));
+  expect(built.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
 });
 
 test('counts only the first answer of each student, and remembers the solved levels', async () => {

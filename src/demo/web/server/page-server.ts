@@ -82,6 +82,8 @@ export class PageServer {
   readonly #server: Server;
   readonly #hostNames: ReadonlySet<string>;
   readonly #gzippedPage: Uint8Array;
+  /** The page as it was built, for those who download it to use elsewhere. */
+  readonly #gzippedFile: Uint8Array;
   readonly #classroom: Classroom = new Classroom();
   readonly #isNamed: boolean;
 
@@ -97,6 +99,7 @@ export class PageServer {
     // web server therefore makes no requests.
     const page = html.replace('<html', '<html data-classroom');
     this.#gzippedPage = gzipSync(page.replace('<div id="root"', `$& data-address="${fragment}"`));
+    this.#gzippedFile = gzipSync(html);
     this.#server = server;
     server.on('request', (request, response) => this.#respond(request, response));
   }
@@ -158,7 +161,8 @@ export class PageServer {
     switch (`${method} ${path}`) {
       case 'GET /': {
         const contentHeaders = { 'Content-Type': 'text/html; charset=utf-8', 'Content-Encoding': 'gzip' };
-        response.writeHead(200, { ...HEADERS, ...contentHeaders }).end(this.#gzippedPage);
+        const body = query.has('download') ? this.#gzippedFile : this.#gzippedPage;
+        response.writeHead(200, { ...HEADERS, ...contentHeaders }).end(body);
         return;
       }
       case 'PUT /report':
