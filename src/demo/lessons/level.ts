@@ -311,3 +311,13 @@ function throwUnknownWord({ value, lineNumber }: Line, category: string, knownWo
 function createSyntaxError(lineNumber: number, example: string): ScriptFailure {
   return new ScriptFailure(lineNumber, `Write it like this: # ${example}`);
 }
+
+/**
+ * Returns the paragraphs of a level's task. The essay runs without no-op entries and levels can be played in any order,
+ * so each level whose logs show one has to introduce it.
+ */
+export function describeTask({ text, omitsNoop }: Level): readonly string[] {
+  const paragraphs = text.split('\n\n');
+  if (omitsNoop === true || text.includes('no-op')) return paragraphs;
+  return [...paragraphs, 'Each new leader first appends a **no-op**, an empty entry (§8).'];
+}

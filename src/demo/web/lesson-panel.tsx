@@ -2,7 +2,7 @@
 import { type ReactNode, useEffect, useRef } from 'react';
 import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../lessons/lesson.ts';
-import { isLevel, type Level, countSolutionActions } from '../lessons/level.ts';
+import { isLevel, type Level, countSolutionActions, describeTask } from '../lessons/level.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import type { DiagramContent } from '../lessons/diagram-content.ts';
 import { findForwardingNote } from './client.tsx';
@@ -44,7 +44,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const solvedText = view.isAnswerWithheld
     ? 'The explanation appears when your teacher reveals the answer.'
     : explanation;
-  const text = isDone && explanation !== '' ? solvedText : lesson.text;
+  const task = isLevel(lesson) ? describeTask(lesson) : lesson.text.split('\n\n');
+  const paragraphs = isDone && explanation !== '' ? solvedText.split('\n\n') : task;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
   const hasTools = !isDiagramShown && (kind === 'free' || !isDone);
   const solvedCount = LEVELS.filter(({ name }) => solvedLessons.includes(name)).length;
@@ -62,7 +63,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
       <div key={`${isDiagramShown} ${isWon}`} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
         {(isWon || !isDiagramShown) && (
           <div className="prose" aria-live="polite">
-            <Paragraphs texts={text.split('\n\n')} />
+            <Paragraphs texts={paragraphs} />
           </div>
         )}
         {!isDiagramShown && isLevel(lesson) && !isDone && <Goal {...props} level={lesson} />}

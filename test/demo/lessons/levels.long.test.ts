@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 import { parseGoals } from '../../../src/demo/lessons/lesson.ts';
 import { checkLevel, type LevelCheckResult } from '../../../src/demo/lessons/level-check.ts';
-import { parseLevel } from '../../../src/demo/lessons/level.ts';
+import { describeTask, parseLevel } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/demo/lessons/rule-effect.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
@@ -31,6 +31,13 @@ test('every level passes its checks, and re-enabling its disabled Raft rule prev
   expect(findingCount).toBeGreaterThan(120);
   expect(ruleEffects).toEqual([...RULE_EFFECTS].map(([name, text]) => [name, expect.stringMatching(text)]));
 }, 600_000);
+
+test('a level whose leaders append a no-op introduces it in its task', () => {
+  const silentLevels = LEVELS.filter(
+    (level) => level.omitsNoop !== true && !describeTask(level).join().includes('no-op'),
+  );
+  expect(silentLevels.map(({ name }) => name)).toEqual([]);
+});
 
 test('the example level in README.md passes all checks', async () => {
   const executor = await openExecutor();
