@@ -127,7 +127,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     script: [
       'run 4ms => n4 and n5 vote for n1, and n3 for n2. All other requests are refused.',
       'run until leader n1 => The replies leave n2 with two votes, and n1 with three. n1 wins, and tells the others.',
-      'run 10ms => Its messages, called **heartbeats**, arrive. All reply, and n2 becomes a follower.',
+      'run 10ms => The **heartbeat** messages of n1 arrive. All reply, and n2 becomes a follower.',
     ],
     explanation:
       'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader. A candidate that hears from the leader of its term becomes a follower again (§5.2).',
@@ -145,8 +145,8 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     question: createQuestion('Who wins this election?', 'n1', 'n2', 'Nobody (right)'),
     script: [
       'run 4ms => n4 votes for n1, and n3 for n2. All other requests are refused, or reach nobody.',
-      'run 5ms => The replies arrive. Each candidate gets two votes, and needs three.',
-      'run until candidate n3 => The arcs run down. This time n3 alone times out, and asks for votes in term 2.',
+      'run 5ms => The replies arrive. Each candidate gets two votes, but needs three. Nobody wins.',
+      'run until candidate n3 => The timeouts are randomized. This time n3 alone times out, and asks for votes in term 2.',
       'run 5ms => The other three adopt term 2, and grant their votes.',
       'run until leader n3 => The votes arrive, and make n3 the leader of term 2.',
     ],

@@ -11,7 +11,7 @@ export interface Ring {
   readonly radius: number;
   /** The centre of each server, by its id. */
   readonly centers: ReadonlyMap<number, Point>;
-  /** Whether the labels are beside the servers, instead of above or below them. */
+  /** Whether a label is beside its server if there is room, instead of above or below it. */
   readonly hasSideLabels: boolean;
 }
 
@@ -38,6 +38,8 @@ export interface PlacedMessage extends PendingMessage {
 export const MESSAGE_SPACING = 22;
 export const LINE_HEIGHT = 15;
 const MESSAGES_PER_LINK_MAX = 4;
+/** The room that a label needs beside its server. It does not depend on the text, so that no label changes its side. */
+const SIDE_LABEL_WIDTH = 90;
 
 /** The alternative positions of a message, nearest first, as offsets along its link and to the right of it. */
 const ALTERNATIVE_OFFSETS: readonly Point[] = [0, 11, 22, 33, 44, 55, 66, 77, -22, -44, -66]
@@ -61,11 +63,13 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   return { width, height: top + height, radius, centers, hasSideLabels: false };
 }
 
-/** Lays out a flat ring for a projector, where height is scarce and the size of the text depends on it. */
-export function layOutWideRing(ids: readonly number[]): Ring {
-  const [width, height] = [700, 264];
-  const centers = placeServers(ids, [width / 2, height / 2], 225, 102);
-  return { width, height, radius: 30, centers, hasSideLabels: true };
+/** Lays out the ring of a figure. It is flat, because height is scarce and the size of the text depends on it. */
+export function layOutFigureRing(ids: readonly number[], isWide: boolean): Ring {
+  const { width, height, rx, ry, radius } = isWide
+    ? { width: 700, height: 264, rx: 225, ry: 102, radius: 30 }
+    : { width: 440, height: 256, rx: 162, ry: 98, radius: 27 };
+  const centers = placeServers(ids, [width / 2, height / 2], rx, ry);
+  return { width, height, radius, centers, hasSideLabels: true };
 }
 
 function placeServers(ids: readonly number[], [x, y]: Point, rx: number, ry: number): Ring['centers'] {
@@ -87,11 +91,12 @@ export function measureLink(ring: Ring, from: number, to: number): { center: Poi
 export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount: number): Area {
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const halfHeight = (lineCount * LINE_HEIGHT) / 2;
-  if (ring.hasSideLabels) {
+  const hasRoomBeside = Math.min(x, ring.width - x) >= ring.radius + SIDE_LABEL_WIDTH;
+  if (ring.hasSideLabels && hasRoomBeside) {
     const side = x < ring.width / 2 ? -1 : 1;
     // The label of the server at the top stays above the links that leave it.
     const lift = x === ring.width / 2 ? 18 : 0;
-    return { center: [x + side * (ring.radius + 12 + halfWidth), y - lift], halfWidth, halfHeight };
+    return { center: [x + side * (ring.radius + 14 + halfWidth), y - lift], halfWidth, halfHeight };
   }
 
   const outwardShift = ring.centers.size > 6 ? (x - ring.width / 2) / 6 : 0;

@@ -4,8 +4,8 @@ import type { Frame, Message, ServerState, Trace } from '../../sim/time-travel/t
 import { Client } from './client.tsx';
 import {
   type Area,
+  layOutFigureRing,
   layOutRing,
-  layOutWideRing,
   LINE_HEIGHT,
   measureLink,
   MESSAGE_SPACING,
@@ -32,7 +32,7 @@ interface ClusterProps {
   readonly trace: Trace;
   /** The moment to draw, at or after the time of the frame. */
   readonly nowMs: number;
-  /** Whether the ring is stretched to fill a projector. */
+  /** Whether the ring of a figure is stretched to fill a projector. */
   readonly isWide?: boolean;
   readonly selection?: Selection;
   /** Without this callback, the picture is a figure of the essay: it is compact, and has no buttons and no client. */
@@ -46,8 +46,9 @@ interface ClusterProps {
 export function Cluster({ frame, trace, nowMs, isWide = false, selection, onSelect }: ClusterProps): ReactNode {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const ids = frame.servers.map(({ id }) => id);
-  const isCompact = useIsPhone() || onSelect === undefined;
-  const ring = isWide ? layOutWideRing(ids) : layOutRing(ids, isCompact);
+  const isPhone = useIsPhone();
+  const isFigure = onSelect === undefined;
+  const ring = isFigure ? layOutFigureRing(ids, isWide) : layOutRing(ids, isPhone);
   const fullArcMs = useMemo(() => findLongestTimeoutMs(trace), [trace]);
 
   const messageId = selection?.kind === 'message' ? selection.id : undefined;
@@ -80,7 +81,7 @@ export function Cluster({ frame, trace, nowMs, isWide = false, selection, onSele
           <MessageInFlight key={placed.message.id} {...{ placed, selection, onSelect }} />
         ))}
       </svg>
-      <Legend frame={frame} />
+      <Legend frame={frame} isBrief={isFigure && !isWide} />
     </>
   );
 }
@@ -265,8 +266,8 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
   );
 }
 
-/** Explains the shapes that are currently in the picture. */
-function Legend({ frame }: { readonly frame: Frame }): ReactNode {
+/** Explains the shapes that are currently in the picture. A brief legend fits in one line on a phone. */
+function Legend({ frame, isBrief }: { readonly frame: Frame; readonly isBrief: boolean }): ReactNode {
   const messagesByShape = new Map(frame.pending.map(({ message }) => [message.rpc + message.kind, message]));
   return (
     <div className="legend cluster-legend">
@@ -285,7 +286,7 @@ function Legend({ frame }: { readonly frame: Frame }): ReactNode {
           <InlineSvg>
             <Stroke d="M0-7A7 7 0 11-7 0" stroke="var(--muted)" strokeWidth={2.5} />
           </InlineSvg>
-          time until election timeout
+          {isBrief ? 'timeout' : 'time until election timeout'}
         </span>
       )}
     </div>

@@ -187,6 +187,23 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(new URL(page.url()).hash).toBe('#tour-15');
   });
 
+  test('plays one step at "Next caption", and keeps the explanation until the last one', async () => {
+    const page = await openPage('tour-3', {}, PROBE_SCRIPT);
+    const section = page.locator('#tour-3');
+    await section.locator('.figure[aria-busy=false]').waitFor();
+    // Without its timers, the page ends no motion before the test has looked at it.
+    await page.evaluate('probe.isFrozen = true');
+    await section.getByRole('button', { name: 'Show me' }).click();
+    await section.getByRole('slider').press('Home');
+    await section.getByRole('button', { name: 'Next caption' }).click();
+    await section.getByRole('button', { name: 'Pause' }).waitFor();
+
+    await page.evaluate('probe.skippedMs += 60_000; probe.isFrozen = false');
+    await section.getByRole('button', { name: 'Play' }).waitFor();
+    expect(await section.getByText('voted for n5').count()).toBe(4);
+    expect(await section.locator('.is-leader, [data-solved=true]').count()).toBe(0);
+  });
+
   test('lets the reader stop and revive the cluster in the first figure', async () => {
     const page = await openPage('');
     await page.clock.install();
