@@ -92,8 +92,8 @@ function useRecording(section: Section, isWanted: boolean): { recording?: Record
 
     // The browser prints right after this listener and its microtasks, so neither the run nor React may wait for the
     // event loop. `load` adds the link to free play afterwards.
+    const draw = (recording: Recording): void => flushSync(() => setResult({ recording }));
     const loadForPrint = (): void => {
-      const draw = (recording: Recording): void => flushSync(() => setResult({ recording }));
       void finishWithoutYielding(recordSectionForPrint(section).then(draw, showError));
       load();
     };
