@@ -5,7 +5,7 @@ import { type DiagramContent, buildDiagramContent } from '../lessons/diagram-con
 import { FIGURE_8_NAME, listFigureSteps } from '../lessons/figure-8.ts';
 import { runsOnAfterViolation } from '../lessons/level.ts';
 import { findLeader } from '../lessons/run-history.ts';
-import { useClassroom } from './classroom-client.ts';
+import { useClassroom } from './classroom-client.tsx';
 import { Cluster } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
 import { FigureSteps } from './figure-8.tsx';

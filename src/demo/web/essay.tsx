@@ -4,7 +4,7 @@ import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
 import { LECTURE_FRAGMENT } from '../lessons/slides.ts';
 import { SHEET_NAME } from '../lessons/sheet.ts';
-import { useClassroom } from './classroom-client.ts';
+import { useClassroom } from './classroom-client.tsx';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
 import { FollowTeacher, isSectionCentered } from './follow-teacher.tsx';

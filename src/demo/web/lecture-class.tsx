@@ -5,7 +5,7 @@ import { SECTIONS } from '../lessons/essay.ts';
 import { FREE_PLAY_NAME } from '../lessons/lesson-names.ts';
 import { LEVELS } from '../lessons/levels.ts';
 import { type Slide, tellsAnswer } from '../lessons/slides.ts';
-import { hasServer, useClassroom, usePolling, useSectionAnnouncement } from './classroom-client.ts';
+import { hasServer, useClassroom, usePolling, useSectionAnnouncement } from './classroom-client.tsx';
 
 export interface LectureClass {
   /** The state of the class. It is undefined unless the server has accepted this browser as the teacher's. */

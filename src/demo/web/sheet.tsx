@@ -5,7 +5,7 @@ import { ESSAY } from '../lessons/essay.ts';
 import { EXAM_QUESTIONS } from '../lessons/exam.ts';
 import { LESSONS_BY_NAME } from '../lessons/lesson-names.ts';
 import { GUARANTEES, RPC_SUMMARIES, RULE_GROUPS, SHEET_NAME, type SheetRule } from '../lessons/sheet.ts';
-import { useClassroom } from './classroom-client.ts';
+import { useClassroom } from './classroom-client.tsx';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Navigation, ThemeButton } from './header.tsx';
 import { recordProgress } from './progress.ts';
