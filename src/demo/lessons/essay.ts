@@ -142,7 +142,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     timeoutOrder: [],
     prelude: ['crash n5', 'run until two candidates in one term', 'run 1ms'],
     caption: 'Four servers are running, and two of them ask for votes.',
-    question: createQuestion('Who wins this election?', 'n1', 'n2', 'Nobody (right)'),
+    question: createQuestion('Who wins term 1?', 'n1', 'n2', 'Nobody (right)'),
     script: [
       'run 4ms => n4 votes for n1, and n3 for n2. All other requests are refused, or reach nobody.',
       'run 5ms => The replies arrive. Each candidate gets two votes, but needs three. Nobody wins.',
