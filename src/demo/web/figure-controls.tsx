@@ -5,7 +5,7 @@ import type { Frame } from '../../sim/time-travel/trace.ts';
 import type { Section } from '../lessons/essay.ts';
 import { CrashRun, describeAvailability } from './crash-run.ts';
 import { Icon } from './glyphs.tsx';
-import type { Playback } from './playback.ts';
+import type { Playback } from './playback.tsx';
 import { computeReadingMs, type Step } from './recording.ts';
 
 /** The buttons and the slider that move through the steps of a run. They are disabled while there are no steps. */

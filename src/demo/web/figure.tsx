@@ -8,7 +8,7 @@ import type { Section } from '../lessons/essay.ts';
 import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
 import { useMedia } from './glyphs.tsx';
 import { finishWithoutYielding } from './node-shims.ts';
-import { type Playback, usePlayback } from './playback.ts';
+import { type Playback, usePlayback } from './playback.tsx';
 import { formatText } from './prose.tsx';
 import { createStillFragment, type Recording, recordSection, recordSectionForPrint, type Still } from './recording.ts';
 import { StillPicture } from './still-picture.tsx';

@@ -9,7 +9,7 @@ import { LEVELS } from '../lessons/levels.ts';
 import { SAFETY_PROPERTIES } from '../lessons/rules.ts';
 import type { Slide } from '../lessons/slides.ts';
 import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
-import { usePlayback } from './playback.ts';
+import { usePlayback } from './playback.tsx';
 import { formatText } from './prose.tsx';
 import { createStillFragment, type Recording, recordSection, type Still } from './recording.ts';
 import { StillPicture } from './still-picture.tsx';
