@@ -172,7 +172,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
   {
     name: 'tour-9',
     title: 'When the leader crashes',
-    text: 'Now you can explain the crash at the top of this page. n1 is about to stop. It will lose its memory, and keep only what it has written to disk, such as its term and its vote.',
+    text: 'Now you can explain the crash in the first section. n1 is about to stop. It will lose its memory, and keep only what it has written to disk, such as its term and its vote.',
     shows: ['ring', 'terms', 'timers', 'heartbeat', 'RequestVote'],
     prelude: ELECTED,
     caption: 'n1 leads term 1.',
