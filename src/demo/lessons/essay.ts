@@ -53,7 +53,7 @@ const FIGURE_8_A = [
 const FIGURE_8_A_TO_C = [
   'crash n1',
   'run 1ms => n1 crashes before `x=7` gets any further.',
-  'run until leader n5 => n5 times out, and wins term 3 with the votes of n3, n4 and itself.',
+  'run until leader n5 => n5 times out. It cannot reach n2, but wins term 3 with the votes of n3, n4 and itself.',
   'isolate n5',
   'set x 9 via n5',
   'run until n5 has entry 2 of term 3 => **(b)** n5 loses its links, and appends a client’s `x=9` at index 2.',
@@ -242,7 +242,12 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     prelude: [...WRITTEN, 'isolate n1', 'run until leader n2', 'run 20ms'],
     caption: 'The red marks are cut links.',
     question: createQuestion('Which leader steps down?', 'n1 (right)', 'n2', 'Both'),
-    script: ['heal => The links work again.', 'run until follower n1 => n1 learns of term 2, and becomes a follower.'],
+    script: [
+      'heal => The links work again.',
+      'run 23.2ms => n1 sends heartbeats of term 1. The others are in term 2, and reject them.',
+      'run until follower n1',
+      'run 3ms => The rejections carry term 2, so n1 adopts that term, and becomes a follower.',
+    ],
     explanation:
       'Every message carries the term of its sender. A server rejects requests from an earlier term. When it sees a later term, it adopts that term and becomes a follower. Terms act as a logical clock (§5.1).',
   },

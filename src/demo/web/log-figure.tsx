@@ -204,7 +204,7 @@ function Command({ point, command, term = 0 }: { point: Point; command: string; 
   return (
     <PositionedGroup point={point} term={term}>
       <Box width={MESSAGE_WIDTH} height={MESSAGE_HEIGHT} rx={4} fill="var(--tint)" stroke="var(--c)" />
-      <text>{command}</text>
+      <text className="command">{command}</text>
     </PositionedGroup>
   );
 }

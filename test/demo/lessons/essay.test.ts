@@ -75,7 +75,12 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     '4 heartbeats fly, n1 commit 2, n2-5 applied 1',
     'n2-5 received heartbeat, n1-5 commit 2, n1-5 applied 2',
   ],
-  'tour-11': ['n1 leader 1, n2 leader 2, n1>n2 cut', 'n1 leader 1, 0 faulty links', 'n1 follower 2, n2 leader 2'],
+  'tour-11': [
+    'n1 leader 1, n2 leader 2, n1>n2 cut',
+    'n1 leader 1, 0 faulty links',
+    'n1 leader 1, n2-5 received heartbeat, 4 rejections fly',
+    'n1 follower 2, n2 leader 2, 0 rejections fly',
+  ],
   'tour-12': [
     'n1 leader 1, n1 log x=1@1 y=2@1, n1 commit 1, n2 leader 2, n2-5 log x=1@1 z=3@2',
     '0 faulty links, n1 follower 2, n1 log x=1@1 y=2@1, n1 applied 1',
@@ -172,6 +177,7 @@ function listFacts(fromIndex: number): readonly string[] {
     `${pending.filter(({ message }) => message.name === 'Heartbeat').length} heartbeats fly`,
     `${pending.filter(({ message }) => message.rpc === 'RequestVote' && message.kind === 'request').length} RequestVotes fly`,
     `${pending.length} messages fly`,
+    `${pending.filter(({ message }) => message.kind === 'rejected').length} rejections fly`,
     `client ${executor.lastRequestStatus}`,
   ];
 }

@@ -175,12 +175,12 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await click(page, 'Play (a) to (c)');
     await section.locator('[data-solved=true]').waitFor();
     await section.getByRole('button', { name: 'Previous caption' }).press('Enter');
-    for (let i = 0; i < 3; i++) await page.keyboard.press('Enter');
+    for (let i = 0; i < 2; i++) await page.keyboard.press('Enter');
     await section.getByText('n5 crashes before').waitFor();
 
     await section.getByRole('link', { name: 'Take over' }).press('Enter');
     await page.getByRole('heading', { name: 'Free play', level: 1 }).waitFor();
-    expect(await page.locator('.server.is-crashed .big').allTextContents()).toEqual(['n1', 'n5']);
+    expect(await page.locator('.server.is-crashed .big').allTextContents()).toEqual(['n5']);
 
     await page.goBack();
     await section.locator('.figure[aria-busy=false]').waitFor();
