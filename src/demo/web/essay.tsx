@@ -189,7 +189,12 @@ function Experiment(props: ExperimentProps): ReactNode {
     const isRight = isDone && key === question?.correctKey;
     const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
     return (
-      <button key={key} {...state} onClick={() => choose(key)}>
+      <button
+        key={key}
+        {...state}
+        data-printed-right={!isWithheld && key === question?.correctKey}
+        onClick={() => choose(key)}
+      >
         {choice}
         {isDone && (isRight || key === vote) && <Icon name={isRight ? 'check' : 'cross'} />}
       </button>
@@ -226,7 +231,7 @@ function Experiment(props: ExperimentProps): ReactNode {
         aria-live="polite"
       >
         <div key={`${isDone}`}>
-          {question && <b>{isWithheld ? '…' : verdict}</b>}
+          {question && <b>{isDone ? verdict : '…'}</b>}
           <p>{formatText(explanation)}</p>
         </div>
         {!isDone && (

@@ -69,6 +69,7 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     await page.getByText('The rules appear here').waitFor();
     expect(await page.locator('#tour-1 .outcome p').isVisible()).toBe(true);
     expect(await page.locator('#tour-2 .outcome p').isVisible()).toBe(false);
+    expect(await page.locator('[data-printed-right=true]').count()).toBe(0);
     await page.goto(`${server.urls[0]}#sheet`);
     await page.locator('.sheet').getByText('The rules appear here').waitFor();
     expect(await page.locator('.sheet-columns').count()).toBe(0);
