@@ -295,7 +295,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await expect.poll(() => page.locator('.level-progress').textContent()).toMatch(/^1 of/);
   });
 
-  test('puts the task of a level between the picture and the buttons on a phone, and hides its question once the level is solved', async () => {
+  test('puts the goal of a level above the picture on a phone and its task below, and hides its question once it is solved', async () => {
     const page = await openPage(
       at(
         LEVELS.filter(({ question }) => question !== undefined),
@@ -304,7 +304,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
       PHONE,
     );
     const topOffsets: number[] = [];
-    for (const part of ['.stage', '.logs', '.prose', '.goal', '.prediction', '[data-hint]']) {
+    for (const part of ['.goal', '.stage', '.logs', '.prose', '.prediction', '[data-hint]']) {
       topOffsets.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
     }
     expect(topOffsets).toEqual(topOffsets.toSorted((a, b) => a - b));
