@@ -2,6 +2,7 @@
 import { type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../lib/assert.ts';
 import { ESSAY, type Section, SECTIONS } from '../lessons/essay.ts';
+import type { Question } from '../lessons/lesson.ts';
 import { LECTURE_FRAGMENT } from '../lessons/slides.ts';
 import { SHEET_NAME } from '../lessons/sheet.ts';
 import { useClassroom } from './classroom-client.tsx';
@@ -185,21 +186,6 @@ function Experiment(props: ExperimentProps): ReactNode {
     else onVote(name, key);
   };
 
-  const choices = [...(question?.choices ?? [])].map(([key, choice]) => {
-    const isRight = isDone && key === question?.correctKey;
-    const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
-    return (
-      <button
-        key={key}
-        {...state}
-        data-printed-right={!isWithheld && key === question?.correctKey}
-        onClick={() => choose(key)}
-      >
-        {choice}
-        {isDone && (isRight || key === vote) && <Icon name={isRight ? 'check' : 'cross'} />}
-      </button>
-    );
-  });
   const correctChoice = question?.choices.get(question.correctKey);
   const verdict = vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
   const waitingText = isWithheld ? 'Your teacher will reveal the answer.' : 'Watch what happens.';
@@ -217,10 +203,7 @@ function Experiment(props: ExperimentProps): ReactNode {
           {action}
         </button>
       ) : (
-        <div className="prediction" role="group" aria-label="Prediction">
-          <b>{formatText(question.text)}</b>
-          {choices}
-        </div>
+        <Prediction {...{ question, vote, hasActed, isDone, isWithheld }} onChoose={choose} />
       )}
       <div
         ref={outcomeRef}
@@ -242,6 +225,40 @@ function Experiment(props: ExperimentProps): ReactNode {
         )}
       </div>
     </>
+  );
+}
+
+/** A question and its choices. The right one is marked on the screen after the run, and on paper unless it is withheld. */
+function Prediction(props: {
+  question: Question;
+  vote: string | undefined;
+  hasActed: boolean;
+  isDone: boolean;
+  isWithheld: boolean;
+  onChoose: (key: string) => void;
+}): ReactNode {
+  const { question, vote, hasActed, isDone, isWithheld, onChoose } = props;
+  const choices = [...question.choices].map(([key, choice]) => {
+    const isRight = isDone && key === question.correctKey;
+    const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
+    return (
+      <button
+        key={key}
+        {...state}
+        data-printed-right={!isWithheld && key === question.correctKey}
+        onClick={() => onChoose(key)}
+      >
+        {choice}
+        {isDone && (isRight || key === vote) && <Icon name={isRight ? 'check' : 'cross'} />}
+      </button>
+    );
+  });
+
+  return (
+    <div className="prediction" role="group" aria-label="Prediction">
+      <b>{formatText(question.text)}</b>
+      {choices}
+    </div>
   );
 }
 
