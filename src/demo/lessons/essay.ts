@@ -176,7 +176,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     shows: ['ring', 'terms', 'timers', 'heartbeat', 'RequestVote'],
     prelude: ELECTED,
     caption: 'n1 leads term 1.',
-    question: createQuestion('How do the followers find out?', 'From n1', 'By timeout (right)', 'From a client'),
+    question: createQuestion('How is the crash of n1 noticed?', 'From n1', 'By timeout (right)', 'From a client'),
     script: [
       'crash n1 => n1 crashes, and sends no more heartbeats.',
       'run until candidate => The arcs run down. n2 times out first, and asks for votes in term 2.',
@@ -211,7 +211,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     shows: ['logs', 'terms', 'commitment'],
     prelude: [...WRITTEN, 'slow n1>n4 80ms', 'slow n1>n5 80ms', 'set y 2 via n1', 'run until copies 1'],
     caption: 'An entry is dashed until its server knows that it is committed. Then it is filled.',
-    question: createQuestion('How many copies does n1 wait for?', 'One', 'Three (right)', 'All five'),
+    question: createQuestion('How many copies are needed in all?', 'One', 'Three (right)', 'All five'),
     script: [
       'run until copies 3 => n2 and n3 store `y=2`, and reply. The copies for n4 and n5 are still on their way.',
       'run until ok => With two replies, n1 knows of three copies. It commits `y=2`, and answers the client.',
@@ -358,7 +358,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
       'run 5ms => **(d)** The logs match at index 1, so n2 to n4 store `x=9`. That overwrites `x=7`.',
       'restart n1',
       'run until n1 in term 5',
-      'run 1ms => n1 restarts, and rejects a request of n5: their entries at index 2 conflict.',
+      'run 1ms => n1 restarts. It rejects a request to continue after index 2, where the terms differ.',
       'run until 5 copies of entry 2 of term 3',
       'run 5ms => n5 tries again after index 1, and overwrites the last copy of `x=7`.',
     ],
