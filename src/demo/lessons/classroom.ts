@@ -2,7 +2,6 @@
  * The progress that students' browsers report to the classroom server, the counts that the teacher sees, the answers
  * that the teacher has revealed, and the section on the projector.
  */
-import { ESSAY } from './essay.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
 /** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
@@ -19,7 +18,7 @@ export interface ProgressReport {
 export interface ClassState {
   /** The lessons whose answers the page must not show. */
   readonly withheldLessons: readonly string[];
-  /** The section on the projector, which the page follows. It is present only while an answer is withheld. */
+  /** The section or level on the projector. It is present only while an answer is withheld. */
   readonly teacherSection?: string | undefined;
 }
 
@@ -87,6 +86,8 @@ export class Classroom {
   /** The students by their random ids, in the order in which they joined. */
   readonly #students: Map<string, ProgressReport & { readonly ipAddress: string }> = new Map();
   readonly #teacherIds: Set<string> = new Set();
+  /** The lessons whose runs have begun on the projector, so that a vote would no longer be a prediction. */
+  readonly #closedLessons: Set<string> = new Set();
   #teacherSection: string | undefined;
   #withheldLessons: readonly string[] = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
     question ? [name] : [],
@@ -101,9 +102,14 @@ export class Classroom {
     this.#withheldLessons = this.#withheldLessons.filter((name) => !revealedLessons.includes(name));
   }
 
-  /** Records the section on the projector. A name that is not that of a section changes nothing. */
+  /** Records the section or level on the projector. Any other name changes nothing. */
   recordTeacherSection(name: string): void {
-    if (ESSAY.some((section) => section.name === name)) this.#teacherSection = name;
+    if (LESSONS_BY_NAME.has(name)) this.#teacherSection = name;
+  }
+
+  /** Ends the vote on the question of a lesson for good. Its answer stays withheld. */
+  closeVote(name: string): void {
+    if (LESSONS_BY_NAME.has(name)) this.#closedLessons.add(name);
   }
 
   /**
@@ -118,12 +124,14 @@ export class Classroom {
 
   /**
    * Records a report. Only a student's first answer to a question counts, and only if it arrives before the teacher
-   * reveals the right one. A solved level stays solved.
+   * closes the vote or reveals the right one. A solved level stays solved.
    */
   record(id: string, ipAddress: string, { currentLesson, solvedLessons, answers }: ProgressReport): void {
     if (this.#teacherIds.has(id)) return;
     const previousReport = this.#students.get(id);
-    const timelyAnswers = [...answers].filter(([name]) => this.#withheldLessons.includes(name));
+    const timelyAnswers = [...answers].filter(
+      ([name]) => this.#withheldLessons.includes(name) && !this.#closedLessons.has(name),
+    );
     this.#students.set(id, {
       ipAddress,
       currentLesson,

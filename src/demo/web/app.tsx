@@ -9,6 +9,7 @@ import { useClassroom } from './classroom-client.tsx';
 import { Cluster } from './cluster.tsx';
 import { type DialogName, Dialogs, type PanelProps } from './dialogs.tsx';
 import { FigureSteps } from './figure-8.tsx';
+import { LevelInvitation } from './follow-teacher.tsx';
 import type { Selection } from './glyphs.tsx';
 import { Header } from './header.tsx';
 import { Inspector } from './inspector.tsx';
@@ -31,7 +32,8 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const lessonName = scene?.name ?? '';
   const isSolved = view.isSolved && view.isOwnRun;
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
-  const { getQuestionState } = useClassroom(progress, ({ withheldLessons }) => withheldLessons.includes(lessonName));
+  // During a class, the page keeps asking, because the teacher may put the question of any level to the vote.
+  const { classState, getQuestionState } = useClassroom(progress, ({ withheldLessons }) => withheldLessons.length > 0);
   const { isWithheld, vote } = getQuestionState(lessonName);
   useEffect(() => {
     player.setAnswerWithheld(isWithheld);
@@ -79,6 +81,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
+      <LevelInvitation classState={classState} place={lessonName} />
       <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />
       {diagram === undefined ? (
         <ClusterPane

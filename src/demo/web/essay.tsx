@@ -8,7 +8,7 @@ import { SHEET_NAME } from '../lessons/sheet.ts';
 import { useClassroom } from './classroom-client.tsx';
 import { Dialog, LevelList } from './dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
-import { FollowTeacher, isSectionCentered } from './follow-teacher.tsx';
+import { FollowTeacher, isSectionCentered, LevelInvitation } from './follow-teacher.tsx';
 import { Icon } from './glyphs.tsx';
 import { Navigation, ThemeButton } from './header.tsx';
 import { recordProgress } from './progress.ts';
@@ -48,7 +48,8 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
         )}
         <ThemeButton />
       </header>
-      <FollowTeacher teacherSection={classState?.teacherSection} place={place} onFollow={setPlace} />
+      <FollowTeacher classState={classState} place={place} onFollow={setPlace} />
+      <LevelInvitation classState={classState} place={place} />
       <main>
         {NAMES.map((name, i) => (
           <Place key={name} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>

@@ -24,7 +24,9 @@ export function useLectureClass(token: string, slide: Slide): LectureClass {
   if (tellsAnswer(slide) && !revealedLessons.includes(name)) setRevealedLessons([...revealedLessons, name]);
 
   const viewUrl = encodeURIComponent(location.origin + location.pathname);
-  const url = [`class?token=${token}&view=${viewUrl}`, ...revealedLessons].join('&reveal=');
+  // A run shows the outcome before the answer does.
+  const closedLesson = slide.kind === 'step' ? name : '';
+  const url = [`class?token=${token}&view=${viewUrl}&close=${closedLesson}`, ...revealedLessons].join('&reveal=');
   const isClaimed = hasServer() && token !== '';
   const { body: summary, failureCount, isDenied } = usePolling<ClassSummary>(isClaimed ? url : undefined, () => true);
   useSectionAnnouncement(summary === undefined ? '' : token, lesson?.name);

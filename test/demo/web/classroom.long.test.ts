@@ -112,7 +112,12 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const summary = await (await teacher.waitForResponse(/class\?.*view=/)).json();
     expect(summary.withheldLessons).toContain(SECTION.name);
 
+    // A vote during the run comes too late.
+    const lateVote = `answer=${SECTION.name}:${QUESTION.correctKey}&student=${'a'.repeat(32)}`;
+    await fetch(`${server.urls[0]}report?${lateVote}`, { method: 'PUT' });
+
     await turnTo(teacher, 'answer');
+    await votesRegion.getByText('2 of 3 have answered').waitFor();
     expect(await readVotes()).toEqual(expectedVotes);
     const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
@@ -210,6 +215,19 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await student.goBack();
     await wayBack.waitFor();
     expect(await readPlace()).toBe('tour-6');
+
+    // A level that is put to the vote is offered in the essay, and in free play.
+    const invitation = student.getByRole('link', { name: 'Vote on your teacher’s level' });
+    await announce(`section=${level.name}`);
+    await invitation.waitFor();
+    await student.goto(`${server.urls[0]}#free`);
+    await student.locator('.essay').waitFor({ state: 'detached' });
+    await invitation.click();
+    await student.locator('.goal').waitFor();
+    await invitation.waitFor({ state: 'detached' });
+    await announce('section=tour-7');
+    await student.goto(`${server.urls[0]}#tour-6`);
+    await wayBack.waitFor();
 
     await announce([...SECTIONS, ...LEVELS].map(({ name }) => `reveal=${name}`).join('&'));
     await wayBack.waitFor({ state: 'detached' });

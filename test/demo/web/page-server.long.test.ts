@@ -120,7 +120,7 @@ test("tells students the teacher's section, until the teacher stops withholding 
   expect(await put(`report?student=${TEACHER}`)).toEqual({ withheldLessons: [] });
 
   await readSummary();
-  for (const name of ['', LEVEL_NAME, '__proto__', '%22%5D<b>']) await readSummary(`&section=${name}`);
+  for (const name of ['', 'free', '__proto__', '%22%5D<b>']) await readSummary(`&section=${name}`);
   expect(await getStatus('PUT', `class?token=${ANN}&section=tour-1`)).toBe(403);
   expect(await put(`report?student=${ANN}&section=tour-1`)).toMatchObject(inSection);
 

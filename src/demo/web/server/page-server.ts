@@ -189,6 +189,7 @@ export class PageServer {
     }
     this.#classroom.recordTeacher(query.get('student') ?? '', query.getAll('reveal'));
     this.#classroom.recordTeacherSection(query.get('section') ?? '');
+    this.#classroom.closeVote(query.get('close') ?? '');
 
     const url = this.#chooseJoinUrl(query.get('view') ?? '');
     const { data, size } = encode(url, { border: 3 });
