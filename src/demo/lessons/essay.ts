@@ -25,6 +25,8 @@ export interface Section extends LessonSetup {
    * caption. A caption appears before that motion, announces all that moves, and must still be true afterwards.
    */
   readonly script: readonly string[];
+  /** The step whose picture the lecture shows with the answer, if the run goes on to something else. Default: the last. */
+  readonly answerStepIndex?: number;
 }
 
 /** The fields of a lesson that has no goals, and only shows a state. */
@@ -297,6 +299,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     caption: 'The request is on its way to n5. It names the entry at index 2, which is outlined.',
     question: createQuestion('What does n5 do with this request?', 'Accepts it', 'Buffers it', 'Rejects it (right)'),
+    answerStepIndex: 0,
     script: [
       'run until n5 in term 2',
       'run 1ms => n5 has no entry at index 2, and rejects the request.',

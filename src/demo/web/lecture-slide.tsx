@@ -31,7 +31,10 @@ export function useSlideFigure(slide: Slide, isReachedForwards: boolean): SlideF
 
   const enter = useEffectEvent(() => {
     if (recording === undefined) return show(0);
-    if (slide.kind === 'answer' || slide.kind === 'rule') return show(recording.stills.length - 1);
+    const lastStepIndex = recording.steps.length - 1;
+    const answerStepIndex = slide.chapter.section?.answerStepIndex ?? lastStepIndex;
+    if (slide.kind === 'answer') return show(at(recording.steps, answerStepIndex).restIndex);
+    if (slide.kind === 'rule') return show(at(recording.steps, lastStepIndex).restIndex);
     if (slide.kind !== 'step') return show(0);
     const step = at(recording.steps, slide.index);
     return isReachedForwards ? playStep(step) : show(step.restIndex);
