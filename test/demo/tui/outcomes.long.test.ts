@@ -63,7 +63,7 @@ test.each<[steps: (string | number)[], expected: string, source: string]>([
 ])('after %j, the line says "%s"', async (steps, expected, source) => {
   const { cluster, play } = await start();
   const outcome = await play(...steps);
-  const text = `${expected} All 3 acknowledged writes were read back from ${source}.`;
+  const text = `${expected} All 3 writes acknowledged by then were read back from ${source}.`;
   expect(outcome?.text.replace(/(under )?\d\.\d s/, 'T s')).toBe(
     text.replaceAll(/\bL\b/g, `n${cluster.view().leader}`),
   );
@@ -119,7 +119,7 @@ describe('a node that has not caught up yet', () => {
     expect(await play('set x 5', 100, 'release')).toEqual({
       stage: 'final',
       tone: 'good',
-      text: 'n2 restarted. n1 still leads. All 5 acknowledged writes were read back from n2.',
+      text: 'n2 restarted. n1 still leads. All 5 writes acknowledged by then were read back from n2.',
     });
   });
 
@@ -166,7 +166,7 @@ test('writes that were compacted out of the history are not said to be read back
   const client = cluster.client();
   await Promise.all([compactHistory(client), give(100)]);
   await Promise.all([client.close(), give(100)]);
-  expect((await play('crash n1'))?.text).toMatch(/s\. The last 1 acknowledged write was read back/);
+  expect((await play('crash n1'))?.text).toMatch(/s\. The last 1 write acknowledged by then was read back/);
 });
 
 test('a replica that does not respond is not said to have the writes', async () => {
@@ -177,7 +177,10 @@ test('a replica that does not respond is not said to have the writes', async () 
     text: expect.stringMatching(/could not be read back from n\d yet/),
   });
   read.mockRestore();
-  expect(await play()).toMatchObject({ stage: 'final', text: expect.stringContaining('All 3 acknowledged writes') });
+  expect(await play()).toMatchObject({
+    stage: 'final',
+    text: expect.stringContaining('All 3 writes acknowledged by then'),
+  });
 });
 
 test('the check does not change a simulated run', async () => {
@@ -194,10 +197,10 @@ describe('the line turns red', () => {
     expect((await play(...forAll('wipe')))?.text).toMatch(/^All 3 nodes were wiped\. There is no leader\./);
     expect(await play(...forAll('restart'))).toMatchObject({
       tone: 'bad',
-      text: expect.stringMatching(/ LOST: 3 of 3 acknowledged writes\. The first is x=1\.$/),
+      text: expect.stringMatching(/ LOST: 3 of 3 writes acknowledged by then\. The first is x=1\.$/),
     });
     const outcome = await play('set x 4', 500, 'set x 5', 100, 'set x 6', 100, 'crash leader');
-    expect(outcome?.text).toMatch(/ LOST: 3 of 6 acknowledged writes\. The first is x=1\.$/);
+    expect(outcome?.text).toMatch(/ LOST: 3 of 6 writes acknowledged by then\. The first is x=1\.$/);
   });
 
   test('if a single write is lost, although its key has the newest value', async () => {
@@ -205,7 +208,7 @@ describe('the line turns red', () => {
     await give('isolate n1', 'set x 4 via n1', 50, 'crash n1', 2000, 'set x 5', 1000);
     expect(await play('restart n1')).toMatchObject({
       tone: 'bad',
-      text: expect.stringMatching(/ LOST: 1 of 5 acknowledged writes\. The first is x=4\.$/),
+      text: expect.stringMatching(/ LOST: 1 of 5 writes acknowledged by then\. The first is x=4\.$/),
     });
   });
 });
@@ -236,7 +239,9 @@ describe('a rewind', () => {
     expect(outcomes.current).toEqual(before);
     await give('set x 4', 100, 'undo');
     expect(outcomes.current).toEqual(before);
-    expect((await play('restart n1'))?.text).toMatch(/^n1 restarted\. .* All 3 acknowledged writes were read back/);
+    expect((await play('restart n1'))?.text).toMatch(
+      /^n1 restarted\. .* All 3 writes acknowledged by then were read back/,
+    );
   });
 });
 
@@ -252,6 +257,6 @@ test('at 80×24 the whole line is shown, and the panels stay where they are', as
   await type('');
   expect(await findPanels()).toBe(row);
   expect((await draw(SMALL_TERMINAL)).replaceAll(/\s+/g, ' ')).toMatch(
-    /Leader n1 crashed\. (n\d) took over in \d\.\d s\. All \d acknowledged writes were read back from \1\./,
+    /Leader n1 crashed\. (n\d) took over in \d\.\d s\. All \d writes acknowledged by then were read back from \1\./,
   );
 });

@@ -56,7 +56,9 @@ test.each([':crash all\r', '2z3cmk'])('after %j, one key restarts all nodes', as
   expect(await read()).toMatch(/up 0\/5.*r restart all/);
   expectWellFormed(await draw(SMALL_TERMINAL), SMALL_TERMINAL);
   await type('r', 3000);
-  expect(await read()).toMatch(/All 5 nodes restarted\..* All 2 acknowledged writes were read back from 5 nodes/);
+  expect(await read()).toMatch(
+    /All 5 nodes restarted\..* All 2 writes acknowledged by then were read back from 5 nodes/,
+  );
 });
 
 test('the first outcome line says what c and t do', async () => {

@@ -54,7 +54,7 @@ test('speaks the outcome of a fault', async () => {
   await enterLine('crash n1', /done/);
   await enterLine(
     'run 2s',
-    /^Leader n1 crashed\. (n\d) took over in .* s\. The 1 acknowledged write was read back from \1\.$/m,
+    /^Leader n1 crashed\. (n\d) took over in .* s\. The 1 write acknowledged by then was read back from \1\.$/m,
   );
 });
 

@@ -73,7 +73,7 @@ export class OutcomeCheck {
       const hasCaughtUp = status !== undefined && status.raft.applied === leader?.raft.last.index;
       comparisons.push(check('outcome', !hasCaughtUp, `is false: ${name} has caught up`));
     }
-    const countMatch = /(?:LOST: ([\d,]+) of|All|The) ([\d,]+) acknowledged write/.exec(text);
+    const countMatch = /(?:LOST: ([\d,]+) of|All|The) ([\d,]+) writes? acknowledged by then/.exec(text);
     if (countMatch === null || leader === undefined || text === this.#auditedText) return comparisons;
     const [lostCount, count] = [countMatch[1], countMatch[2]].map((digits) => Number(digits?.replaceAll(',', '') ?? 0));
     const writes = this.#writes.slice(0, count);
