@@ -15,12 +15,12 @@ async function play(nodeCount: number, ...steps: readonly string[]) {
 }
 
 test.each([
-  [['2mx3mx:set x 1\r'], 'up 1/3'],
+  [['2mx3mx:set x 1\r'], 'usable 1/3'],
   [['2mx:set x 1\r', ':disk n2 slow\r'], 'disk failed'],
-  [['2mf3mf:set x 1\r'], 'up 1/3'],
-  [[':wipe n2\r', 'r'], 'up 2/3'],
-  [['2x3x'], 'up 1/3'],
-  [['2p'], 'up 2/3'],
+  [['2mf3mf:set x 1\r'], 'usable 1/3'],
+  [[':wipe n2\r', 'r'], 'usable 2/3'],
+  [['2x3x'], 'usable 1/3'],
+  [['2p'], 'usable 2/3'],
   [[':cut n2>n3\r'], 'up 3/3'],
   [[':add learner\r', '2c3c'], 'up 1/3'],
 ])('"up" counts the voters that can form a majority: after %j the screen says %s', async (steps, text) => {

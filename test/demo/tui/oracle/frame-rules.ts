@@ -37,7 +37,8 @@ export function readFrame(dashboard: DashboardState): Frame {
 function readHeader(dashboard: DashboardState): HeaderLine {
   const element = createElement(Header, { dashboard, width: 119, hasChart: true });
   const text = stripVTControlCharacters(renderToString(element, { columns: 120 }));
-  const match = /oxide-kv +([A-Z ]+?) +leader (?:n(\d+)|\S+) +term (\d+) +up (\d+)\/(\d+).*? quorum (\d+)/.exec(text);
+  const match =
+    /oxide-kv +([A-Z ]+?) +leader (?:n(\d+)|\S+) +term (\d+) +(?:up|usable) (\d+)\/(\d+).*? quorum (\d+)/.exec(text);
   if (match === null) throw new Error(`Cannot parse the header:\n${text}`);
   const [leader = 0, term = 0, upCount = 0, memberCount = 0, quorum = 0] = match.slice(2).map((n) => Number(n ?? 0));
   return { health: match[1] ?? '', leader, term, upCount, memberCount, quorum };
