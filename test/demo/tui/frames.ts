@@ -20,6 +20,8 @@ export function expectWellFormed(frame: string, { width, height }: typeof SMALL_
   const panels = lines.slice(lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)));
   for (const line of panels.filter((each) => /^[│╭╰]/.test(each))) expect(measureWidth(line), frame).toBe(width - 1);
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
+  const eventsRow = lines.findIndex((line) => line.includes('╭─ Events'));
+  if (eventsRow >= 0) expect(lines[eventsRow + 1], frame).toMatch(/│ +(\d+\.\d [^│]*)?│$/);
   const keys = HOTKEYS.map(({ key }) => key).filter((key) => key !== 'x' || !frame.includes('Menu for'));
   const hints = keys.map((key) => `${key} [a-z]+( n\\d+| all)?`).join(' +');
   const row = width > 100 ? `${hints} +target n\\d+` : `n\\d+: ${hints}`;

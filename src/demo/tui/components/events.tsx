@@ -23,14 +23,16 @@ export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const sourceWidth = latestEvents.some(({ node }) => node > 9) ? 6 : 5;
   const lines = latestEvents.flatMap(({ atMs, node, text, tone }) => {
     const source = ` ${tone === 'action' ? '›' : ' '}${node === 0 ? '' : `n${node}`}`;
-    return wrap(text, size.width - 4 - timeWidth - sourceWidth, 2).map((line, row) =>
+    return wrap(text, size.width - 4 - timeWidth - sourceWidth, Math.min(2, rowCount)).map((line, row) =>
       row === 0 ? { time: formatSeconds(atMs), source, line, tone } : { time: '', source: '', line, tone },
     );
   });
+  // An event whose first line does not fit is left out.
+  const firstRow = lines.findIndex(({ time }, row) => row >= lines.length - rowCount && time !== '');
 
   return (
     <Panel title="Events" note={<Muted>{note}</Muted>} {...size}>
-      {lines.slice(-rowCount).map(({ time, source, line, tone }, row) => (
+      {lines.slice(firstRow).map(({ time, source, line, tone }, row) => (
         <Box key={row}>
           <Muted>{alignRight(time, timeWidth)}</Muted>
           <Span bold>{alignLeft(source, sourceWidth)}</Span>
