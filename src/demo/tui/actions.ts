@@ -24,8 +24,8 @@ export interface KeyAction {
  */
 export const LOAD_RATES = [2, 20, 0] as const;
 
-/** A disk that has failed is not among these, because its node needs a restart. */
-const DISK_FAULTS: readonly NodeFault[] = ['disk slow', 'disk full', 'disk failing', 'disk exhausted'];
+/** A disk that has failed comes last, because its repair only answers that the node needs a restart. */
+const DISK_FAULTS: readonly NodeFault[] = ['disk slow', 'disk full', 'disk failing', 'disk exhausted', 'disk failed'];
 const CLOCK_FAULTS: readonly NodeFault[] = ['clock fast', 'clock slow', 'clock gaining', 'clock losing'];
 
 /**
@@ -114,12 +114,13 @@ function defineAction(key: string, label: string, help: string, commands: string
 
 /**
  * Returns a `toCommands` function that repairs a fault, or runs `otherwise` if there is none. A selection that follows
- * the leader moves away from a faulty node, so all nodes are searched unless the user has chosen one.
+ * the leader moves away from a faulty node, so all nodes are searched unless the user has chosen one. Of several
+ * faults, the one that comes first in `faults` is repaired.
  */
 function createRepair(faults: readonly NodeFault[], repair: string, otherwise = repair): KeyAction['toCommands'] {
   return ({ node, nodes, uiState }) => {
     const candidates = uiState.chosenNodeId === node.id ? [node] : [node, ...nodes];
-    const faultyNode = candidates.find((each) => hasAnyFault(each, faults));
+    const faultyNode = faults.flatMap((fault) => candidates.filter((each) => each.faults.includes(fault))).at(0);
     return [(faultyNode === undefined ? otherwise : repair).replace('$node', `n${(faultyNode ?? node).id}`)];
   };
 }

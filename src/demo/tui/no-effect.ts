@@ -39,9 +39,11 @@ export function explainNoEffect(action: Action, view: ClusterView, loadRate: num
   if (action.kind === 'disk' && node?.hardware.disk === action.disk) {
     return node.status?.storage === 'failed'
       ? `n${node.id} has stopped after a failed write. Restart it`
-      : `the disk is already ${action.disk}`;
+      : `the disk of n${node.id} is already ${action.disk}`;
   }
-  if (action.kind === 'clock' && node?.hardware.clock === action.clock) return `the clock is already ${action.clock}`;
+  if (action.kind === 'clock' && node?.hardware.clock === action.clock) {
+    return `the clock of n${node.id} is already ${action.clock}`;
+  }
 
   if (action.kind === 'change' && action.change.kind === 'transfer' && action.change.node === view.leader) {
     return `n${view.leader} is already the leader`;
@@ -82,7 +84,8 @@ function explainLinkFault({ from, to, faults }: Action<'link'>, view: ClusterVie
   const receiver = findNode(view, to);
   if (sender === undefined || receiver === undefined || from === to) return undefined;
   const link = view.links.find((each) => each.from === from && each.to === to);
-  if (sender.isIsolated || receiver.isIsolated || sender.group !== receiver.group) return 'the link is cut anyway';
+  const subject = `the link from n${from} to n${to}`;
+  if (sender.isIsolated || receiver.isIsolated || sender.group !== receiver.group) return `${subject} is cut anyway`;
   const isSame = (name: keyof typeof faults): boolean => Number(link?.[name] ?? 0) === Number(faults[name] ?? 0);
-  return isSame('blocked') && isSame('loss') && isSame('delayMs') ? 'the link is already in this state' : undefined;
+  return isSame('blocked') && isSame('loss') && isSame('delayMs') ? `${subject} is already in this state` : undefined;
 }
