@@ -281,6 +281,11 @@ export class Cluster implements ClusterHandle {
     this.#network.baseDelayMs = delayMs;
   }
 
+  /** @internal The requested client port that was taken, which the demo reports. It is not part of the public API. */
+  get takenPort(): number | undefined {
+    return this.#clientPorts?.takenPort;
+  }
+
   client(options?: ClientOptions): LogClient {
     return this.#createStoreClient(options);
   }
@@ -365,7 +370,7 @@ export class Cluster implements ClusterHandle {
       this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
     }
     this.#metadata = ClusterMetadata.open(fs, this.dataDir, nodes, engine);
-    const portNotice = this.#clientPorts?.notice ?? '';
+    const portNotice = this.#clientPorts?.describeMove(this.#metadata.nodeIds) ?? '';
     if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
 
     const { initialMembers, nodeIds } = this.#metadata;

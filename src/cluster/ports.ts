@@ -25,15 +25,15 @@ type ResolvedOptions = ClientPortOptions &
 
 /** The client ports of one cluster. Each is reserved until its server starts, so that no other cluster takes it. */
 export class ClientPorts {
-  /** Explains why the ports differ from those requested. It is empty if they do not. */
-  readonly notice: string;
+  /** The requested port that was taken, if the cluster has moved to other ports. */
+  readonly takenPort: number | undefined;
   #options: ResolvedOptions;
   readonly #ports: Map<number, ClientPortSettings> = new Map();
   readonly #reservations: Map<number, PortReservation> = new Map();
 
-  private constructor(options: ResolvedOptions, notice: string) {
+  private constructor(options: ResolvedOptions, takenPort: number | undefined) {
     this.#options = options;
-    this.notice = notice;
+    this.takenPort = takenPort;
   }
 
   /**
@@ -48,18 +48,18 @@ export class ClientPorts {
       throw new OxideError('unavailable', `Cannot find ${nodeCount} free ports from ${basePort} on`);
     }
 
+    let takenPort: number | undefined;
     for (let rangeIndex = 0; ; rangeIndex++) {
       const lastPort = basePort + (rangeIndex + 1) * nodeCount - 1;
       const firstPort = rangeIndex < PORT_RANGES_MAX && lastPort <= PORT_MAX ? lastPort - nodeCount + 1 : 0;
-      const choice = firstPort === 0 ? 'any free ports' : `${firstPort}–${lastPort}`;
-      const notice = rangeIndex === 0 ? '' : `port ${basePort} or one after it is taken: using ${choice}`;
-      const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, notice);
+      const ports = new ClientPorts({ ...options, basePort: firstPort, host, strict, forward }, takenPort);
 
       let failure: ListenError | undefined;
       // The ports are reserved in ascending order. If two clusters compete for a range, the cluster that gets the first
       // port therefore gets the others too.
       for (let id = 1; id <= nodeCount && failure === undefined; id++) {
         failure = await ports.#reservePort(id, ports.#getPreferredPort(id));
+        if (failure !== undefined) takenPort ??= ports.#getPreferredPort(id);
       }
       if (failure === undefined) return ports;
 
@@ -70,6 +70,17 @@ export class ClientPorts {
         throw new OxideError('unavailable', failure.message);
       }
     }
+  }
+
+  /**
+   * Explains why the ports differ from those requested, and how to reach one of the nodes `ids`. It is empty if they do
+   * not differ.
+   */
+  describeMove([id = 1]: readonly number[]): string {
+    if (this.takenPort === undefined) return '';
+    const { basePort } = this.#options;
+    const choice = basePort === 0 ? 'any free ports' : `${basePort}–${this.#getPreferredPort(this.#ports.size)}`;
+    return `port ${this.takenPort} is taken: using ${choice}. Connect with -e ${this.get(id)?.clientAddress}`;
   }
 
   get(id: number): ClientPortSettings | undefined {

@@ -262,7 +262,7 @@ describe('serve', () => {
     const secondServer = new CliProcess(args);
     const { nodes } = await waitForReadyLine(secondServer);
     expect(nodes[0]?.client).not.toBe(`127.0.0.1:${port}`);
-    expect(secondServer.err).toContain(`port ${port} or one after it is taken`);
+    expect(secondServer.err).toContain(`port ${port} is taken`);
     expect((await secondServer.stop('SIGINT')).exitStatus).toBe(0);
   });
 

@@ -84,7 +84,7 @@ test.each(['EACCES', 'EADDRNOTAVAIL', 'EPERM'])(
 test('the system chooses the ports if all ranges are blocked', async () => {
   blockPorts(2000, 2999, 'EACCES');
   const ports = await reserve({ basePort: 2000 }, 3);
-  expect(ports.notice).toMatch(/using any free ports/);
+  expect(ports.describeMove([1])).toMatch(/using any free ports\. Connect with -e 127\.0\.0\.1:[1-9]/);
   expect(ports.get(3)?.port).toBeGreaterThan(2999);
 });
 

@@ -13,7 +13,7 @@ import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { Outcomes } from './outcomes.ts';
 import { findNode } from './queries.ts';
-import { describeRefusal, describeViolation, summarizeNodes } from './dashboard-state.ts';
+import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from './dashboard-state.ts';
 import type { TourPage } from './tour.ts';
 
 const LINE_BYTES_MAX = 8192;
@@ -149,6 +149,7 @@ function describeStatus(executor: Executor): readonly string[] {
     ...(time === undefined ? [] : [`Simulated time is ${time.isRunning ? 'running' : 'paused'}`]),
     leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
     ...nodes,
+    ...[describeTakenPort(cluster.takenPort, view) ?? []].flat(),
     ...[describeRefusal(summaries, view.quorum) ?? []].flat(),
     `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICT_TEXTS[summary.verdict]}`,
     ...[describeViolation(executor) ?? []].flat(),

@@ -183,6 +183,8 @@ export interface InteractiveCluster extends Omit<
   readonly time?: TimeControl;
   /** The artificial delay of every healthy link, if the cluster was slowed down for a presentation. */
   readonly baseDelayMs?: number;
+  /** The requested client port that was taken, if the cluster has moved to other ports. */
+  readonly takenPort?: number | undefined;
   /**
    * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in
    * virtual time have this method.

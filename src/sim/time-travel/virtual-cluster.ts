@@ -274,6 +274,10 @@ export class VirtualCluster implements InteractiveCluster {
     return this.#run.scheduler.hash.toHex();
   }
 
+  get takenPort(): number | undefined {
+    return this.#nodes.servers?.ports.takenPort;
+  }
+
   get nodes(): readonly ClusterNode[] {
     return this.#nodes.all;
   }
@@ -463,7 +467,7 @@ export class VirtualCluster implements InteractiveCluster {
       onClientRequest: (request) => this.#reportClientRequest(request),
       onFirstClient: (node) => this.#log({ ...FIRST_CLIENT_EVENT, node }),
     });
-    const { portNotice } = this.#nodes.servers;
+    const portNotice = this.#nodes.servers.ports.describeMove(this.#data.identity.nodeIds);
     if (portNotice !== '') this.#log({ node: 0, level: 0, kind: 'ports', text: portNotice }, 0);
   }
 

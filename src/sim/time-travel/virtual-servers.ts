@@ -59,9 +59,9 @@ export class VirtualServers {
     return servers;
   }
 
-  /** The notice for the user about the choice of ports, or an empty string if there is none. */
-  get portNotice(): string {
-    return this.#ports.notice;
+  /** Tells whether the ports differ from those requested, and why. */
+  get ports(): Pick<ClientPorts, 'takenPort' | 'describeMove'> {
+    return this.#ports;
   }
 
   /** Opens the port of an added node, and resolves with the notice from `ClientPorts.add`, if there is one. */
