@@ -1,4 +1,5 @@
 /** Queries on the view of a cluster that both the panels and the tour use. */
+import { join } from 'node:path';
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
 import { isLearner } from '../../net/protocol.ts';
@@ -56,4 +57,9 @@ export function isInMinority({ nodes, quorum }: ClusterView, { isIsolated, group
   const voters = nodes.filter(isVoter);
   const isPartitioned = nodes.some((other) => other.group !== group);
   return isIsolated || (isPartitioned && voters.filter((other) => other.group === group).length < quorum);
+}
+
+/** Returns the path of a node's data directory, or undefined if the cluster keeps its data in memory. */
+export function findDirectory({ dataDir }: { readonly dataDir?: string | undefined }, id: number): string | undefined {
+  return dataDir && join(dataDir, `node-${id}`);
 }

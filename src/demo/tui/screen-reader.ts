@@ -12,7 +12,7 @@ import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { Outcomes } from './outcomes.ts';
-import { findNode } from './queries.ts';
+import { findDirectory, findNode } from './queries.ts';
 import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from './dashboard-state.ts';
 import type { TourPage } from './tour.ts';
 
@@ -142,7 +142,9 @@ function describeStatus(executor: Executor): readonly string[] {
     const volatileState = isUp({ state }) ? [`commit index ${commitIndex}`] : [];
     const details = [`${role} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
     const client = findNode(view, id)?.client ?? '';
-    return `n${id} is ${details.join(', ')}${client && `, client port ${client}`}`;
+    const directory = findDirectory(cluster, id) ?? '';
+    const places = `${client && `, client port ${client}`}${directory && `, data directory ${directory}`}`;
+    return `n${id} is ${details.join(', ')}${places}`;
   });
 
   return [

@@ -119,6 +119,20 @@ export function wrap(text: string, width: number, linesMax: number = Infinity): 
   return lines.map((line) => clip(line, width));
 }
 
+/** Makes a path printable, and breaks it into lines of `width` cells. Nothing is clipped, so that it can be copied. */
+export function wrapPath(path: string, width: number): readonly string[] {
+  const lines: string[] = [];
+  let line = '';
+  for (const character of path.split('/').map(makePrintable).join('/')) {
+    if (measureWidth(line + character) > width) {
+      lines.push(line);
+      line = '';
+    }
+    line += character;
+  }
+  return [...lines, line];
+}
+
 /** Formats the name of a node. The id 0 stands for no node. */
 export function formatNode(id: number): string {
   return id === 0 ? '–' : `n${id}`;

@@ -185,6 +185,8 @@ export interface InteractiveCluster extends Omit<
   readonly baseDelayMs?: number;
   /** The requested client port that was taken, if the cluster has moved to other ports. */
   readonly takenPort?: number | undefined;
+  /** The directory that holds the directories of the nodes. A simulated cluster may have none. */
+  readonly dataDir?: string | undefined;
   /**
    * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in
    * virtual time have this method.

@@ -274,6 +274,10 @@ export class VirtualCluster implements InteractiveCluster {
     return this.#run.scheduler.hash.toHex();
   }
 
+  get dataDir(): string | undefined {
+    return this.#options.dataDir;
+  }
+
   get takenPort(): number | undefined {
     return this.#nodes.servers?.ports.takenPort;
   }

@@ -6,7 +6,7 @@ import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
 import { formatBytes } from '../../../lib/units.ts';
 import { adaptRemedy } from '../event-text.ts';
 import type { Size } from '../layout.ts';
-import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap } from '../text.ts';
+import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap, wrapPath } from '../text.ts';
 import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
 const NAME_WIDTH = 13;
@@ -21,7 +21,7 @@ type Row = string | readonly [name: string, value: string | number];
  */
 export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProps): ReactNode {
   if (inspectedNode === undefined) return undefined;
-  const { id, state, reason, threadId, client, status } = inspectedNode;
+  const { id, state, reason, threadId, client, status, directory } = inspectedNode;
   const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
     .filter(Boolean)
     .join(' · ');
@@ -32,15 +32,18 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
     .flatMap((text) => (text === '' ? [] : wrap(text.split(' ').map(makePrintable).join(' '), size.width - 4, 5)))
     .slice(0, Math.floor(size.height / 2));
 
+  const directoryLines = directory === undefined ? [] : wrapPath(`Data directory: ${directory}`, size.width - 4);
+
   const lists = status === undefined ? [] : arrangeColumns(status, isUp(inspectedNode), size.width);
   const listSize = {
     width: Math.floor((size.width - 4) / lists.length),
-    height: size.height - 2 - warnings.length,
+    height: size.height - 2 - warnings.length - directoryLines.length,
   };
 
   return (
     <Panel title={title} note={<Muted>Esc close</Muted>} tone="action" {...size}>
       <Lines lines={warnings} tone="warning" />
+      <Lines lines={directoryLines} tone="plain" />
       <Box>
         {lists.map((rows, column) => (
           <List key={column} rows={rows} {...listSize} />
@@ -102,7 +105,7 @@ function listRaftState({ raft, local }: Status, isNodeUp: boolean): readonly Row
 
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
   return [
-    'Data directory',
+    'Storage',
     ['log file', `${formatBytes(walBytes)}, disk ${storage}`],
     ['snapshot', snapshotIndex === 0 ? 'none yet' : `up to index ${snapshotIndex}`],
     ['keys', `${keys} at revision ${revision}`],
