@@ -23,14 +23,20 @@ export function drawScreen(dashboard: DashboardState, terminal: Size): string {
 }
 
 /** Opens a session on a cluster that n1 leads. Virtual time advances only during a call of `type()`. */
-export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory', leaseReads = false) {
-  const cluster = await VirtualCluster.start({ nodes: nodeCount, seed: 5, timeoutOrder: [1], engine, leaseReads });
+export function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 'memory', leaseReads = false) {
+  return openSessionWith({ nodes: nodeCount, engine, leaseReads });
+}
+
+/** Like {@link openSession}, with any options of the cluster. */
+export async function openSessionWith(options: Omit<Parameters<typeof VirtualCluster.start>[0], 'seed'>) {
+  const cluster = await VirtualCluster.start({ seed: 5, timeoutOrder: [1], ...options });
   const session = new DashboardSession(createStoreSource(cluster), () => undefined);
   session.subscribe(() => undefined);
-  onTestFinished(async () => {
+  const close = async (): Promise<void> => {
     await session.close();
     await cluster.stop();
-  });
+  };
+  onTestFinished(close);
   /** Types `text` as one chunk of input, and then lets `ms` of virtual time pass. */
   const type = async (text: string, ms = 1500): Promise<void> => {
     session.handleKeys(splitKeys(text, {}));
@@ -47,7 +53,7 @@ export async function openSession(nodeCount: number, engine: 'memory' | 'lsm' = 
     return drawScreen(session.getState(), terminal);
   };
   await type('');
-  return { cluster, session, type, draw };
+  return { cluster, session, type, draw, close };
 }
 
 /**
