@@ -81,6 +81,7 @@ export class PeerNetwork {
       onRefused: network.kind === 'sockets' ? (peer) => node.onRefused(peer) : undefined,
       isHelloAccepted: (peer) => node.isAccepted(peer),
       createDuplicateRejection: (peer, run) => node.createDuplicateRejection(peer, run),
+      checkDuplicateHello: (peer, run, hello) => node.checkDuplicateHello(peer, run, hello),
       onUnauthenticated: (host, description) => node.recordRejectedConnection(host, description),
     });
     return network.kind === 'loopback' ? { host: LOOPBACK, port: this.#sockets.port } : undefined;

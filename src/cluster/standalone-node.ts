@@ -8,6 +8,7 @@ import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
+import { deriveClusterName } from '../storage/cluster-name.ts';
 import type { ClusterOptions, ClientPortOptions } from './api.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import type { WorkerReport } from './driver.ts';
@@ -135,9 +136,8 @@ function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
   return {
     id,
     voters: options.join === true ? [] : initialMembers.map((member) => member.id),
-    // Nodes store this name and compare it with the names of their peers. A name that a user has chosen contains no
-    // "=", so it cannot equal a derived name.
-    cluster: options.clusterName ?? initialMembers.map((member) => `${member.id}=${member.addr}`).join(','),
+    // Nodes store this name and compare it with the names of their peers.
+    cluster: options.clusterName ?? deriveClusterName(initialMembers),
     engine: options.engine,
     directory: options.dataDir,
     seed: crypto.randomUUID(),

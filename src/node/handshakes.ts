@@ -18,6 +18,7 @@ import type { FileSystem } from '../storage/fs.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from './safety-hooks.ts';
 import type { NodeOptions } from './env.ts';
 import { BootIds } from './boot-ids.ts';
+import { describeClusterMismatch } from './cluster-mismatch.ts';
 import { PeerStore } from './peer-store.ts';
 import { type Origin, canAdoptRestoreId, describeRestoreMismatch, shouldAdoptRestoreId } from './restore-id.ts';
 
@@ -34,10 +35,6 @@ const REJECTED_HELLO_INTERVAL_MS = 1000;
  * The maximum number of unanswered hellos to a non-member. After that, the non-member must begin the handshake itself.
  */
 const HELLO_ATTEMPTS_MAX = 16;
-/** The remedy when a node that was started with `--join` seems to belong to another cluster. */
-const JOIN_REMEDY =
-  'a node that joins needs an empty directory, an --id of its own, ' +
-  'and the same --cluster as the members or, if they have none, --peers with the addresses of all initial members';
 
 /**
  * A duplicate is a second process that uses the id of a running peer. It is assumed to be gone if it has not connected
@@ -81,6 +78,8 @@ interface Peer {
   failureReason: string;
   /** The time at which a duplicate process last connected as this peer. */
   lastDuplicateMs: number;
+  /** The reason why that process was rejected. */
+  duplicateReason: string;
 }
 
 interface HelloResult {
@@ -288,12 +287,10 @@ export class Handshakes {
 
   /** Returns one sentence for each current problem between this node and others. */
   listProblems(nowMs: number): readonly string[] {
-    const peerProblems = [...this.#peers].flatMap(([id, { failureReason, lastDuplicateMs }]) => [
+    const peerProblems = [...this.#peers].flatMap(([id, { failureReason, lastDuplicateMs, duplicateReason }]) => [
       ...this.#describeRejections(id),
       ...(failureReason === '' ? [] : [`n${id} has stopped: ${failureReason}`]),
-      ...(nowMs - lastDuplicateMs < DUPLICATE_TIMEOUT_MS
-        ? [`It refuses a second n${id}: ${describeDuplicate(id)}`]
-        : []),
+      ...(nowMs - lastDuplicateMs < DUPLICATE_TIMEOUT_MS ? [`It refuses a second n${id}: ${duplicateReason}`] : []),
     ]);
     return [...this.#describeMajorityLoss(), ...peerProblems];
   }
@@ -397,16 +394,32 @@ export class Handshakes {
   /**
    * Creates the rejection for a duplicate process that connects as a live peer, and tells whether the rejection should
    * be logged.
+   *
+   * @param reason the reason, if the process is not simply a copy of the peer
    */
   rejectDuplicate(
     id: NodeId,
     runId: number,
     nowMs: number,
+    reason: string = describeDuplicate(id),
   ): { readonly rejection: Rejection; readonly isNew: boolean } {
     const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
-    const isNew = nowMs - peer.lastDuplicateMs > DUPLICATE_TIMEOUT_MS;
+    const isNew = nowMs - peer.lastDuplicateMs > DUPLICATE_TIMEOUT_MS || reason !== peer.duplicateReason;
     peer.lastDuplicateMs = nowMs;
-    return { rejection: this.#createRejection(describeDuplicate(id), runId), isNew };
+    peer.duplicateReason = reason;
+    return { rejection: this.#createRejection(reason, runId), isNew };
+  }
+
+  /**
+   * Returns the reason to reject a duplicate process that belongs to another cluster, or undefined if it belongs to
+   * this one. A mistyped address can change the order of the addresses, and so give a node the id of another.
+   */
+  checkDuplicateCluster(id: NodeId, hello: Hello): string | undefined {
+    if (hello.cluster === this.#options.cluster) return undefined;
+    const peer = this.#peers.get(id) ?? this.#resetPeer(id, undefined);
+    // As in `#checkHello`, the remedy for another cluster must not give up a restored directory.
+    const restoreMismatch = hello.restoreId === '' ? undefined : this.#checkRestoreId(id, peer, hello);
+    return restoreMismatch ?? this.#describeOtherCluster(id, hello);
   }
 
   /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
@@ -454,13 +467,9 @@ export class Handshakes {
     const restoreMismatch = this.#checkRestoreId(from, peer, hello);
     if (restoreMismatch !== undefined) return restoreMismatch;
 
-    const { initialMembers } = this;
-    if (hello.cluster !== cluster) {
-      const isEitherJoining = [hello, { initialMembers, addedAtIndex: this.#ownAddedAtIndex }].some(isWaitingToJoin);
-      const remedy = isEitherJoining ? `; ${JOIN_REMEDY}` : '';
-      return `n${from} belongs to another cluster: to "${hello.cluster}", not to "${cluster}"${remedy}`;
-    }
+    if (hello.cluster !== cluster) return this.#describeOtherCluster(from, hello);
 
+    const { initialMembers } = this;
     const hasOtherInitialMembers =
       initialMembers.length > 0 &&
       hello.initialMembers.length > 0 &&
@@ -514,6 +523,15 @@ export class Handshakes {
     }
     if (recordedDirectory?.runId !== bootId.runId) peer.failureReason = '';
     return undefined;
+  }
+
+  #describeOtherCluster(from: NodeId, hello: Hello): string {
+    const { id, cluster } = this.#options;
+    const isSelfWaiting = isWaitingToJoin({ initialMembers: this.initialMembers, addedAtIndex: this.#ownAddedAtIndex });
+    return describeClusterMismatch(
+      { id: from, cluster: hello.cluster, isWaitingToJoin: isWaitingToJoin(hello) },
+      { id, cluster, isWaitingToJoin: isSelfWaiting },
+    );
   }
 
   /** Returns the reason to reject a node that began from another state, unless one of the two can still adapt. */
@@ -608,6 +626,7 @@ export class Handshakes {
       loggedReceivedRejectionReason: previousPeer?.loggedReceivedRejectionReason ?? '',
       failureReason: previousPeer?.failureReason ?? '',
       lastDuplicateMs: previousPeer?.lastDuplicateMs ?? -Infinity,
+      duplicateReason: previousPeer?.duplicateReason ?? '',
     };
     // The deletion moves the peer to the end of the map, which keeps the oldest non-member first.
     this.#peers.delete(id);

@@ -12,6 +12,7 @@
  */
 import { StorageError, getErrorCode } from '../lib/errors.ts';
 import { expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';
+import { describeListDifference, parseClusterMembers } from './cluster-name.ts';
 import { TEMPORARY_SUFFIX, getParentPath } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from './checksummed-json.ts';
@@ -121,6 +122,10 @@ function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): voi
   const prefix = `Cannot open data directory "${path}"`;
   const identityPath = `${path}/${IDENTITY_NAME}`;
 
+  // Other addresses can also give the node another id, so this check comes first and names the cause.
+  const addressMismatch = describeAddressMismatch(stored, cluster);
+  if (addressMismatch !== undefined) throw new StorageError(`${prefix}: ${addressMismatch}`);
+
   if (stored.nodeId !== nodeId) {
     throw new StorageError(`${prefix}: "${identityPath}" belongs to node ${stored.nodeId}, not node ${nodeId}`);
   }
@@ -134,6 +139,21 @@ function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): voi
     const problem = `its data were written by the engine "${stored.engine}", not "${engine}"`;
     throw new StorageError(`${prefix}: ${problem}; omit the engine option, or choose another directory`);
   }
+}
+
+/**
+ * Explains how the addresses of this start differ from those of the first, if both identify the cluster. The directory
+ * may hold the only copy of acknowledged writes, so the remedy keeps it.
+ */
+function describeAddressMismatch(stored: NodeIdentity, cluster: string | undefined): string | undefined {
+  if (stored.cluster === cluster || stored.restoreId !== undefined) return undefined;
+  const storedMembers = parseClusterMembers(stored.cluster ?? '');
+  const members = parseClusterMembers(cluster ?? '');
+  if (storedMembers === undefined || members === undefined) return undefined;
+
+  const difference = describeListDifference(['this command', members], ['the directory', storedMembers]);
+  const typoRemedy = 'If the first start had a typo and the node never joined a cluster, use a new --data directory';
+  return `${difference}. ${typoRemedy}. Otherwise keep this one, and use the --addr and --peers of the first start`;
 }
 
 /** A restored directory holds data even if its node has never run, so the remedy must not be to give it up. */

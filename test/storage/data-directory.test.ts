@@ -109,6 +109,14 @@ describe('DataDirectory', () => {
     expect(fs.list(PATH)).toEqual(filesBefore);
   });
 
+  test('open() names the address that differs from the first start, even if it has changed the id', () => {
+    const fs = new CrashFileSystem();
+    open(fs, { nodeId: 1, cluster: '1=b:1,2=x:1' });
+    expect(() => open(fs, { nodeId: 2, cluster: '1=a:1,2=b:1' })).toThrow(
+      /: this command lists a:1 where the directory lists x:1\. If .* never joined .* new --data .* Otherwise keep this/,
+    );
+  });
+
   test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
       ['{"format":8,"anything":true}', StorageError, /has format 8, but this program supports only formats up to 7/],
