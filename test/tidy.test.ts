@@ -16,7 +16,7 @@ import { requirePrograms, skipBecause } from './support/requirements.ts';
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
   sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
-  demo/lessons demo/tui demo/lab demo/web cli`
+  demo/lessons demo/tui demo/top demo/lab demo/web cli`
   .trim()
   .split(/\s+/);
 

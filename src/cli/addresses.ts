@@ -3,7 +3,7 @@ import { lookup } from 'node:dns/promises';
 import { getErrorCode } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { formatCount } from '../lib/units.ts';
-import { type Address, tryParseAddress, formatAddress, isWildcardHost } from '../net/address.ts';
+import { type Address, tryParseAddress, formatAddress, isLoopback, isWildcardHost } from '../net/address.ts';
 import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 import { LIMITS } from '../net/protocol.ts';
@@ -93,11 +93,6 @@ export function parseHost(text: string, label: string): string {
 
 function createAddress(text: string, port: number): Address | undefined {
   return tryParseAddress(formatAddress({ host: text.replace(/^\[(.*)\]$/, '$1'), port }));
-}
-
-/** Whether only programs on this machine can connect to the host. */
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127(?:\.[0-9]{1,3}){3}$/.test(host);
 }
 
 /**

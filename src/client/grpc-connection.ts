@@ -24,7 +24,7 @@ import { StreamMultiplexer } from './multiplexer.ts';
 
 const GRPC_UNIMPLEMENTED = 12;
 const OTHER_PROGRAM_PREFIX = 'another program listens there, which';
-const MAYBE_ETCD_MESSAGE = `${OTHER_PROGRAM_PREFIX} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
+export const MAYBE_ETCD_MESSAGE: string = `${OTHER_PROGRAM_PREFIX} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
 const NODE_UNREACHABLE = createErrorReply('unavailable', 'The node does not answer');
 
 export class GrpcConnection implements NodeConnection {

@@ -1,5 +1,6 @@
 /** Reads the JSON document in which a node reports its status. */
-import { isObject } from '../lib/validate.ts';
+import { getValueAtPath, isObject } from '../lib/validate.ts';
+import { isLoopback, tryParseAddress } from '../net/address.ts';
 import type { MemberStatus } from '../net/protocol.ts';
 
 /** Field names are in snake_case (see server/json-lines/replies.ts). */
@@ -20,6 +21,17 @@ export function parseStatusMembers({ members }: StatusDocument): readonly Member
     address: toText(member['address']),
     client: toText(member['client']),
   }));
+}
+
+/**
+ * Whether a member is out of reach because it accepts only local clients (the default with `--secret`) and runs on
+ * another machine. "Another machine" is relative to the node that reported `status`.
+ */
+export function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
+  const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
+  const [host, clientHost, ownHost] = [address, client, self?.address ?? ''].map((text) => tryParseAddress(text)?.host);
+  if (host === undefined || clientHost === undefined || ownHost === undefined) return false;
+  return isLoopback(clientHost) && !isLoopback(host) && host !== ownHost;
 }
 
 export function getClusterName({ cluster }: StatusDocument): string {

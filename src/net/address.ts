@@ -57,6 +57,11 @@ export function resolveReportedAddress(dialledEndpoint: string, reportedText: st
   return formatAddress({ host: dialledAddress.host, port: reportedAddress.port });
 }
 
+/** Whether only programs on this machine can connect to the host. */
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127(?:\.[0-9]{1,3}){3}$/.test(host);
+}
+
 const LISTEN_FAILURES: ReadonlyMap<unknown, string> = new Map([
   ['EADDRINUSE', 'the port is taken'],
   ['EACCES', 'permission denied; the port is reserved by the system, or needs privileges'],

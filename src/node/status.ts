@@ -19,6 +19,7 @@ import type { RequestTracker } from './requests.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const LOG_ENTRIES_MAX = 16;
+const TERM_STARTS_MAX = 16;
 const VALUE_CHARACTERS_MAX = 24;
 
 interface StatusContext {
@@ -61,6 +62,8 @@ export function buildStatus(node: StatusContext): NodeStatus {
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,
     engine: checkpoints.engine.stats,
+    termStarts: raft.log.findTermStarts().slice(-TERM_STARTS_MAX),
+    silentPeers: raft.silentPeers,
   };
 }
 
@@ -74,7 +77,6 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
     slowSyncProblem: node.logWriter.slowSyncProblem,
     isRefused: node.handshakes.isRejected,
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
-    silentPeers: node.raft.silentPeers,
     timerTotalMs,
     electionTimer: readElectionTimer(node, deadlineMs),
     log: summarizeLogTail(node),

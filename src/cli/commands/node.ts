@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import type { StandaloneNodeOptions } from '../../cluster/standalone-node.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import { type Address, formatAddress } from '../../net/address.ts';
+import { type Address, formatAddress, isLoopback } from '../../net/address.ts';
 import {
   CONNECTIONS_OPTION,
   PROBES_OPTION,
@@ -11,7 +11,6 @@ import {
   checkListenHost,
   parseConnectionLimit,
   waitUntilResolvable,
-  isLoopback,
   parseAddress,
   parseListenAddress,
   parseProbeAddress,

@@ -1,17 +1,16 @@
 /** `oxide-kv status`: queries the status of nodes, and prints it as a table. */
 import type { ConnectOptions } from '../../client/connect.ts';
 import {
-  type MemberEntry,
   type StatusDocument,
   getClusterName,
   describeClusterMismatch,
+  isLocalOnly,
   parseStatusMembers,
 } from '../../client/status-document.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../../net/address.ts';
-import { isLoopback } from '../addresses.ts';
 import { type CliCommand, CLIENT_OPTIONS } from '../command.ts';
 import type { Args } from '../args.ts';
 import { EXIT } from '../failure.ts';
@@ -166,17 +165,6 @@ async function queryCluster(
     endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
   }
   return isHealthCheck(args) ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
-}
-
-/**
- * Whether a member is out of reach because it accepts only local clients (the default with `--secret`) and runs on
- * another machine. "Another machine" is relative to the node that reported `status`.
- */
-function isLocalOnly({ address, client }: MemberEntry, status: StatusDocument): boolean {
-  const self = parseStatusMembers(status).find(({ id }) => id === getValueAtPath(status, 'raft', 'id'));
-  const [host, clientHost, ownHost] = [address, client, self?.address ?? ''].map((text) => tryParseAddress(text)?.host);
-  if (host === undefined || clientHost === undefined || ownHost === undefined) return false;
-  return isLoopback(clientHost) && !isLoopback(host) && host !== ownHost;
 }
 
 /**

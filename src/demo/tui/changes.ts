@@ -67,6 +67,9 @@ const CHANGES_BY_FAULT: Readonly<Record<NodeFault, FaultChanges | 'consequence' 
   starting: 'consequence',
   'no contact': 'consequence',
   'no member': 'consequence',
+  'no answer': 'consequence',
+  full: 'consequence',
+  disputed: 'consequence',
 };
 
 interface Change {

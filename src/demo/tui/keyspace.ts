@@ -60,6 +60,8 @@ export interface KeyspaceView {
    */
   readonly matchCount: number;
   readonly isTruncated: boolean;
+  /** The revision of the rows, if they lag noticeably behind the cluster. */
+  readonly staleRevision?: number | undefined;
 }
 
 interface Replica {

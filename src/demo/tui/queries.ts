@@ -26,7 +26,7 @@ export function findTerm(terms: readonly LogPosition[], index: number): number |
 export function isFollowingLeader(view: ClusterView, { id, state, status }: NodeView): boolean {
   const leader = findNode(view, view.leader)?.status;
   if (leader === undefined || state !== 'running' || status?.storage !== 'ok' || status.local.isRefused) return false;
-  return status.raft.leader === view.leader && status.raft.term === view.term && !leader.local.silentPeers.includes(id);
+  return status.raft.leader === view.leader && status.raft.term === view.term && !leader.silentPeers.includes(id);
 }
 
 /** A node that reports `full` without a full disk is only above its quota, and still votes and appends. */

@@ -59,6 +59,11 @@ export class Timeline {
     }
   }
 
+  /** Begins the measurement of throughput anew, because writes may have been committed unseen. */
+  clearRevisions(): void {
+    this.#revisionBySecond.clear();
+  }
+
   /** Discards the events and revisions after `atMs`, because the simulated run continues from that moment. */
   rewind(atMs: number): void {
     this.#events = this.#events.filter((event) => event.atMs <= atMs);

@@ -148,6 +148,8 @@ describe('json lines: requests and replies', () => {
         problems: [],
         revision: 7,
         is_disputed: false,
+        term_starts: [{ index: 1, term: 1 }],
+        silent_peers: [],
         compacted_revision: 2,
         engine: { kind: 'memory', versions: 5, bytes: 50 },
       },

@@ -2,8 +2,9 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { isUp } from '../../../cluster/cluster-view.ts';
-import type { EngineStats, NodeStatus } from '../../../cluster/view.ts';
+import type { EngineStats } from '../../../cluster/view.ts';
 import { formatBytes } from '../../../lib/units.ts';
+import type { InspectedStatus } from '../dashboard-state.ts';
 import { adaptRemedy } from '../event-text.ts';
 import type { Size } from '../layout.ts';
 import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap, wrapPath } from '../text.ts';
@@ -11,7 +12,6 @@ import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
 const NAME_WIDTH = 13;
 
-type Status = Required<NodeStatus>;
 /** A heading, or a name with its value. */
 type Row = string | readonly [name: string, value: string | number];
 
@@ -19,16 +19,18 @@ type Row = string | readonly [name: string, value: string | number];
  * Shows the details of a node. For a node that is not up, it shows only the persistent state that the node last
  * reported.
  */
-export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProps): ReactNode {
+export function Details({ dashboard: { inspectedNode, summary }, ...size }: FixedSizeProps): ReactNode {
   if (inspectedNode === undefined) return undefined;
   const { id, state, reason, threadId, client, status, directory } = inspectedNode;
-  const title = [`n${id}`, state, threadId && `thread ${threadId}`, client && `client ${client}`]
+  const isRemote = summary.isRemote === true;
+  const stateText = isRemote && !isUp(inspectedNode) ? 'no answer' : state;
+  const title = [`n${id}`, stateText, threadId && `thread ${threadId}`, client && `client ${client}`]
     .filter(Boolean)
     .join(' · ');
 
   // Every peer refuses a node for the same reason, which is shown only once.
   const problems = new Map(status?.problems.map((text) => [text.replace(/^It is refused by n\d+/, ''), text]));
-  const warnings = [reason, ...Array.from(problems.values(), adaptRemedy)]
+  const warnings = [reason, ...Array.from(problems.values(), (text) => (isRemote ? text : adaptRemedy(text)))]
     .flatMap((text) => (text === '' ? [] : wrap(text.split(' ').map(makePrintable).join(' '), size.width - 4, 5)))
     .slice(0, Math.floor(size.height / 2));
 
@@ -53,10 +55,11 @@ export function Details({ dashboard: { inspectedNode }, ...size }: FixedSizeProp
   );
 }
 
-function arrangeColumns(status: Status, isNodeUp: boolean, width: number): readonly (readonly Row[])[] {
+function arrangeColumns(status: InspectedStatus, isNodeUp: boolean, width: number): readonly (readonly Row[])[] {
   const raft = listRaftState(status, isNodeUp);
   const storage = listStorage(status);
-  const entries = listEntries(status);
+  if (status.local === undefined) return [raft, storage];
+  const entries = listEntries(status.local);
   return width >= 110 ? [raft, storage, entries] : [raft, [...storage, ...entries]];
 }
 
@@ -80,7 +83,7 @@ function List({ rows, width, height }: Size & { readonly rows: readonly Row[] })
   );
 }
 
-function listRaftState({ raft, local }: Status, isNodeUp: boolean): readonly Row[] {
+function listRaftState({ raft, local }: InspectedStatus, isNodeUp: boolean): readonly Row[] {
   const { role, term, vote, first, last, commit, applied, leader, peers } = raft;
   const persistentRows: Row[] = [
     ['currentTerm', term],
@@ -92,8 +95,8 @@ function listRaftState({ raft, local }: Status, isNodeUp: boolean): readonly Row
   const volatileRows: Row[] = ['Volatile state', ['commitIndex', commit], ['lastApplied', applied]];
   const commonRows = ['Persistent state', ...persistentRows, ...volatileRows];
   if (role !== 'leader') {
-    const timeout = `${Math.round(local.timerTotalMs)} ms`;
-    return [...commonRows, ['leader', formatNode(leader)], ['timeout', timeout]];
+    const timeoutRows: Row[] = local === undefined ? [] : [['timeout', `${Math.round(local.timerTotalMs)} ms`]];
+    return [...commonRows, ['leader', formatNode(leader)], ...timeoutRows];
   }
 
   const progressRows = peers.map(({ id, next, match, mode }): Row => [
@@ -103,7 +106,7 @@ function listRaftState({ raft, local }: Status, isNodeUp: boolean): readonly Row
   return [...commonRows, `${alignLeft('As leader', NAME_WIDTH)}nextIndex matchIndex`, ...progressRows];
 }
 
-function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: Status): readonly Row[] {
+function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: InspectedStatus): readonly Row[] {
   return [
     'Storage',
     ['log file', `${formatBytes(walBytes)}, disk ${storage}`],
@@ -124,14 +127,14 @@ function listEngineStats(engine: EngineStats): readonly Row[] {
     ['memtable', `${drawBar(memtableBytes / memtableBytesMax)} ${formatBytes(memtableBytes)}`],
     ...levels.map(({ tables, bytes }, level): Row => [
       `level ${level}`,
-      tables === 0 ? 'empty' : `${drawBar(bytes / totalBytes)} ${formatBytes(bytes)} in ${tables}`,
+      tables === 0 ? 'empty' : `${drawBar(bytes / Math.max(1, totalBytes))} ${formatBytes(bytes)} in ${tables}`,
     ]),
     ['flushes', engine.flushesDone],
-    ['compactions', engine.compacting ?? engine.compactionsDone],
+    ['compactions', makePrintable(engine.compacting ?? String(engine.compactionsDone))],
   ];
 }
 
-function listEntries({ local }: Status): readonly Row[] {
+function listEntries(local: NonNullable<InspectedStatus['local']>): readonly Row[] {
   const entries = local.log.map(({ index, term, summary, skipReason }): Row => [
     skipReason === undefined ? `${index}` : `${index} skipped`,
     `term ${term}  ${skipReason === undefined ? '' : `${skipReason}: `}${makePrintable(summary)}`,

@@ -26,7 +26,8 @@ export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
   return (
     wrapAlert(dashboard, width).length +
     wrapNotice(dashboard, width).length +
-    (dashboard.summary.time === undefined ? 2 : 3)
+    (dashboard.summary.isRemote === true ? 0 : 1) +
+    (dashboard.summary.time === undefined ? 1 : 2)
   );
 }
 
@@ -55,9 +56,9 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
       <Lines lines={wrapAlert(dashboard, width)} tone="bad" bold />
       <Lines lines={wrapNotice(dashboard, width)} tone={notice?.tone ?? 'bad'} bold />
-      {drawHotkeyRow(drawHints(hotkeys, hotkeyGap), selectedNodeId, isWide)}
+      {summary.isRemote !== true && drawHotkeyRow(drawHints(hotkeys, hotkeyGap), selectedNodeId, isWide)}
       {time !== undefined && drawHints(timeKeys, gap)}
-      {input === undefined ? drawHints(navigationKeys, gap) : drawPrompt(input, controls.commandHint, width - 2)}
+      {input === undefined ? drawHints(navigationKeys, gap) : drawPrompt(input, dashboard, width - 2)}
     </Box>
   );
 }
@@ -95,9 +96,14 @@ function drawHints(hints: readonly Hint[], gap: string): ReactNode {
   );
 }
 
-function drawPrompt({ kind, text }: NonNullable<UiState['input']>, commandHint: string, width: number): ReactNode {
+function drawPrompt(
+  { kind, text }: NonNullable<UiState['input']>,
+  { controls, summary }: DashboardState,
+  width: number,
+): ReactNode {
   const help = `Enter ${kind === 'command' ? 'run' : 'keep'} · Esc cancel`;
-  const example = kind === 'command' ? commandHint : 'a part of a key';
+  const filterHint = summary.isRemote === true ? 'the start of a key' : 'a part of a key';
+  const example = kind === 'command' ? controls.commandHint : filterHint;
 
   // A long line scrolls, so that its end stays visible.
   let visibleText = makePrintable(text.slice(-width));

@@ -38,7 +38,6 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
   const valueWidth = availableWidth - keyWidth;
 
   const filter = clip(makePrintable(uiState.filter), 10);
-  const emptyText = filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.';
 
   return (
     <Panel
@@ -48,9 +47,7 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
       height={height}
     >
       <Muted>{alignLeft('key', keyWidth) + alignLeft('value', valueWidth) + headings.join('')}</Muted>
-      {rows.length === 0 && (
-        <Muted>{nodes.every(({ state }) => state !== 'running') ? 'No node is running.' : emptyText}</Muted>
-      )}
+      {rows.length === 0 && <Muted>{explainMissingRows(dashboard)}</Muted>}
       {rows.map((row, position) => (
         <Box key={position}>
           <Span tone={row.isPinned ? 'action' : 'plain'}>
@@ -64,6 +61,17 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
   );
 }
 
+function explainMissingRows({ summary, nodes, keyspace, uiState }: DashboardState): string {
+  const isAnyRunning = nodes.some(({ state }) => state === 'running');
+  if (summary.isRemote !== true) {
+    if (!isAnyRunning) return 'No node is running.';
+    return uiState.filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.';
+  }
+  if (!isAnyRunning) return 'No node answers.';
+  if (keyspace.isTruncated) return 'No replica has been read.';
+  return uiState.filter === '' ? 'Empty.' : 'No key starts like that.';
+}
+
 function drawReplica(row: KeyRow, id: number, width: number): ReactNode {
   const difference = row.differences.find(({ node }) => node === id);
   if (difference === undefined) {
@@ -73,7 +81,9 @@ function drawReplica(row: KeyRow, id: number, width: number): ReactNode {
   return <Span key={id} tone="warning">{` ${alignRight(text, width - 1)}`}</Span>;
 }
 
-function describeRange({ rows, offset, matchCount, isTruncated }: KeyspaceView): string {
+function describeRange({ rows, offset, matchCount, isTruncated, staleRevision }: KeyspaceView): string {
+  if (staleRevision !== undefined) return `as of revision ${staleRevision}`;
+  if (isTruncated && matchCount === 0) return '? keys';
   const count = `${matchCount}${isTruncated ? '+' : ''}`;
   if (offset === 0 && rows.length >= matchCount) return count === '1' ? '1 key' : `${count} keys`;
   return rows.length === 0 ? `${count} keys` : `${offset + 1}–${offset + rows.length} of ${count}`;

@@ -22,7 +22,8 @@ interface LogLayout {
 export function layOutLogs(nodes: readonly NodeSummary[], width: number): LogLayout {
   const cellWidth = Math.max(...nodes.flatMap(({ lastIndex, term }) => [`${lastIndex}`.length, `(${term})`.length]));
   const count = Math.floor(width / (cellWidth + 1));
-  return { columns: chooseColumns(nodes, count), cellWidth, padding: ' '.repeat(width % (cellWidth + 1)) };
+  const knownNodes = nodes.filter(({ remote }) => remote?.hasAnswered !== false);
+  return { columns: chooseColumns(knownNodes, count), cellWidth, padding: ' '.repeat(width % (cellWidth + 1)) };
 }
 
 /** Returns the header row, which shows the log index of each column. */
@@ -37,6 +38,8 @@ export function formatIndexes({ columns, cellWidth, padding }: LogLayout): strin
  */
 export function LogRow({ node, logs: logLayout }: { readonly node: NodeSummary; readonly logs: LogLayout }): ReactNode {
   const { columns, cellWidth, padding } = logLayout;
+  if (node.remote?.hasAnswered === false) return <Span>{' '.repeat(columns.length * (cellWidth + 1)) + padding}</Span>;
+
   // If the commitIndex is hidden in a gap, the bar follows that gap.
   const firstUncommitted = columns.findIndex((column) => column !== 'gap' && column > node.commitIndex);
   const barPosition = columns.includes(node.commitIndex) ? columns.indexOf(node.commitIndex) : firstUncommitted - 1;
@@ -46,7 +49,7 @@ export function LogRow({ node, logs: logLayout }: { readonly node: NodeSummary; 
       {columns.map((column, position) => (
         <Fragment key={position}>
           {drawCell(node, column, cellWidth)}
-          {position === barPosition ? COMMIT_BAR : ' '}
+          {position === barPosition && node.role !== 'unknown' ? COMMIT_BAR : ' '}
         </Fragment>
       ))}
       {padding}
@@ -57,6 +60,8 @@ export function LogRow({ node, logs: logLayout }: { readonly node: NodeSummary; 
 function drawCell(node: NodeSummary, index: LogColumn, width: number): ReactNode {
   if (index === 'gap') return <Muted>{alignCenter('⋯', width)}</Muted>;
   if (index < node.firstIndex) return <Muted>{'░'.repeat(width)}</Muted>;
+  // A node that does not answer may have appended, committed or replaced any entry after its last known commitIndex.
+  if (node.role === 'unknown' && index > node.commitIndex) return <Muted>{alignCenter('?', width)}</Muted>;
   if (index > node.lastIndex) return <Muted>{alignCenter('·', width)}</Muted>;
   const term = findTerm(node.terms, index);
   // The entry is so old that the node no longer reports its term.

@@ -11,6 +11,8 @@ import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, ge
 
 const CARD_WIDTH_MAX = 40;
 const PROGRESS_HEADING = ' matchIndex nextIndex';
+const THREAD_HEADING = ' thr';
+const QUOTA_HEADING = ' quota';
 const TIMER_HEADING = 'timer      ';
 
 /** A row of cards, one for each node. */
@@ -29,6 +31,7 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
   const isSelected = node.id === dashboard.selectedNodeId;
   const applied = node.lastApplied ?? node.appliedCount ?? 0;
   const { symbol, name, tone } = ROLE_STYLES[node.role];
+  const termText = markIfStale(node, node.term);
   const borderTone = tone === 'plain' ? 'muted' : tone;
 
   return (
@@ -43,15 +46,20 @@ function NodeCard({ node, dashboard, width }: FixedWidthProps & { readonly node:
       <SpaceBetween>
         <Span tone={tone} bold={node.role === 'leader'}>{`${symbol} ${name}`}</Span>
         <Span {...getTermStyle(node.term, true)}>
-          {width >= 23 && node.term < 10 ? ` term ${node.term} ` : `term ${node.term}`}
+          {width >= 23 && node.term < 10 ? ` term ${termText} ` : `term ${termText}`}
         </Span>
       </SpaceBetween>
       {drawField('commitIndex', isUp(node) ? node.commitIndex : '–')}
       {drawField(node.lastApplied === undefined ? 'applied' : 'lastApplied', isUp(node) ? applied : '–')}
-      {drawField('votedFor', formatNode(node.votedFor))}
+      {drawField('votedFor', markIfStale(node, formatNode(node.votedFor)))}
       {dashboard.summary.time === undefined
-        ? drawField('thread', node.threadId ?? '–')
+        ? drawField(node.remote === undefined ? 'thread' : 'quota used', formatThreadOrQuota(node))
         : drawField('last index', node.lastIndex)}
+      {node.remote !== undefined && node.remote.address !== '' && (
+        <Box position="absolute" marginTop={CARD_ROWS - 2}>
+          <Span> {formatHost(node.remote.address, width - 6)} </Span>
+        </Box>
+      )}
       {node.electionTimer && (
         // The timer is drawn in the bottom border, so that it takes no row.
         <Box position="absolute" marginTop={CARD_ROWS - 2}>
@@ -69,6 +77,21 @@ function formatTimer({ electionTimer }: NodeSummary, width: number): string {
   if (electionTimer === undefined) return ' '.repeat(width);
   const { remainingMs, longestMs } = electionTimer;
   return drawBar(remainingMs / longestMs, width - 5) + alignRight(`${(remainingMs / 1000).toFixed(1)}s`, 5);
+}
+
+/** A `?` follows a value from the last answer of a node that no longer answers, and stands alone if it never did. */
+function markIfStale({ role, remote }: NodeSummary, value: string | number): string {
+  if (role !== 'unknown') return String(value);
+  return remote?.hasAnswered === true ? `${value}?` : '?';
+}
+
+/** Leaves out the port if the whole address does not fit. */
+function formatHost(address: string, width: number): string {
+  return clip(address.length <= width ? address : address.replace(/:\d+$/, ''), width);
+}
+
+function formatThreadOrQuota({ threadId, remote }: NodeSummary): string | number {
+  return remote?.quotaPercent === undefined ? (threadId ?? '–') : `${remote.quotaPercent}%`;
 }
 
 function drawField(name: string, value: string | number): ReactNode {
@@ -89,7 +112,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
   const hasTimers = !layout.hasCards && (dashboard.summary.baseDelayMs ?? 0) > 0;
 
-  const threadHeading = hasThreads ? ' thr' : '';
+  const threadHeading = hasThreads ? (dashboard.summary.isRemote === true ? QUOTA_HEADING : THREAD_HEADING) : '';
   const timerHeading = hasTimers ? TIMER_HEADING : '';
   const stateHeadings = `role       term commit${threadHeading} ${alignLeft('state', stateWidth)} ${timerHeading}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
@@ -115,7 +138,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
             <Span tone={ROLE_STYLES[node.role].tone}>
               {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
             </Span>
-            {!layout.hasCards && drawStateColumns(node, hasThreads, stateWidth)}
+            {!layout.hasCards && drawStateColumns(node, threadHeading.length, stateWidth)}
             {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
             <LogRow node={node} logs={logLayout} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
@@ -126,16 +149,16 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   );
 }
 
-function drawStateColumns(node: NodeSummary, hasThreads: boolean, stateWidth: number): ReactNode {
+function drawStateColumns(node: NodeSummary, threadWidth: number, stateWidth: number): ReactNode {
   const { name, tone } = ROLE_STYLES[node.role];
   return (
     <>
       <Span tone={tone} bold={node.role === 'leader'}>
         {alignLeft(name, 9)}
       </Span>
-      <Span>{alignRight(node.term, 4)}</Span>
+      <Span>{alignRight(markIfStale(node, node.term), 4)}</Span>
       <Span bold>{alignRight(isUp(node) ? node.commitIndex : '–', 7)}</Span>
-      {hasThreads && <Muted>{alignRight(node.threadId ?? '–', 4)}</Muted>}
+      {threadWidth > 0 && <Muted>{alignRight(formatThreadOrQuota(node), threadWidth)}</Muted>}
       <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
     </>
   );
@@ -155,6 +178,6 @@ function formatFaults(faults: readonly string[], width: number): string {
 }
 
 function pickStateTone({ role, faults }: NodeSummary): Tone {
-  if (role === 'down') return 'bad';
+  if (role === 'down' || role === 'unknown') return 'bad';
   return faults.length > 0 ? 'warning' : 'muted';
 }

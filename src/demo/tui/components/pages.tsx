@@ -41,7 +41,7 @@ export function Help({ dashboard: { controls }, width, height }: FixedSizeProps)
     <Panel title="Help" note={<Muted>Esc close</Muted>} tone="action" width={width} height={height}>
       <Box>
         {drawColumn('Keys', keyHelp, height)}
-        {drawColumn('Commands, after :', controls.commandHelp, height)}
+        {controls.commandHelp.length > 0 && drawColumn('Commands, after :', controls.commandHelp, height)}
       </Box>
     </Panel>
   );

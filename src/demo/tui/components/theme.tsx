@@ -37,6 +37,7 @@ export const ROLE_STYLES: Readonly<Record<NodeSummary['role'], { symbol: string;
   refused: { symbol: '⊘', name: 'refused', tone: 'bad' },
   joining: { symbol: '+', name: 'joining', tone: 'warning' },
   gone: { symbol: '-', name: 'gone', tone: 'muted' },
+  unknown: { symbol: '?', name: 'unknown', tone: 'bad' },
   down: { symbol: '×', name: 'down', tone: 'bad' },
 };
 

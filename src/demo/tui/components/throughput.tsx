@@ -1,5 +1,6 @@
 /** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a gap. */
 import type { ReactNode } from 'react';
+import type { DashboardState } from '../dashboard-state.ts';
 import { CHART_ROWS } from '../layout.ts';
 import { Lines, Muted, Panel, type FixedWidthProps, Span } from './theme.tsx';
 
@@ -8,10 +9,12 @@ const BLOCKS = ' ▁▂▃▄▅▆▇█';
 const SCALE_MIN = 5;
 
 /** Draws the throughput chart in a panel of its own. */
-export function ThroughputChart({ dashboard: { throughput, summary }, width }: FixedWidthProps): ReactNode {
+export function ThroughputChart({ dashboard, width }: FixedWidthProps): ReactNode {
+  const { throughput, summary } = dashboard;
   const barCount = width - 4;
   const lines = drawBars(throughput.slice(-barCount), CHART_ROWS - 2);
-  const note = `${throughput.at(-1) ?? 0} writes/s · load ${summary.loadRate === 0 ? 'off' : `${summary.loadRate}/s`}`;
+  const loadText = ` · load ${summary.loadRate === 0 ? 'off' : `${summary.loadRate}/s`}`;
+  const note = `${formatRate(dashboard)} writes/s${summary.isRemote === true ? '' : loadText}`;
   return (
     <Panel title="Throughput" note={note} width={width}>
       <Lines lines={lines.map((bars) => bars.padStart(barCount))} tone="good" />
@@ -20,14 +23,19 @@ export function ThroughputChart({ dashboard: { throughput, summary }, width }: F
 }
 
 /** Draws the throughput chart in one line. */
-export function Sparkline({ dashboard: { throughput }, width }: FixedWidthProps): ReactNode {
+export function Sparkline({ dashboard, width }: FixedWidthProps): ReactNode {
   return (
     <Span>
-      <Span bold>{throughput.at(-1) ?? 0}</Span>
+      <Span bold>{formatRate(dashboard)}</Span>
       <Muted> writes/s </Muted>
-      <Span tone="good">{drawBars(throughput.slice(-width), 1)}</Span>
+      <Span tone="good">{drawBars(dashboard.throughput.slice(-width), 1)}</Span>
     </Span>
   );
+}
+
+/** A cluster of the dashboard's own begins without writes, whereas the rate of a remote one must be measured. */
+function formatRate({ throughput, summary }: DashboardState): string {
+  return String(throughput.at(-1) ?? (summary.isRemote === true ? '?' : 0));
 }
 
 function drawBars(rates: readonly number[], rowCount: number): readonly string[] {
