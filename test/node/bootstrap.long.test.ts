@@ -47,6 +47,54 @@ test('the first election needs no timeout, whenever a new connection loses its m
   }
 });
 
+describe('after all timers have run out while the nodes were dialling,', () => {
+  /** Starts five nodes that reach nobody for two seconds, and then connects the running ones at the same moment. */
+  function connectLate(seed: number, stoppedIds: readonly number[]): NodeNetwork {
+    const network = new NodeNetwork({ nodes: 5, seed, shouldCampaignOnBootstrap: true });
+    network.partition([[1], [2], [3], [4], [5]]);
+    for (const id of stoppedIds) network.crash(id);
+    network.run(2000);
+    const waitingHosts = network.upHosts.filter(({ id }) => id !== 1);
+    for (const { runningNode } of waitingHosts) expect(runningNode.status().raft.role).toBe('follower');
+
+    network.heal();
+    for (const { id: a } of network.upHosts) {
+      for (const { id: b } of network.upHosts) if (a < b) network.reconnect(a, b);
+    }
+    return network;
+  }
+
+  test.each([[[]], [[1]], [[1, 2]]])('only the lowest running id campaigns if %j never start', (stoppedIds) => {
+    for (let seed = 1; seed <= 10; seed++) {
+      const network = connectLate(seed, stoppedIds);
+      const leader = network.runUntilElected();
+      network.run(network.nowMs + 100);
+      const candidates = network.upHosts.filter((host) =>
+        host.takeEvents().some(({ text }) => text.includes('⇒ candidate')),
+      );
+      expect(candidates.map(({ id }) => id)).toEqual([stoppedIds.length + 1]);
+      expect(leader.runningNode.summary.term).toBe(1);
+    }
+  });
+
+  test('a connection that breaks again and again does not put off the election', () => {
+    const network = connectLate(1, [1]);
+    for (let i = 0; i < 30 && network.leader === undefined; i++) {
+      for (const id of [2, 3, 4]) network.reconnect(id, 5);
+      network.run(network.nowMs + 100);
+    }
+    expect(network.leader).toBeDefined();
+  });
+
+  test('the second election is not put off', () => {
+    const network = connectLate(1, []);
+    network.runUntilElected();
+    network.run(network.nowMs + 20);
+    network.isolate(1);
+    expect(network.runUntil(() => network.host(3).runningNode.summary.term > 1, 400)).toBe(true);
+  });
+});
+
 function createNetwork(nodes: number): NodeNetwork {
   return new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
 }
