@@ -23,7 +23,7 @@ test('ClientPorts.reserve() gives each of several concurrent clusters its own bl
     [9, 10, 11],
   ]);
   // Only the cluster that got the requested ports has no notice about using other ports.
-  expect(reservations.filter(({ notice }) => notice === '')).toHaveLength(1);
+  expect(reservations.filter((ports) => ports.describeMove([1]) === '')).toHaveLength(1);
 });
 
 test('ClientPorts.reserve() without a base port reserves distinct free ports', async () => {

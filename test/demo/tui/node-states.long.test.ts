@@ -67,7 +67,7 @@ test('a change of members shows only once it is committed', async () => {
   const { cluster, type, draw } = await openSession(3);
   await type('1x:add learner\r', 150);
   expect(cluster.view().nodes[0]?.status?.members).toHaveLength(4);
-  expect(await draw(SMALL_TERMINAL)).toMatch(/up 2\/3.*n4 \+ joining/s);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/usable 2\/3.*n4 \+ joining/s);
 });
 
 test('a node that a client has removed is shown as gone, and the cluster as healthy', async () => {
