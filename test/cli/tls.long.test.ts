@@ -70,6 +70,14 @@ test('commands take the certificates from the environment or as options', async 
   expect(status).toMatchObject({ exitStatus: 0, out: expect.stringContaining('leader') });
 });
 
+test('`top` attaches with the certificates, and says what is missing without them', async () => {
+  const top = new CliProcess(['top', '--screen-reader', '-e', endpoint], { env: clientEnv });
+  const topWithoutTls = new CliProcess(['top', '--plain', '-e', endpoint]);
+  onTestFinished(async () => void (await Promise.all([top.stop(), topWithoutTls.stop()])));
+  await top.waitForOutput(/^members: n1\nn1 leads in term 1$/m);
+  await expect.poll(() => topWithoutTls.err, { timeout: 40_000 }).toContain('TLS');
+});
+
 /**
  * Runs `get` without a client certificate, and returns its exit code and error message as one string. The tests check
  * the exit code because a TLS failure must not exit with 1, which means that the key was not found.

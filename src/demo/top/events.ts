@@ -1,13 +1,15 @@
 /** Turns the changes between the answers of the members into events. */
 import { unreachable } from '../../lib/assert.ts';
+import { sanitize } from '../../lib/text.ts';
 import type { EventLine } from '../tui/dashboard-state.ts';
 import type { EventText } from '../tui/event-text.ts';
-import { makePrintable } from '../tui/text.ts';
 import type { Member } from './members.ts';
 import type { RemoteStatus } from './status.ts';
 
 /** A new leader has had no reply from any follower yet, so its silent peers are reported only after this time. */
 const NEW_LEADER_MS = 600;
+/** This leaves room for a problem with its remedy. */
+const CHARACTERS_MAX = 1000;
 
 /** A statement about a node. It is reported when its `key` was absent from the previous observation. */
 interface Fact extends EventText {
@@ -29,7 +31,7 @@ export class EventDetector {
   observe(members: readonly Member[], atMs: number): readonly EventLine[] {
     const events: EventLine[] = [];
     const names = members.map(({ id, role }) => (role === 'voter' ? `n${id}` : `n${id} (${role})`));
-    const membersText = makePrintable(`members: ${names.join(' ')}`);
+    const membersText = formatText(`members: ${names.join(' ')}`);
     if (membersText !== this.#membersText) events.push({ atMs, node: 0, text: membersText, tone: 'plain' });
     this.#membersText = membersText;
 
@@ -39,12 +41,16 @@ export class EventDetector {
       const { facts, reported } = listFacts(member, before, atMs);
       reportedById.set(member.id, reported);
       for (const { key, text, ...style } of facts) {
-        if (before?.keys.has(key) !== true) events.push({ ...style, atMs, node: member.id, text: makePrintable(text) });
+        if (before?.keys.has(key) !== true) events.push({ ...style, atMs, node: member.id, text: formatText(text) });
       }
     }
     this.#reportedById = reportedById;
     return events;
   }
+}
+
+function formatText(text: string): string {
+  return sanitize(text.length > CHARACTERS_MAX ? `${text.slice(0, CHARACTERS_MAX)}…` : text);
 }
 
 function listFacts(
@@ -68,7 +74,7 @@ function listFacts(
   const statements: readonly EventText[] = [
     describeRole(status),
     ...silentPeers.map((id): EventText => ({ text: `gets no replies from n${id}`, tone: 'warning' })),
-    ...returnedPeers.map(({ id }): EventText => ({ text: `gets replies from n${id} again`, tone: 'good' })),
+    ...returnedPeers.map(({ id }): EventText => ({ text: `now gets replies from n${id}`, tone: 'good' })),
   ];
   const facts = [...statements.map((each) => ({ ...each, key: each.text })), ...status.problems.map(describeProblem)];
   return { facts, reported: { keys: new Set(facts.map(({ key }) => key)), silentPeers, leadership } };

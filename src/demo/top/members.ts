@@ -40,6 +40,11 @@ export function updateMembers(
     );
   const newestMembers = answers.find(({ status }) => status.members.length > 0)?.status.members;
 
+  // A term goes back only if a node has begun anew. If the others have too, their last answers are from another history.
+  const hasBegunAnew = answers.some(({ status: { raft } }) =>
+    previousMembers.some(({ id, lastStatus }) => id === raft.id && raft.term < (lastStatus?.raft.term ?? 0)),
+  );
+
   return (newestMembers ?? previousMembers).map(({ id, role, address }) => {
     const previous = previousMembers.find((member) => member.id === id);
     const answer = answers.find(({ status }) => status.raft.id === id);
@@ -50,7 +55,7 @@ export function updateMembers(
       endpoint,
       address: endpoint === '' ? address : endpoint,
       status: answer?.status,
-      lastStatus: answer?.status ?? previous?.lastStatus,
+      lastStatus: answer?.status ?? (hasBegunAnew ? undefined : previous?.lastStatus),
       failure: answer === undefined ? explainMissingAnswer(id, endpoint, probes.get(endpoint), answers) : undefined,
     };
   });

@@ -101,8 +101,8 @@ export class RemoteSource implements DashboardSource {
     const onChange = (): void => void (this.#collectTimer ??= setTimeout(() => this.#observe(), COLLECT_MS));
     for (const endpoint of endpoints) {
       const address = this.#probes.has(endpoint) ? undefined : tryParseAddress(endpoint);
-      if (address !== undefined)
-        this.#probes.set(endpoint, new Probe(address, this.#options.readCertificates, onChange));
+      if (address === undefined) continue;
+      this.#probes.set(endpoint, new Probe(address, this.#options.readCertificates, onChange));
     }
   }
 
