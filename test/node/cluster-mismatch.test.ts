@@ -42,12 +42,12 @@ describe('the refusal of a node with other addresses', () => {
   });
 });
 
-describe('the log of rejections', () => {
-  function createLog(): { readonly log: RejectionLog; readonly lines: readonly string[] } {
-    const lines: string[] = [];
-    return { log: new RejectionLog({ logEvent: (_level, _kind, line) => void lines.push(line) }), lines };
-  }
+function createLog(): { readonly log: RejectionLog; readonly lines: readonly string[] } {
+  const lines: string[] = [];
+  return { log: new RejectionLog({ logEvent: (_level, _kind, line) => void lines.push(line) }), lines };
+}
 
+describe('the log of rejections', () => {
   test('has each of several alternating reasons once', () => {
     const { log, lines } = createLog();
     for (let i = 0; i < 300; i++) log.add('rejectPeer', `reason ${i % 3}`, i * 100);
