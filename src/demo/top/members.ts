@@ -40,9 +40,9 @@ export function updateMembers(
     );
   const newestMembers = answers.find(({ status }) => status.members.length > 0)?.status.members;
 
-  // A term goes back only if a node has begun anew. If the others have too, their last answers are from another history.
-  const hasBegunAnew = answers.some(({ status: { raft } }) =>
-    previousMembers.some(({ id, lastStatus }) => id === raft.id && raft.term < (lastStatus?.raft.term ?? 0)),
+  // If one node has begun anew, the others may have too. Their last answers would then be from another history.
+  const hasBegunAnew = answers.some(({ status }) =>
+    previousMembers.some(({ id, lastStatus }) => id === status.raft.id && hasLostHistory(lastStatus, status)),
   );
 
   return (newestMembers ?? previousMembers).map(({ id, role, address }) => {
@@ -59,6 +59,11 @@ export function updateMembers(
       failure: answer === undefined ? explainMissingAnswer(id, endpoint, probes.get(endpoint), answers) : undefined,
     };
   });
+}
+
+/** Within one history, a node's term never goes back, and its log keeps every entry that it has applied. */
+function hasLostHistory(earlier: RemoteStatus | undefined, { raft }: RemoteStatus): boolean {
+  return earlier !== undefined && (raft.term < earlier.raft.term || raft.last.index < earlier.raft.applied);
 }
 
 function findReportedEndpoint(id: number, answers: readonly Answer[]): string | undefined {

@@ -108,6 +108,11 @@ test('the last answers are forgotten when a node has begun anew', () => {
   const before = observe([], createStatus(1, 1, 3), createStatus(2, 1, 3), 'silence');
   expect(observe(before, createStatus(1, 0, 3), 'silence', 'silence')[1]?.lastStatus).toBeDefined();
   expect(observe(before, createStatus(1, 0, 0), 'silence', 'silence')[1]?.lastStatus).toBeUndefined();
+
+  // A new cluster can reach the term of the old one between two requests.
+  const status = createStatus(1, 1, 3);
+  const shortLog = { ...status, raft: { ...status.raft, commit: 1, applied: 1, last: { index: 1, term: 3 } } };
+  expect(observe(before, shortLog, 'silence', 'silence')[1]?.lastStatus).toBeUndefined();
 });
 
 test('an answer does not count for another member, or for another cluster', () => {
