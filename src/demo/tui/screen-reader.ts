@@ -140,7 +140,8 @@ function describeStatus(executor: Executor): readonly string[] {
   const summaries = summarizeNodes(view);
   const nodes = summaries.map(({ id, state, role, term, lastIndex, commitIndex, faults }) => {
     const volatileState = isUp({ state }) ? [`commit index ${commitIndex}`] : [];
-    const details = [`${role} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
+    const roleName = role === 'preCandidate' ? 'pre-candidate' : role;
+    const details = [`${roleName} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
     const client = findNode(view, id)?.client ?? '';
     const directory = findDirectory(cluster, id) ?? '';
     const places = `${client && `, client port ${client}`}${directory && `, data directory ${directory}`}`;

@@ -97,3 +97,11 @@ test.each([
   action(input);
   await expect(completion).resolves.toBeUndefined();
 });
+
+test('names the role of a node that asks for pre-votes in words', async () => {
+  const { enterLine } = await startScreenReader();
+  await enterLine('run 1s', /run 1s: done/);
+  await enterLine('isolate n3', /done/);
+  await enterLine('run 3s', /run 3s: done/);
+  expect(await enterLine('status', /^n3 is /m)).toMatch(/^n3 is pre-candidate in term 1, /m);
+});
