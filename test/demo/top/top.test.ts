@@ -77,7 +77,8 @@ function draw(members: readonly Member[], terminal = SMALL_TERMINAL, page?: UiSt
 
 test('nothing is shown for a node that never answered, and the values of one that no longer does are marked', () => {
   const before = observe([], createStatus(1, 1, 3), createStatus(2, 1, 3), 'silence');
-  expect(draw(before)).toMatch(/n3 \? unknown +\? +– +– no answer +│/);
+  expect(draw(before)).toMatch(/n3 \? unknown +\? +– +– no answer …\.3 +│/);
+  expect(draw(before)).toMatch(/state +host +\d/);
   expect(draw(before)).toMatch(/n1 ★ LEADER +3 +9 +90% running/);
   expect(draw(before, LARGE_TERMINAL)).toContain('─ 10.0.0.3:9001 ─');
 

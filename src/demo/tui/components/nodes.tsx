@@ -5,7 +5,7 @@ import { isUp } from '../../../cluster/cluster-view.ts';
 import type { Tone } from '../event-text.ts';
 import { CARD_ROWS, type Layout } from '../layout.ts';
 import type { NodeSummary } from '../dashboard-state.ts';
-import { alignLeft, alignRight, clip, drawBar, formatNode } from '../text.ts';
+import { alignLeft, alignRight, clip, drawBar, formatNode, measureWidth } from '../text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
 
@@ -13,6 +13,8 @@ const CARD_WIDTH_MAX = 40;
 const PROGRESS_HEADING = ' matchIndex nextIndex';
 const THREAD_HEADING = ' thr';
 const QUOTA_HEADING = ' quota';
+const HOST_HEADING = 'host';
+const HOST_WIDTH_MAX = 10;
 const TIMER_HEADING = 'timer      ';
 
 /** A row of cards, one for each node. */
@@ -90,6 +92,23 @@ function formatHost(address: string, width: number): string {
   return clip(address.length <= width ? address : address.replace(/:\d+$/, ''), width);
 }
 
+/**
+ * Names each node's host for the table, where the logs need the room: the leading parts that all hosts share are left
+ * out, so 10.0.0.7 can become "….7". Returns no names if all nodes have the same host.
+ */
+function abbreviateHosts(nodes: readonly NodeSummary[]): readonly string[] {
+  const hosts = nodes.map(({ remote }) => remote?.address.replace(/:\d+$/, '') ?? '');
+  if (new Set(hosts).size <= 1) return [];
+
+  const partsOfHosts = hosts.map((host) => host.split('.'));
+  const [firstParts = []] = partsOfHosts;
+  const isSharedPrefix = (part: string, i: number): boolean =>
+    partsOfHosts.every((parts) => parts[i] === part && i < parts.length - 1);
+  const sharedCount = firstParts.findIndex((part, i) => !isSharedPrefix(part, i));
+  const prefix = sharedCount > 0 ? '….' : '';
+  return partsOfHosts.map((parts) => clip(prefix + parts.slice(sharedCount).join('.'), HOST_WIDTH_MAX));
+}
+
 function formatThreadOrQuota({ threadId, remote }: NodeSummary): string | number {
   return remote?.quotaPercent === undefined ? (threadId ?? '–') : `${remote.quotaPercent}%`;
 }
@@ -114,7 +133,10 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
 
   const threadHeading = hasThreads ? (dashboard.summary.isRemote === true ? QUOTA_HEADING : THREAD_HEADING) : '';
   const timerHeading = hasTimers ? TIMER_HEADING : '';
-  const stateHeadings = `role       term commit${threadHeading} ${alignLeft('state', stateWidth)} ${timerHeading}`;
+  const hosts = abbreviateHosts(nodes);
+  const hostWidth = hosts.length === 0 ? 0 : Math.max(HOST_HEADING.length, ...hosts.map(measureWidth)) + 1;
+  const hostHeading = hostWidth === 0 ? '' : alignLeft(HOST_HEADING, hostWidth);
+  const stateHeadings = `role       term commit${threadHeading} ${alignLeft('state', stateWidth)} ${hostHeading}${timerHeading}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
   const hasProgress = dashboard.summary.hasProgress && (layout.hasCards || width >= 115);
   const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
@@ -130,7 +152,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
         {hasProgress && <Muted>{PROGRESS_HEADING}</Muted>}
       </Box>
       <Box flexDirection="column" rowGap={layout.logGap}>
-        {nodes.map((node) => (
+        {nodes.map((node, i) => (
           <Box key={node.id}>
             <Span tone={node.id === selectedNodeId ? 'action' : 'plain'} bold={node.id === selectedNodeId}>
               {alignLeft(`${node.id === selectedNodeId ? '▸' : ' '}n${node.id}`, nameWidth)}
@@ -139,6 +161,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
               {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
             </Span>
             {!layout.hasCards && drawStateColumns(node, threadHeading.length, stateWidth)}
+            {!layout.hasCards && hostWidth > 0 && <Span>{alignLeft(hosts[i] ?? '', hostWidth)}</Span>}
             {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
             <LogRow node={node} logs={logLayout} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
