@@ -3,7 +3,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { EventLine } from '../tui/dashboard-state.ts';
 import type { EventText } from '../tui/event-text.ts';
-import type { Member } from './members.ts';
+import { type Member, OTHER_CLUSTER_FAILURE } from './members.ts';
 import type { RemoteStatus } from './status.ts';
 
 /** A new leader has had no reply from any follower yet, so its silent peers are reported only after this time. */
@@ -59,7 +59,10 @@ function listFacts(
   atMs: number,
 ): { readonly facts: readonly Fact[]; readonly reported: Reported } {
   if (status === undefined) {
-    const facts: Fact[] = failure === undefined ? [] : [{ key: 'failure', text: `no answer: ${failure}`, tone: 'bad' }];
+    // A change of the reason is news only if another cluster has taken the address.
+    const failureKey = failure === OTHER_CLUSTER_FAILURE ? failure : 'failure';
+    const facts: Fact[] =
+      failure === undefined ? [] : [{ key: failureKey, text: `no answer: ${failure}`, tone: 'bad' }];
     return { facts, reported: { keys: new Set(facts.map(({ key }) => key)), silentPeers: [], leadership: undefined } };
   }
 

@@ -4,6 +4,9 @@ import type { MemberStatus } from '../../net/protocol.ts';
 import type { ProbeState } from './probe.ts';
 import type { RemoteStatus } from './status.ts';
 
+/** The failure of a member whose address is now used by a node of another cluster. */
+export const OTHER_CLUSTER_FAILURE = 'a node of another cluster answers at its address';
+
 export interface Member extends Pick<MemberStatus, 'id' | 'role'> {
   /** Where the member is asked, or an empty string if it cannot be asked. */
   readonly endpoint: string;
@@ -88,7 +91,7 @@ function explainMissingAnswer(
   if (probe?.failure !== undefined) return probe.failure.reason;
   if (probe?.status === undefined) return undefined;
   const isSameCluster = answers.some((answer) => answer.endpoint === endpoint);
-  return `${isSameCluster ? `n${probe.status.raft.id}` : 'a node of another cluster'} answers at its address`;
+  return isSameCluster ? `n${probe.status.raft.id} answers at its address` : OTHER_CLUSTER_FAILURE;
 }
 
 /** The leader of the highest term that has one. `status` is undefined if only its followers say that it leads. */

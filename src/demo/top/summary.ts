@@ -7,7 +7,15 @@ import { majority } from '../../raft/quorum.ts';
 import type { ClusterSummary, InspectedNode, NodeFault, NodeSummary } from '../tui/dashboard-state.ts';
 import type { EventText } from '../tui/event-text.ts';
 import { makePrintable } from '../tui/text.ts';
-import { doesMajorityAnswer, findLeader, isFollowing, type Leader, listVoterSets, type Member } from './members.ts';
+import {
+  doesMajorityAnswer,
+  findLeader,
+  isFollowing,
+  type Leader,
+  listVoterSets,
+  type Member,
+  OTHER_CLUSTER_FAILURE,
+} from './members.ts';
 
 export function summarizeMembers(members: readonly Member[]): readonly NodeSummary[] {
   const leader = findLeader(members);
@@ -113,7 +121,10 @@ function describeSituation(
   health: ClusterSummary['health'],
 ): EventText {
   if (members.every(({ status }) => status === undefined)) {
-    return { text: 'No node answers. They may be down, or this machine may be cut off.', tone: 'bad' };
+    const text = members.some(({ failure }) => failure === OTHER_CLUSTER_FAILURE)
+      ? 'No node of this cluster answers, but another cluster does. To see that one, quit and start top again.'
+      : 'No node answers. They may be down, or this machine may be cut off.';
+    return { text, tone: 'bad' };
   }
 
   const nameMembers = (label: string, isNamed: (member: Member) => boolean): string => {

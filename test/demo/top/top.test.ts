@@ -130,6 +130,17 @@ test('an answer does not count for another member, or for another cluster', () =
   ]);
 });
 
+test('it says when another cluster has taken the addresses', () => {
+  const stopped = observe(observe([], createStatus(1, 1, 3)), 'connection refused');
+  const replaced = observe(stopped, createStatus(1, 1, 1, { cluster: 'other' }));
+  expect(draw(stopped)).toContain('They may be down');
+  expect(draw(replaced)).toContain('another cluster does');
+
+  const detector = new EventDetector();
+  detector.observe(stopped, 0);
+  expect(detector.observe(replaced, 1)).toMatchObject([{ node: 1, text: expect.stringContaining('another cluster') }]);
+});
+
 test('each change is one event', () => {
   const detector = new EventDetector();
   let members: readonly Member[] = [];
