@@ -5,7 +5,6 @@ import { dirname, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { openOutput } from '../../src/cli/output-file.ts';
 import { temporaryDirectory } from '../cluster/support.ts';
-import { runAndReadOutput } from '../support/readme.ts';
 import { skipBecause } from '../support/requirements.ts';
 import { createFakeContext } from './fake-context.ts';
 
@@ -66,27 +65,3 @@ describe(
     });
   },
 );
-
-test('simulate() reports a failure even if it cannot save the replay file', async () => {
-  const program = `
-    import { writeFileSync } from 'node:fs';
-    import { simulate } from '${new URL('../../dist/src/public/simulate.js', import.meta.url).href}';
-    writeFileSync('node_modules', '');
-    await simulate({}, async () => { throw new Error('wrong'); }).catch((error) => console.log(error.message));`;
-  const report = await runAndReadOutput(['--input-type=module', '-e', program], temporaryDirectory());
-
-  expect(report).toMatch(/^wrong\n\nSeed 1 fails[^]*could not be saved for a replay: E/);
-});
-
-test('outside a project, simulate() saves its replay file in a private folder', async () => {
-  const directory = temporaryDirectory();
-  const program = `
-    import { simulate } from '${new URL('../../dist/src/public/simulate.js', import.meta.url).href}';
-    await simulate({}, async () => { throw new Error('wrong'); }).catch((error) => console.log(error.message));`;
-  const report = await runAndReadOutput(['--input-type=module', '-e', program], directory, {
-    env: { TMPDIR: directory },
-  });
-
-  const [, path = ''] = /oxide-kv replay (.*)/.exec(report) ?? [];
-  expect(statSync(dirname(path)).mode & 0o777).toBe(0o700);
-});

@@ -1,18 +1,12 @@
-/** Explains a failure: finds the fewest faults that lead to it, lists the events, and saves the run for a replay. */
-import { existsSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+/** Explains a failure: finds the fewest faults that lead to it, and lists the events. */
 import { types } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isUserFrame } from './real-resources.ts';
 import type { RunResult } from './run.ts';
 
 interface RerunContext {
-  /**
-   * Repeats the run. If `faultNames` is given, only those faults are injected. See `RunOptions` for
-   * `shouldRecordEvents`.
-   */
-  readonly rerun: (faultNames?: ReadonlySet<string>, shouldRecordEvents?: boolean) => Promise<RunResult>;
+  /** Repeats the run. If `faultNames` is given, only those faults are injected. */
+  readonly rerun: (faultNames?: ReadonlySet<string>) => Promise<RunResult>;
   /** The real resources that the run used, with the source lines that opened them (see `RealResources`). */
   readonly resourceLocations: ReadonlySet<string>;
   /**
@@ -31,18 +25,18 @@ export async function explainFailure(
   failedRun: RunResult,
   { rerun, resourceLocations, hasSingleFault }: RerunContext,
 ): Promise<unknown> {
-  const secondRun = await rerun(undefined, hasSingleFault);
+  const secondRun = await rerun();
   if (secondRun.log.structureHash !== failedRun.log.structureHash) {
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, secondRun, resourceLocations));
   }
 
-  const minimalRun = hasSingleFault ? secondRun : await rerun(await minimizeFaults(failedRun, rerun), true);
+  const minimalRun = hasSingleFault ? secondRun : await rerun(await minimizeFaults(failedRun, rerun));
   // The rerun can pass if the failure depended on global state that earlier runs left behind.
   if (!minimalRun.hasFailed) {
     return appendToError(failedRun.error, describeNondeterminism(seed, failedRun, minimalRun, resourceLocations));
   }
 
-  const { error, atMs, failureTrace, injectedFaults, encodeRecording } = minimalRun;
+  const { error, atMs, failureTrace, injectedFaults } = minimalRun;
   const seconds = (atMs / 1000).toFixed(3);
   const count = injectedFaults.size;
   const total = failedRun.injectedFaults.size;
@@ -59,7 +53,6 @@ export async function explainFailure(
 ${failureTrace.lines.join('\n')}
 
 ${writeFailureText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
-${offerReplay(`seed-${seed}-${failedRun.log.hash.slice(0, 4)}.okv`, await encodeRecording())}
 `,
   );
 }
@@ -121,29 +114,6 @@ export function describeNondeterminism(
 
 export function formatResourceList(resourceLocations: ReadonlySet<string>): string {
   return [...resourceLocations].map((location) => `  ${location}`).join('\n');
-}
-
-/**
- * Saves a run in a folder that is not under version control, and returns the report's line about it. It never throws,
- * because its error would replace the report.
- */
-function offerReplay(fileName: string, recording: string): string {
-  try {
-    const path = join(makeReplayFolder(), fileName);
-    writeFileSync(path, `${recording}\n`);
-    return `Replay the run:        npx oxide-kv replay ${path}`;
-  } catch (error) {
-    return `The run could not be saved for a replay: ${getErrorMessage(error)}`;
-  }
-}
-
-function makeReplayFolder(): string {
-  // All users share the temporary directory, so a fixed name there may belong to somebody else.
-  if (!existsSync('node_modules')) return mkdtempSync(join(tmpdir(), 'oxide-kv-replay-'));
-
-  const folder = join('node_modules', '.cache', 'oxide-kv');
-  mkdirSync(folder, { recursive: true });
-  return folder;
 }
 
 /**

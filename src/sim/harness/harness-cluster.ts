@@ -3,10 +3,8 @@
  * uses shards. All clusters and processes of a run share one virtual time.
  */
 import { at } from '../../lib/assert.ts';
-import { VERSION } from '../../lib/version.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
-import { encodeRun } from '../time-travel/run-text.ts';
 import { HarnessNode } from './harness-node.ts';
 import { VirtualClients } from '../time-travel/virtual-clients.ts';
 import { VirtualRun } from '../time-travel/virtual-run.ts';
@@ -150,21 +148,6 @@ export class HarnessCluster {
 
   get nextRequestId(): number {
     return this.#run.nextRequestId;
-  }
-
-  /** Serializes the run so far for `oxide-kv replay`. */
-  get encodedRecording(): Promise<string> {
-    const { position } = this.#run;
-    return encodeRun({
-      version: VERSION,
-      seed: this.seed,
-      nodes: this.nodes.length,
-      timeoutOrder: [],
-      engine: 'memory',
-      quiesceAfterMs: QUIESCE_AFTER_MS,
-      actions: this.#run.listActionsBefore(position),
-      position,
-    });
   }
 
   get scheduler(): Scheduler {

@@ -9,7 +9,7 @@ import { SupervisedProcess } from './supervised-process.ts';
 import type { RealResources } from './real-resources.ts';
 import { type ProcessObserver, SimProcess } from './process.ts';
 import { createSimulatedClient } from './simulated-client.ts';
-import { type ProcessEvent, type EventLog, formatEvent } from './event-log.ts';
+import type { ProcessEvent, EventLog } from './event-log.ts';
 import { wrapService } from './service.ts';
 import { HarnessCluster } from './harness-cluster.ts';
 import { type FailureTrace, getStoreOrder } from './failure-trace.ts';
@@ -34,8 +34,6 @@ interface RunOptions {
   readonly failureTrace: FailureTrace;
   /** If set, virtual time is held back until the real I/O that this object tracks has finished. */
   readonly resources?: RealResources | undefined;
-  /** Whether the events are also added to the store's recording for `oxide-kv replay`. */
-  readonly shouldRecordEvents?: boolean;
 }
 
 export interface RunResult {
@@ -63,8 +61,6 @@ export interface RunResult {
   readonly processes: readonly SupervisedProcess[];
   /** The names of the processes that the test started, but that had no chance to do any work before the test ended. */
   readonly abandonedProcessNames: readonly string[];
-  /** Serializes the store's recording for `oxide-kv replay`. */
-  readonly encodeRecording: () => Promise<string>;
 }
 
 export const DEFAULT_NODE_COUNT = 3;
@@ -73,7 +69,7 @@ export const DEFAULT_NODE_COUNT = 3;
  * time to simulate.
  */
 export const NODE_COUNT_WITHOUT_NODE_FAULTS = 1;
-/** The limit on the virtual time of a run, which is more than any test needs. A longer run could not be replayed. */
+/** The limit on the virtual time of a run, which is more than any test needs. */
 const RUN_MS_MAX = 86_400_000;
 
 /** Runs the body once. */
@@ -151,7 +147,6 @@ class Run {
       mayDependOnNodeCount: firstCluster.clusters.some(({ mayDependOnNodeCount }) => mayDependOnNodeCount),
       processes: this.#supervisedProcesses,
       abandonedProcessNames: this.#findAbandonedProcesses(),
-      encodeRecording: () => firstCluster.encodedRecording,
     };
   }
 
@@ -250,8 +245,6 @@ class Run {
    */
   #addToFailureTrace(source: string, event: ProcessEvent, storeOrder?: number): void {
     this.#options.failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, storeOrder });
-    const text = this.#options.shouldRecordEvents === true ? formatEvent(event) : '';
-    if (text !== '') this.#firstCluster.perform({ kind: 'command', text: `${source}: ${text}` });
   }
 
   #createSimulation(): Simulation {

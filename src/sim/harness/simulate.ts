@@ -328,7 +328,7 @@ class SeedSearch {
       return this.#trySeed(seed);
     }
     throw await explainFailure(seed, result, {
-      rerun: (faultNames, shouldRecordEvents) => this.#runSeed(seed, faultNames, shouldRecordEvents),
+      rerun: (faultNames) => this.#runSeed(seed, faultNames),
       resourceLocations: this.#resources?.locations ?? new Set(),
       // A run with a single fault is known to pass without that fault.
       hasSingleFault: plan !== undefined,
@@ -356,7 +356,7 @@ class SeedSearch {
     return seed < FIRST_FAULT_SEED + this.#plannedFaults.length;
   }
 
-  #runSeed(seed: number, faultNames?: ReadonlySet<string>, shouldRecordEvents = false): Promise<RunResult> {
+  #runSeed(seed: number, faultNames?: ReadonlySet<string>): Promise<RunResult> {
     const { hangTimeoutMs = DEFAULT_HANG_TIMEOUT_MS } = this.#options;
     const { signal } = this.#abortController;
     signal.throwIfAborted();
@@ -379,7 +379,6 @@ class SeedSearch {
         failureTrace: this.#failureTrace,
         signal,
         resources: this.#resources,
-        shouldRecordEvents,
       },
       this.#body,
     );

@@ -29,7 +29,7 @@ export async function runExample(markers: readonly string[], seeds: number): Pro
   await tests[0]?.();
 }
 
-/** Returns the report of a failure without the name of its replay file. */
+/** Returns the report of a failure without its last line, which says how to repeat the run. */
 function formatReport(error: unknown): string {
   const [text = ''] = String(error).split('\n\nRepeat only this seed');
   return text.replace(' // Object.is equality', '');

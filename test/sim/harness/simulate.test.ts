@@ -1,10 +1,7 @@
 /** Tests `simulate()`: processes, the faults that are injected into them, and how a failure is reported. */
-import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
-import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
 
@@ -23,7 +20,7 @@ test('simulate() rethrows the error of a failed test, and adds the seed and the 
   });
   expect(error).toMatchObject({ name: 'AssertionError', actual: '1', expected: '2' });
   expect(error.stack).toContain('simulate.test.ts');
-  const [heading = '', log = '', replayHint = ''] = error.message.split('\n\n').slice(1);
+  const [heading = '', log = '', seedHint = ''] = error.message.split('\n\n').slice(1);
   expect(heading).toMatch(/^Seed 1 fails after 5\.\d{3} s of virtual time, without faults:$/);
   expect(
     log
@@ -37,23 +34,7 @@ test('simulate() rethrows the error of a failed test, and adds the seed and the 
     'b        visits=1',
     'test     get visits → 1',
   ]);
-  expect(replayHint).toMatch(
-    /OXIDE_SEED=1\n.*npx oxide-kv replay node_modules[/\\]\.cache[/\\]oxide-kv[/\\]seed-1-\w{4}\.okv/,
-  );
-});
-
-test('the replay file of a failure reproduces what the store did', async () => {
-  const error = await captureFailure({ seeds: 1 }, async ({ client }) => {
-    await client.set('visits', '1');
-    throw new Error('deliberate failure');
-  });
-  const [path = ''] = /node_modules\S+\.okv/.exec(error.message) ?? [];
-  const recordedRun = await decodeRun(readFileSync(path, 'utf8'));
-  const cluster = await VirtualCluster.start({ ...recordedRun, isForReplay: true });
-  // This rejects if the replay differs from the recording.
-  await cluster.playRecordedRun(recordedRun);
-  expect(cluster.hash.startsWith(recordedRun.position.hash)).toBe(true);
-  await cluster.stop();
+  expect(seedHint).toBe('Repeat only this seed: OXIDE_SEED=1\n');
 });
 
 test('a killed process runs neither its pending promise callbacks nor its `finally` blocks, and restarts from the beginning', async () => {
