@@ -90,10 +90,7 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
   }
 
-  // Jest gives each test file its own global object. The only way to reach that object from here is through the
-  // `Function` constructor of `body`.
-  const realm: unknown = await body.constructor('return globalThis')();
-  const restoreGlobals = simulateGlobals(isObject(realm) ? realm : globalThis, EMITTER_FAKES);
+  const restoreGlobals = simulateGlobals(await findGlobalObject(body), EMITTER_FAKES);
 
   const search = new SeedSearch(searchOptions, body);
   try {
@@ -104,6 +101,17 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
     search.close();
     restoreGlobals();
   }
+}
+
+/** Returns the global object that `body` sees. Jest gives each test file its own. */
+async function findGlobalObject(body: TestBody): Promise<object> {
+  const { constructor } = body;
+  if (body instanceof Function) return globalThis;
+
+  // The only way into another realm is its `Function` constructor. `--disallow-code-generation-from-strings` forbids
+  // that constructor in the main realm, but not in those of `node:vm`.
+  const realm: unknown = await constructor('return globalThis')();
+  return isObject(realm) ? realm : globalThis;
 }
 
 function parseSeedRange(text: string | undefined): readonly [number, number] | undefined {
