@@ -55,6 +55,18 @@ export function checkFunction(callName: string, run: unknown): void {
 }
 
 /**
+ * Refuses a callback for a method that returns an async iterable. Other invalid arguments are reported by the
+ * iteration, but a caller that passes a callback never iterates, so this error must be thrown by the call itself.
+ *
+ * @throws OxideError `bad_request` if one of `args` is a function
+ */
+export function checkNoCallback(methodName: 'scan' | 'watch', args: readonly unknown[]): void {
+  if (args.every((arg) => typeof arg !== 'function')) return;
+  const loop = `for await (const { key, value } of client.${methodName}(prefix)) { … }`;
+  throw new OxideError('bad_request', `${methodName}() takes no callback. Use a loop: ${loop}`);
+}
+
+/**
  * Checks the options of a call such as `Cluster.start()`, since JavaScript can pass anything, and returns a copy of
  * them.
  *

@@ -20,7 +20,7 @@ import { fromLatin1, getPrefixEnd } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { type OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
 import { type KeyRange, createPrefixRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
-import { type NoOptions, checkFunction, checkNoOptions } from '../../lib/options.ts';
+import { type NoOptions, checkFunction, checkNoCallback, checkNoOptions } from '../../lib/options.ts';
 import { iterateAbortable } from '../abort.ts';
 import { type Clock, waitAtMost } from '../clock.ts';
 import { buildCasOperation, parseData, buildSetOperation } from '../data.ts';
@@ -333,7 +333,8 @@ class ShardedKeyClient implements FencedClient {
     return (await Promise.all(deletedCounts)).reduce((sum, count) => sum + count, 0);
   }
 
-  scan(prefix: Data, options: ScanOptions = {}): Scan {
+  scan(prefix: Data, options: ScanOptions = {}, callback?: never): Scan {
+    checkNoCallback('scan', [prefix, options, callback]);
     warnIfLockEnded();
     const getArguments = captureScanArguments(prefix, options);
     const startShardScans = (): ReturnType<ShardedKeyClient['startScans']> =>
@@ -364,7 +365,8 @@ class ShardedKeyClient implements FencedClient {
     return (await Promise.all(scans)).flat();
   }
 
-  watch(prefix: Data, options: WatchOptions = {}): AsyncIterable<KeyChange> {
+  watch(prefix: Data, options: WatchOptions = {}, callback?: never): AsyncIterable<KeyChange> {
+    checkNoCallback('watch', [prefix, options, callback]);
     const startShardWatches = async (): Promise<readonly AsyncIterator<KeyChange>[]> => {
       checkWatchOptions(options);
       const parsedPrefix = parseData(prefix, 'prefix');
