@@ -135,11 +135,13 @@ export class Cluster implements ClusterHandle {
    *
    *   const cluster = await Cluster.start({ nodes: 5, dataDir: './data', clientPorts: { basePort: 9001 } });
    *
-   * @param entryPoint is set by the commands of `oxide-kv`, and is not part of the public API
    * @throws OxideError `bad_request` for an invalid option
    * @throws StartError if a node cannot start, because its directory is in use, its port is taken, or its data are
    *   damaged. All nodes are then stopped again
    */
+  static start(options?: ClusterOptions): Promise<Cluster>;
+  /** @internal The commands of `oxide-kv` say which of them starts the cluster. */
+  static start(options: ClusterOptions, entryPoint: EntryPoint): Promise<Cluster>;
   static async start(rawOptions: ClusterOptions = {}, entryPoint: EntryPoint = 'library'): Promise<Cluster> {
     if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
     const options = checkClusterOptions(rawOptions);
@@ -277,6 +279,7 @@ export class Cluster implements ClusterHandle {
     return this.#network.baseDelayMs;
   }
 
+  /** @internal */
   set baseDelayMs(delayMs: number) {
     this.#network.baseDelayMs = delayMs;
   }

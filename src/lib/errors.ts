@@ -4,31 +4,32 @@
  */
 
 /**
- * The error codes of failed requests. Every code except `unknown` means that the request certainly had no effect. Nodes
- * send a code as its position in this list, so new codes must be appended.
+ * The error codes of failed requests, which {@link OxideError.code} explains. Nodes send a code as its position in this
+ * list, so new codes must be appended.
  */
 export const ERROR_CODES = [
-  'bad_request', // The request is malformed, has a wrong type, or contains invalid UTF-8.
-  'too_large', // The request exceeds a limit, which the message names.
-  'not_leader', // The request reached a follower that does not forward it.
-  'unavailable', // There is no leader, and the request was never proposed.
-  'overloaded', // A bounded queue is full. Retry later.
-  'compare_failed', // A compare-and-set found another value, or a lock was lost.
-  'session_expired', // The store no longer knows the session.
-  'storage_failed', // The node's disk has failed, and it serves no requests.
-  'closed', // The client or the cluster was closed.
-  'unknown', // The write may or may not have happened.
-  'already_member', // The node to add is already a member.
-  'not_member', // The node to change or remove is not a member.
-  'cannot_remove_last_server', // A cluster needs at least one voter.
-  'too_many_members', // The cluster already has the maximum number of members.
-  'change_pending', // Another membership change is in progress. Retry later.
-  'storage_full', // The memory quota or a majority of the disks is full, or directories were deleted. Reads still work.
-  'paused', // The cluster's virtual time is stopped until the user resumes it.
-  'other_cluster', // The node belongs to a different cluster than the client.
-  'simulation_incomplete', // A simulation ran out of time before it had injected each possible fault once.
+  'bad_request',
+  'too_large',
+  'not_leader',
+  'unavailable',
+  'overloaded',
+  'compare_failed',
+  'session_expired',
+  'storage_failed',
+  'closed',
+  'unknown',
+  'already_member',
+  'not_member',
+  'cannot_remove_last_server',
+  'too_many_members',
+  'change_pending',
+  'storage_full',
+  'paused',
+  'other_cluster',
+  'simulation_incomplete',
 ] as const;
 
+/** The reason for a failure. {@link OxideError.code} explains each code. */
 export type ErrorCode = (typeof ERROR_CODES)[number];
 
 export function isErrorCode(value: unknown): value is ErrorCode {
@@ -36,8 +37,8 @@ export function isErrorCode(value: unknown): value is ErrorCode {
 }
 
 /**
- * An expected failure. Programs should check `code`, which is stable, and not the message, which may change. The codes
- * are explained in {@link ERROR_CODES}.
+ * An expected failure. Programs should check {@link OxideError.code}, which is stable, and not the message, which may
+ * change.
  *
  * @example
  *   import { OxideError } from 'oxide-kv/client';
@@ -51,6 +52,29 @@ export function isErrorCode(value: unknown): value is ErrorCode {
  */
 export class OxideError extends Error {
   override readonly name = 'OxideError';
+  /**
+   * The reason for the failure. Every code except `unknown` means that the request certainly had no effect.
+   *
+   * - `bad_request`: The request is malformed, has a wrong type, or contains invalid UTF-8.
+   * - `too_large`: The request exceeds a limit, which the message names.
+   * - `not_leader`: The request reached a follower that does not forward it.
+   * - `unavailable`: There is no leader, and the request was never proposed.
+   * - `overloaded`: A bounded queue is full. Retry later.
+   * - `compare_failed`: A compare-and-set found another value, or a lock was lost.
+   * - `session_expired`: The store no longer knows the session.
+   * - `storage_failed`: The node's disk has failed, and it serves no requests.
+   * - `closed`: The client or the cluster was closed.
+   * - `unknown`: The write may or may not have happened.
+   * - `already_member`: The node to add is already a member.
+   * - `not_member`: The node to change or remove is not a member.
+   * - `cannot_remove_last_server`: A cluster needs at least one voter.
+   * - `too_many_members`: The cluster already has the maximum number of members.
+   * - `change_pending`: Another membership change is in progress. Retry later.
+   * - `storage_full`: The memory quota or a majority of the disks is full, or directories were deleted. Reads still work.
+   * - `paused`: The cluster's virtual time is stopped until the user resumes it.
+   * - `other_cluster`: The node belongs to a different cluster than the client.
+   * - `simulation_incomplete`: A simulation ran out of time before it had injected each possible fault once.
+   */
   readonly code: ErrorCode;
 
   constructor(code: ErrorCode, message: string, options?: { readonly cause?: unknown }) {
