@@ -3,9 +3,10 @@
  * another npm package.
  */
 import { spawnSync } from 'node:child_process';
-import { readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test, describe } from 'vitest';
+import { ERROR_CODES } from '../src/lib/errors.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
 import { startCluster, until } from './cluster/support.ts';
 import { installNode, installPackage } from './support/npm-packages.ts';
@@ -37,6 +38,46 @@ const globalSetups = Array.from(
 );
 for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);
 writeFileSync(join(folder, 'store.mjs'), findCodeBlocks('store').join(''));
+
+function installNodeCron(): void {
+  const link = join(folder, 'node_modules', 'node-cron');
+  if (!existsSync(link)) symlinkSync(installPackage('node-cron', '4'), link, 'junction');
+}
+
+/** The tags of the examples that are complete programs. Other tests run the same text as JavaScript. */
+const PROGRAM_TAGS = ['run', 'vitest', 'node-test', 'store', 'lead', 'cron', 'config'];
+
+test('the examples compile as strict TypeScript against the shipped declarations, which hide what is internal', () => {
+  installNodeCron();
+  const [raceProgram = ''] = findCodeBlocks('race');
+  const internalUse = `import { Cluster } from 'oxide-kv';
+    const cluster = await Cluster.start({}, 'demo');
+    cluster.baseDelayMs = 1;`;
+  const sources = new Map([
+    ['race.mts', raceProgram],
+    ['internal.mts', internalUse],
+    ...PROGRAM_TAGS.flatMap((tag) => findCodeBlocks(tag).map((code, i) => [`${tag}-${i}.mts`, code] as const)),
+  ]);
+  const cwd = join(folder, 'typescript');
+  mkdirSync(cwd);
+  for (const [name, code] of sources) writeFileSync(join(cwd, name), code);
+
+  const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+  const flags = '--noEmit --strict --skipLibCheck --module nodenext --target es2023 --types node --pretty false';
+  const args = [tsc, ...flags.split(' '), '--typeRoots', join(ROOT, 'node_modules', '@types'), ...sources.keys()];
+  const { stdout } = spawnSync(process.execPath, args, { cwd, encoding: 'utf8' });
+  expect(stdout.trim().split('\n')).toEqual([
+    expect.stringMatching(/^internal\.mts.*Expected 0-1 arguments/),
+    expect.stringMatching(/^internal\.mts.*'baseDelayMs' does not exist/),
+  ]);
+}, 300_000);
+
+test('the docstring that an editor shows for `error.code` explains every code', () => {
+  const [, docstring = ''] =
+    /\/\*\*((?:(?!\*\/).)*)\*\/\s*readonly code:/s.exec(readPage('dist/src/lib/errors.d.ts')) ?? [];
+  const explainedCodes = Array.from(docstring.matchAll(/- `(\w+)`: \w/g), ([, code]) => code);
+  expect(explainedCodes).toEqual(ERROR_CODES);
+});
 
 test('Jest passes the Vitest examples, once the Vitest import is removed and the other imports use `require`', async () => {
   for (const [index, code] of findCodeBlocks('vitest').entries()) {
@@ -73,7 +114,8 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
 test('the simulator finds the race condition in the example, and prints the documented report', () => {
   const [program = '', expectedReport = ''] = findCodeBlocks('race');
   writeFileSync(join(folder, 'visits.mjs'), raiseTimeLimit(program));
-  const env = { ...process.env, NODE_ENV: '' };
+  // Some projects forbid `eval` in their tests, and the simulator must not need it.
+  const env = { ...process.env, NODE_ENV: '', NODE_OPTIONS: '--disallow-code-generation-from-strings' };
   const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
   expect(result.status).toBe(1);
   expect(maskNumbers(result.stderr)).toContain(maskNumbers(expectedReport));
@@ -101,7 +143,7 @@ test('the global setup for node:test starts one cluster for all test files on No
 }, 300_000);
 
 test('node-cron runs each occurrence of a job on only one of several servers', async () => {
-  symlinkSync(installPackage('node-cron', '4'), join(folder, 'node_modules', 'node-cron'), 'junction');
+  installNodeCron();
   const cluster = await startCluster({ clientPorts: true });
   const code = findCodeBlocks('cron')
     .join('')
