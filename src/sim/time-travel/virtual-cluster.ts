@@ -114,6 +114,7 @@ async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Prom
 
 export class VirtualCluster implements InteractiveCluster {
   readonly time: TimeControl;
+  readonly dataDir: string | undefined;
   readonly #options: VirtualClusterOptions;
   readonly #clock: VirtualTime;
   readonly #pastViews: PastViews = new PastViews();
@@ -163,6 +164,7 @@ export class VirtualCluster implements InteractiveCluster {
     const { seed, quiesceAfterMs, isTraced, isInstant, memoryBytesMax } = options;
     const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant, memoryBytesMax };
     this.#options = options;
+    this.dataDir = options.dataDir;
     this.#data = data;
     this.#host = this.#createHost(seed);
 
@@ -272,10 +274,6 @@ export class VirtualCluster implements InteractiveCluster {
   /** The hash of all events so far, which is the same in identical runs. */
   get hash(): string {
     return this.#run.scheduler.hash.toHex();
-  }
-
-  get dataDir(): string | undefined {
-    return this.#options.dataDir;
   }
 
   get takenPort(): number | undefined {
