@@ -106,6 +106,7 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
 /** Returns the global object that `body` sees. Jest gives each test file its own. */
 async function findGlobalObject(body: TestBody): Promise<object> {
   const { constructor } = body;
+  // oxlint-disable-next-line unicorn/no-instanceof-builtins -- the realm is what this asks about
   if (body instanceof Function) return globalThis;
 
   // The only way into another realm is its `Function` constructor. `--disallow-code-generation-from-strings` forbids
