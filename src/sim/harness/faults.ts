@@ -13,7 +13,7 @@ import type { SupervisedProcess } from './supervised-process.ts';
 import { TIMER_LABEL, formatRequest } from './event-log.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 import type { FaultTarget } from './target.ts';
-import { WRITE_FAILURE_CODES, type WriteFailureCode } from './write-failures.ts';
+import { WRITE_FAILURE_CODES, type WriteFailureCode } from './request-failures.ts';
 
 /**
  * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one

@@ -10,7 +10,7 @@ import type { ProcessEnvironment } from './fakes.ts';
 import type { ProcessEvent } from './event-log.ts';
 import type { FaultPoints } from './fault-points.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
-import type { WriteFailureCode } from './write-failures.ts';
+import type { WriteFailureCode } from './request-failures.ts';
 
 /** The wall-clock time at which every run begins. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);

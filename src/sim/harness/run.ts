@@ -13,7 +13,7 @@ import type { ProcessEvent, EventLog } from './event-log.ts';
 import { wrapService } from './service.ts';
 import { HarnessCluster } from './harness-cluster.ts';
 import { type FailureTrace, getStoreOrder } from './failure-trace.ts';
-import { isInjectedError } from './write-failures.ts';
+import { isInjectedError } from './request-failures.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
 

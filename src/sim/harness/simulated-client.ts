@@ -11,7 +11,7 @@ import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
-import { FailingTransport } from './write-failures.ts';
+import { FailingTransport } from './request-failures.ts';
 
 /**
  * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for
