@@ -3,18 +3,19 @@ import type { RemoteClient } from '../../client/connect.ts';
 
 export interface SimulateOptions {
   /**
-   * The number of runs, regardless of how long they take. By default, there are enough runs to try all fault points,
-   * and more if time remains. A fault point is a place where a process waits.
+   * The number of runs, regardless of how long they take. By default, all planned faults are tried, and 20 runs with
+   * random faults follow. The runs are the same on every machine.
    *
    * The first runs have no faults. Each of the following runs pauses a process, kills it or drops its response at one
-   * fault point. Then come runs with one failed write, and runs with one long pause. The remaining runs have several
-   * random faults, which are generated from the run's seed.
+   * fault point, which is a place where a process waits. Then come runs with one failed read or write, and runs with
+   * one long pause. The remaining runs have several random faults, which are generated from the run's seed.
    */
   readonly seeds?: number;
   /**
    * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some fault points have not been
    * tried shortly before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is
-   * 5000, as in test runners. If only failed writes and long pauses are left, it passes with a warning.
+   * 5000, as in test runners. If only failed requests, long pauses and random faults are left, it passes with a
+   * warning. Both say which timeout would suffice. More time never adds runs.
    */
   readonly timeoutMs?: number;
   /** The number of nodes in the store, from 1 to 9. The default is 3. */
@@ -22,10 +23,11 @@ export interface SimulateOptions {
   /** Whether to inject faults. The default is true. */
   readonly faults?: boolean;
   /**
-   * Whether each write of a process fails in two runs: with the code `unavailable` and no effect, and with `unknown`
-   * although the store has executed it. A run that merely ends with that error passes. The default is true.
+   * Whether the requests of processes fail. Each read, watch and `connect()` fails once with the code `unavailable`.
+   * Each write fails with `unavailable`, with `unknown` although the store has executed it, and with `unknown` and no
+   * effect. A run that merely ends with that error passes. The default is true.
    */
-  readonly writeFailures?: boolean;
+  readonly requestFailures?: boolean;
   /**
    * How many virtual milliseconds the test body may wait without progress before the run fails. The default is 600,000
    * (ten minutes).

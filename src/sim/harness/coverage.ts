@@ -1,13 +1,16 @@
 /** Builds the messages that report what a simulation did not cover. */
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
-import { RESUME_MARGIN_MS, type SingleFault } from './faults.ts';
+import { type FaultPlan, RESUME_MARGIN_MS, type SingleFault } from './faults.ts';
 
 /** How far a simulation got before its time ran out. */
-interface Progress {
+export interface Progress {
+  readonly limitMs: number;
   readonly elapsedMs: number;
-  readonly triedPointCount: number;
-  /** The number of fault points, or undefined if no run has finished yet. */
-  readonly pointCount: number | undefined;
+  /** The planned faults, or undefined if no run has finished yet. */
+  readonly plannedFaults: readonly FaultPlan[] | undefined;
+  readonly randomRunCount: number;
+  /** The number of finished runs, without the initial ones. */
+  readonly triedCount: number;
   /** Whether the simulation was still loading a module. */
   readonly isLoading: boolean;
   /** The events of the last run. */
@@ -16,28 +19,32 @@ interface Progress {
 
 /** The number of initial runs, which discover the fault points. */
 const INITIAL_RUNS = 3;
+/** The real time that each kind of run takes, roughly, compared to a run with a single fault. */
+const RUN_COSTS: Readonly<Record<FaultPlan['kind'], number>> = {
+  none: 1,
+  single: 1,
+  requestFailure: 1,
+  longPause: 4,
+  random: 3,
+};
 /** The safety margin of the suggested timeout, in case the machine is busy with other work. */
 const SAFETY_FACTOR = 1.5;
 /** If no run has finished, the suggested timeout is the elapsed time multiplied by this factor. */
 const FALLBACK_FACTOR = 4;
 
 /** Creates the error that says what was not covered, how much time the simulation needs, and how to set the timeout. */
-export function createIncompleteError({
-  elapsedMs,
-  triedPointCount,
-  pointCount,
-  isLoading,
-  traceLines,
-}: Progress): OxideError {
-  const seconds = estimateSeconds(elapsedMs, triedPointCount, pointCount);
-  const elapsedText = `${elapsedMs / 1000} s`;
+export function createIncompleteError(progress: Progress): OxideError {
+  const { limitMs, plannedFaults, triedCount, isLoading, traceLines } = progress;
+  const pointCount = plannedFaults?.length;
+  const seconds = estimateSeconds(progress);
+  const elapsedText = `${limitMs / 1000} s`;
   const advice = `How far a simulation gets depends on the machine. This one stopped after ${elapsedText}, before a test runner would time out.
 With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up to ${seconds} s. Raise the test runner's timeout to match.`;
 
   let reason: string;
   if (pointCount !== undefined) {
-    const progress = `only ${triedPointCount} of ${pointCount} fault points were tried`;
-    reason = `No failure found, but ${progress}. Give the test ${seconds} s.`;
+    const triedText = `only ${triedCount} of ${pointCount} fault points were tried`;
+    reason = `No failure found, but ${triedText}. Give the test ${seconds} s.`;
   } else if (isLoading) {
     reason = `A module was still loading after ${elapsedText}. Give the test ${seconds} s.`;
   } else {
@@ -49,10 +56,14 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up 
   return new OxideError('simulation_incomplete', `${reason}\n\n${traceText}${advice}\n`);
 }
 
-/** Returns the warning for a simulation whose time ran out among the failed writes and long pauses. */
-export function describeUntriedFaults(elapsedMs: number, triedCount: number, plannedCount: number): string {
-  const seconds = estimateSeconds(elapsedMs, triedCount, plannedCount);
-  const untriedText = `${plannedCount - triedCount} of its failed writes and long pauses`;
+/** Returns the warning for a simulation whose time ran out after the required faults. */
+export function describeUntriedFaults(progress: Progress): string {
+  const { plannedFaults = [], randomRunCount, triedCount } = progress;
+  const seconds = estimateSeconds(progress);
+  const untriedCount = plannedFaults.length + randomRunCount - triedCount;
+  const kindsText =
+    triedCount < plannedFaults.length ? 'failed requests, long pauses or random faults' : 'random faults';
+  const untriedText = `${untriedCount} of its runs with ${kindsText}`;
   const remedy = `Use simulate({ timeoutMs: ${seconds}_000 }, …), and raise the test runner's timeout to match`;
   return `The simulation passed, but its time ran out before ${untriedText} were tried. ${remedy}`;
 }
@@ -64,13 +75,19 @@ export function describeEarlyCheck(error: unknown): string {
   return `The simulation passed, but ${problem}. ${remedy}. The error was: ${getErrorMessage(error)}`;
 }
 
-/** Estimates the timeout that is enough for all planned faults. */
-function estimateSeconds(elapsedMs: number, triedCount: number, plannedCount: number | undefined): number {
-  const factor =
-    plannedCount === undefined
-      ? FALLBACK_FACTOR
-      : (SAFETY_FACTOR * (plannedCount + INITIAL_RUNS)) / (triedCount + INITIAL_RUNS);
-  return 5 * Math.ceil((factor * elapsedMs) / 5000);
+/** Estimates the timeout that is enough for all runs. */
+function estimateSeconds(progress: Progress): number {
+  return 5 * Math.ceil((estimateTimeFactor(progress) * progress.elapsedMs) / 5000);
+}
+
+/** Estimates how many times longer than the finished runs all runs will take. */
+function estimateTimeFactor({ plannedFaults, randomRunCount, triedCount }: Progress): number {
+  if (plannedFaults === undefined) return FALLBACK_FACTOR;
+
+  const plannedCosts = plannedFaults.map(({ kind }) => RUN_COSTS[kind]);
+  const costs = [...plannedCosts, ...Array.from({ length: randomRunCount }, () => RUN_COSTS.random)];
+  const sumCosts = (count: number): number => costs.slice(0, count).reduce((sum, cost) => sum + cost, INITIAL_RUNS);
+  return (SAFETY_FACTOR * sumCosts(costs.length)) / sumCosts(triedCount);
 }
 
 /** Finds the places in the code at which the test was too short for any process to be paused until its lock expired. */

@@ -1,7 +1,14 @@
 /** Records the events of a run: the requests, responses and output of each process, and the injected faults. */
 import { LOCK_QUEUE_PREFIX } from '../../client/sharding/reserved-keys.ts';
 import { describeCommand } from '../../kv/describe.ts';
-import type { Operation, OperationResult, Query, QueryResult, TxnStep } from '../../kv/operation.ts';
+import {
+  NEWEST_REVISION_QUERY,
+  type Operation,
+  type OperationResult,
+  type Query,
+  type QueryResult,
+  type TxnStep,
+} from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1, isBytes, toLatin1 } from '../../lib/bytes.ts';
 import { getSingleKey } from '../../lib/key-range.ts';
@@ -151,6 +158,25 @@ function isLockQueueStep(step: Operation | Query | undefined): boolean {
   if (step?.kind === 'deleteRange') return step.range.start.startsWith(LOCK_QUEUE_PREFIX);
   if (step?.kind !== 'txn') return step?.kind === 'leaseGrant' || step?.kind === 'leaseKeepAlive';
   return step.compares[0]?.range.start.startsWith(LOCK_QUEUE_PREFIX) ?? isLockQueueStep(step.success[0]);
+}
+
+/** Something that a client asks of the store, and that can fail. */
+export type Call = Request | { readonly kind: 'connect' } | { readonly kind: 'watch'; readonly prefix: string };
+
+/** Describes a call like {@link formatRequest}, but also names the reads that a report otherwise leaves out. */
+export function formatCall(call: Call): string {
+  if (call.kind === 'watch') return `watch ${formatData(call.prefix)}`.trimEnd();
+  if (call.kind === 'connect' || call.kind === 'status') return call.kind;
+  if (call.kind !== 'query') return formatRequest(call);
+  if (call.query === NEWEST_REVISION_QUERY) return 'the start of a watch';
+  // A sharded client reads a key together with its lock.
+  const firstStep = call.query.kind === 'txn' ? call.query.success[0] : undefined;
+  return firstStep === undefined ? formatRequest(call) : formatTxnStep(firstStep);
+}
+
+/** Returns whether the program would see the failure of a read. `lock()` handles the failures of its own reads. */
+export function isProgramRead(request: Request): boolean {
+  return request.kind === 'status' || (request.kind === 'query' && !isLockQueueStep(request.query));
 }
 
 /** Returns whether the program would see the failure of a write. `lock()` handles the failures of its own writes. */

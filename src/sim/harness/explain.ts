@@ -16,8 +16,8 @@ interface RerunContext {
   readonly hasSingleFault: boolean;
 }
 
-const WRITE_FAILURE_HINT = `The simulation made a write fail, as an outage of the store would.
-If the test may assume that every write succeeds, use simulate({ writeFailures: false }, …).`;
+const REQUEST_FAILURE_HINT = `The simulation made a request fail, as an outage of the store would.
+If the test may assume that every read and write succeeds, use simulate({ requestFailures: false }, …).`;
 
 /** Returns the error of a failed run, extended with the events that led to it. */
 export async function explainFailure(
@@ -44,7 +44,7 @@ export async function explainFailure(
   const faultsText = count === 0 ? 'without faults' : `with ${count}${totalText} fault${total === 1 ? '' : 's'}`;
   const resourcesText =
     resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
-  const writeFailureText = minimalRun.hasFailedWrite ? `${WRITE_FAILURE_HINT}\n\n` : '';
+  const requestFailureText = minimalRun.hasFailedRequest ? `${REQUEST_FAILURE_HINT}\n\n` : '';
 
   return appendToError(
     error,
@@ -52,7 +52,7 @@ export async function explainFailure(
 
 ${failureTrace.lines.join('\n')}
 
-${writeFailureText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
+${requestFailureText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
 `,
   );
 }

@@ -4,7 +4,7 @@
  * consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
  */
 import type { Request } from '../../net/protocol.ts';
-import { TIMER_LABEL, formatRequest, isProgramWrite } from './event-log.ts';
+import { type Call, TIMER_LABEL, formatCall, formatRequest, isProgramWrite } from './event-log.ts';
 import { IdNormalizer } from './ids.ts';
 import { captureStack } from './real-resources.ts';
 
@@ -17,8 +17,15 @@ interface Step {
   sendsRequest: boolean;
 }
 
-function createLabel(request: Request): string {
-  return new IdNormalizer().normalize(formatRequest(request)).replaceAll(/\d+/g, '#');
+export interface NumberedRequest {
+  /** Counts the requests of a process from 1, across its restarts. */
+  readonly number: number;
+  /** The place in the code that caused the request. */
+  readonly place: string;
+}
+
+function createLabel(requestText: string): string {
+  return new IdNormalizer().normalize(requestText).replaceAll(/\d+/g, '#');
 }
 
 export class FaultPoints {
@@ -26,10 +33,12 @@ export class FaultPoints {
   readonly ttlsByStep: Map<Step, readonly number[]> = new Map();
   /** The longest time after which a timer caused the same request again, such as the period of a cron job. */
   periodMs = 0;
-  /** The number of the first write of each kind, by its place in the code, its request and whether it changed a key. */
-  readonly writeNumbers: Map<string, number> = new Map();
+  /** The first request of each kind, by its place in the code, its text and whether it changed a key. */
+  readonly requests: Map<string, { readonly kind: 'read' | 'write'; readonly number: number }> = new Map();
   /** The place in the code that last called a client. */
   lastRequestPlace = '';
+  /** The places that have called a client since requests were last sent. */
+  #unsentPlaces: string[] = [];
   /** The time at which the program last changed a key, if it did. */
   lastChangeMs: number | undefined;
   readonly #lastSeenMs: Map<string, number> = new Map();
@@ -43,19 +52,34 @@ export class FaultPoints {
   /** @param cause the request that has completed, or the place in the code that set the timer or passed the callback */
   recordStep(number: number, cause: Request | string): void {
     const previousLabel = this.#step?.label;
-    const label = typeof cause === 'string' ? TIMER_LABEL : createLabel(cause);
+    const label = typeof cause === 'string' ? TIMER_LABEL : createLabel(formatRequest(cause));
     const place = typeof cause === 'string' ? cause : label;
     this.#step = { number, atMs: this.#run.nowMs(), label, place, sendsRequest: false };
     for (const key of [`${previousLabel} → ${label}`, this.#step.place]) this.#visit(this.#step, key);
   }
 
+  /**
+   * Returns a place for each request of a batch. The requests belong to the latest calls, in order. A call such as
+   * `increment()` sends further requests later, which get the place of the last call.
+   */
+  takeRequestPlaces(count: number): readonly string[] {
+    const places = this.#unsentPlaces;
+    this.#unsentPlaces = [];
+    return Array.from({ length: count }, (_, i) => places.at(i - count) ?? this.lastRequestPlace);
+  }
+
+  recordRead({ number, place }: NumberedRequest, call: Call): void {
+    const key = `${place} ${createLabel(formatCall(call))}`;
+    if (!this.requests.has(key)) this.requests.set(key, { kind: 'read', number });
+  }
+
   /** Records a write that the store has executed. */
-  recordWrite(number: number, request: Request, place: string, hasChangedKey: boolean): void {
+  recordWrite({ number, place }: NumberedRequest, request: Request, hasChangedKey: boolean): void {
     if (!isProgramWrite(request)) return;
     if (hasChangedKey) this.lastChangeMs = this.#run.nowMs();
 
-    const key = `${place} ${createLabel(request)} ${hasChangedKey}`;
-    if (!this.writeNumbers.has(key)) this.writeNumbers.set(key, number);
+    const key = `${place} ${createLabel(formatRequest(request))} ${hasChangedKey}`;
+    if (!this.requests.has(key)) this.requests.set(key, { kind: 'write', number });
   }
 
   /** Records that the running code sets a timer, or calls a service or a client. Returns the place of that code. */
@@ -65,7 +89,10 @@ export class FaultPoints {
     // reached the code.
     const [frames = ''] = captureStack(false).split('#runAndReportErrors');
     const place = [...new Set(frames.match(/(?<=[( ])(?!node:)[^( ]+:\d+:\d+/g))].join(' ');
-    if (isRequest) this.lastRequestPlace = place;
+    if (isRequest) {
+      this.lastRequestPlace = place;
+      this.#unsentPlaces.push(place);
+    }
     if (this.#step === undefined) return place;
     this.#step.sendsRequest ||= isRequest;
     const gapMs = this.#visit(this.#step, `${this.#step.place} → ${place}`);

@@ -7,13 +7,12 @@
  * At most one node has a fault at a time, so that correct code can always make progress.
  */
 import { Random } from '../../lib/random.ts';
-import type { Request } from '../../net/protocol.ts';
 import type { LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
-import { TIMER_LABEL, formatRequest } from './event-log.ts';
+import { type Call, TIMER_LABEL, formatCall } from './event-log.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 import type { FaultTarget } from './target.ts';
-import { WRITE_FAILURE_CODES, type WriteFailureCode } from './request-failures.ts';
+import { FAILURES, type RequestFailure } from './request-failures.ts';
 
 /**
  * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one
@@ -48,12 +47,12 @@ export interface SingleFault {
   readonly fallbackDurationsMs: readonly number[];
 }
 
-interface WriteFailure {
-  readonly kind: 'writeFailure';
+interface PlannedFailure {
+  readonly kind: 'requestFailure';
   readonly processName: string;
-  /** The number of the write, counted from 1 across the restarts of the process. */
-  readonly writeNumber: number;
-  readonly code: WriteFailureCode;
+  /** The number of the request, counted from 1 across the restarts of the process. */
+  readonly requestNumber: number;
+  readonly failure: RequestFailure;
 }
 
 /** A pause that is meant to outlast the program's own deadlines, which the simulation does not know. */
@@ -70,7 +69,7 @@ export interface LongPause extends Pick<SingleFault, 'processName' | 'step' | 'p
 export type FaultPlan =
   | { readonly kind: 'none' }
   | { readonly kind: 'single'; readonly singleFault: SingleFault }
-  | WriteFailure
+  | PlannedFailure
   | LongPause
   | { readonly kind: 'random'; readonly seed: number; readonly faultNames: ReadonlySet<string> | undefined };
 
@@ -151,7 +150,7 @@ export class FaultInjector {
   /** Called before each step of a process. */
   beforeStep(supervised: SupervisedProcess): void {
     const plan = this.#plan;
-    if (this.#hasEnded || plan.kind === 'none' || plan.kind === 'writeFailure') return;
+    if (this.#hasEnded || plan.kind === 'none' || plan.kind === 'requestFailure') return;
     const { name, bootId, process } = supervised;
     this.#stepsSinceLastFault += 1;
 
@@ -185,16 +184,21 @@ export class FaultInjector {
     }
   }
 
-  /** Called before each write of a process. Returns the code with which the write must fail, if any. */
-  beforeWrite({ name, process }: SupervisedProcess, request: Request): WriteFailureCode | undefined {
+  /** Called before each request of a process. Returns how the request must fail, if at all. */
+  beforeRequest({ name, process }: SupervisedProcess, call: Call): RequestFailure | undefined {
     const plan = this.#plan;
-    if (this.#hasEnded || plan.kind !== 'writeFailure') return undefined;
-    if (name !== plan.processName || process.writeCount !== plan.writeNumber) return undefined;
+    if (this.#hasEnded || plan.kind !== 'requestFailure') return undefined;
+    if (name !== plan.processName || process.requestCount !== plan.requestNumber) return undefined;
 
-    this.injectedFaults.set(`${name}.write${plan.writeNumber}`, name);
-    const effect = plan.code === 'unknown' ? 'although the store executes it' : 'and has no effect';
-    this.#log(`a write of ${name} fails with "${plan.code}" ${effect}: ${formatRequest(request)}`);
-    return plan.code;
+    this.injectedFaults.set(`${name}.request${plan.requestNumber}`, name);
+    const { code, isExecuted } = plan.failure;
+    const effect = isExecuted ? 'although the store executes it' : 'and has no effect';
+    const text =
+      call.kind === 'write'
+        ? `a write of ${name} fails with "${code}" ${effect}`
+        : `a read of ${name} fails with "${code}"`;
+    this.#log(`${text}: ${formatCall(call)}`);
+    return plan.failure;
   }
 
   /** How long the last fault has lasted, if it is still active or was cut short by {@link end}. */
@@ -318,12 +322,13 @@ export function listSingleFaults(processes: readonly SupervisedProcess[]): reado
   return FAULT_KINDS.flatMap((kind) => faults.filter(({ faultKind }) => faultKind === kind));
 }
 
-/** Lists both failures for each write of a run without faults. */
-export function listWriteFailures(processes: readonly SupervisedProcess[]): readonly WriteFailure[] {
-  const failures: WriteFailure[] = [];
+/** Lists every failure for each read and write of a run without faults. */
+export function listRequestFailures(processes: readonly SupervisedProcess[]): readonly PlannedFailure[] {
+  const failures: PlannedFailure[] = [];
   for (const { name: processName, process } of processes) {
-    for (const writeNumber of process.faultPoints?.writeNumbers.values() ?? []) {
-      for (const code of WRITE_FAILURE_CODES) failures.push({ kind: 'writeFailure', processName, writeNumber, code });
+    for (const { kind, number: requestNumber } of process.faultPoints?.requests.values() ?? []) {
+      for (const failure of FAILURES[kind])
+        failures.push({ kind: 'requestFailure', processName, requestNumber, failure });
     }
   }
   return failures;

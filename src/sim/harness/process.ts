@@ -7,10 +7,10 @@ import { CURRENT_ENV } from './globals.ts';
 import { IdGenerator, type IdMask } from './ids.ts';
 import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
-import type { ProcessEvent } from './event-log.ts';
+import type { Call, ProcessEvent } from './event-log.ts';
 import type { FaultPoints } from './fault-points.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
-import type { WriteFailureCode } from './request-failures.ts';
+import type { RequestFailure } from './request-failures.ts';
 
 /** The wall-clock time at which every run begins. */
 const EPOCH_MS = Date.UTC(2026, 0, 1);
@@ -34,8 +34,8 @@ export interface ProcessObserver {
    * timer or a response.
    */
   beforeStep(): void;
-  /** Called before a write is sent. Returns the code with which it must fail, if any. */
-  beforeWrite(request: Request): WriteFailureCode | undefined;
+  /** Called before a request is sent. Returns how it must fail, if at all. */
+  beforeRequest(call: Call): RequestFailure | undefined;
   onEvent(event: ProcessEvent): void;
   /** Called when the process has an uncaught error. */
   onError(error: unknown): void;
@@ -68,8 +68,8 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   isLoading = false;
   /** The number of times that the user's code has resumed after a timer or a response, including in earlier starts. */
   stepCount = 0;
-  /** The number of writes that the process's clients have sent, including in earlier starts. */
-  writeCount = 0;
+  /** The number of requests that the process's clients have sent, including in earlier starts. */
+  requestCount = 0;
   /** Records the fault points of all starts. It is set only for a spawned process in a run without faults. */
   faultPoints: FaultPoints | undefined;
   lastStepMs = 0;
@@ -141,10 +141,10 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     this.#resume(() => this.#recordStep(place), { isStep: true, isTimer: true });
   }
 
-  /** Counts a write, and returns the code with which it must fail, if any. */
-  beginWrite(request: Request): WriteFailureCode | undefined {
-    this.writeCount += 1;
-    return this.#observer.beforeWrite(request);
+  /** Counts a request, and returns how it must fail, if at all. */
+  beginRequest(call: Call): RequestFailure | undefined {
+    this.requestCount += 1;
+    return this.#observer.beforeRequest(call);
   }
 
   setTimer(ms: number, run: () => void, isRepeating: boolean, place = this.faultPoints?.recordCall()): () => void {

@@ -1,25 +1,36 @@
 /**
- * Makes a write of a simulated process fail. The error comes at once, and not after the client's timeout, so that even
- * a short test runs the code that handles it.
+ * Makes a read, a write or a watch of a simulated process fail. The error comes at once, and not after the client's
+ * timeout, so that even a short test runs the code that handles it.
  */
 import { PortTransport } from '../../client/port-transport.ts';
 import { COORDINATOR_RECORD_PREFIX } from '../../client/sharding/reserved-keys.ts';
-import type { Attempt, AttemptOutcome, ClientTransportListener } from '../../client/transport.ts';
+import type { Attempt, AttemptOutcome, ClientTransportListener, TransportWatch } from '../../client/transport.ts';
 import type { Operation, TxnStep } from '../../kv/operation.ts';
+import { at } from '../../lib/assert.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import { getSingleKey } from '../../lib/key-range.ts';
 import { isObject } from '../../lib/validate.ts';
 import type { Request } from '../../net/protocol.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
+import { type Call, isProgramRead } from './event-log.ts';
 import { hasWritten } from './failure-trace.ts';
-import type { FaultPoints } from './fault-points.ts';
+import type { FaultPoints, NumberedRequest } from './fault-points.ts';
 
-/** With `unavailable`, the write never reaches the store. With `unknown`, the store has executed it. */
-export const WRITE_FAILURE_CODES = ['unavailable', 'unknown'] as const;
-export type WriteFailureCode = (typeof WRITE_FAILURE_CODES)[number];
+/** What the client reports, and what has really happened. Every code but `unknown` means what `unavailable` does. */
+export type RequestFailure =
+  | { readonly code: 'unavailable'; readonly isExecuted: false }
+  | { readonly code: 'unknown'; readonly isExecuted: boolean };
+
+const UNAVAILABLE: RequestFailure = { code: 'unavailable', isExecuted: false };
+/** The ways in which each kind of request can fail. */
+export const FAILURES: Readonly<Record<'read' | 'write', readonly RequestFailure[]>> = {
+  read: [UNAVAILABLE],
+  write: [UNAVAILABLE, { code: 'unknown', isExecuted: true }, { code: 'unknown', isExecuted: false }],
+};
 
 /** The client copies errors, so an injected one is recognized by this part of its message. */
 const INJECTED_TEXT = 'simulate() has injected this failure';
-const MESSAGES: Readonly<Record<WriteFailureCode, string>> = {
+const MESSAGES: Readonly<Record<RequestFailure['code'], string>> = {
   unavailable: `The store is unavailable: ${INJECTED_TEXT}`,
   unknown: `The write may or may not have happened: ${INJECTED_TEXT}`,
 };
@@ -35,29 +46,27 @@ export function isInjectedError(error: unknown, wrappers: readonly unknown[] = [
 }
 
 /** The parts of a `SimProcess` that its transports use. */
-interface WritingProcess {
-  readonly writeCount: number;
+interface RequestingProcess {
+  readonly requestCount: number;
   readonly faultPoints: FaultPoints | undefined;
-  beginWrite(request: Request): WriteFailureCode | undefined;
+  beginRequest(call: Call): RequestFailure | undefined;
 }
 
-interface SentWrite {
+interface SentRequest extends NumberedRequest {
   readonly request: Request;
-  readonly number: number;
-  readonly place: string;
-  readonly losesResponse: boolean;
+  readonly failure: RequestFailure | undefined;
 }
 
 /**
- * The transport of a simulated process. It reports writes as fault points, and fails the one that the run has chosen.
+ * The transport of a simulated process. It reports requests as fault points, and fails the one that the run has chosen.
  */
 export class FailingTransport extends PortTransport {
-  readonly #process: WritingProcess;
-  readonly #sentWrites: Map<number, SentWrite> = new Map();
+  readonly #process: RequestingProcess;
+  readonly #sentRequests: Map<number, SentRequest> = new Map();
   #listener: ClientTransportListener | undefined;
   #failsNextRequest = false;
 
-  constructor(process: WritingProcess) {
+  constructor(process: RequestingProcess) {
     super();
     this.#process = process;
   }
@@ -71,62 +80,88 @@ export class FailingTransport extends PortTransport {
   }
 
   override send(attempts: readonly Attempt[]): void {
+    const places = this.#process.faultPoints?.takeRequestPlaces(attempts.length);
     const passedAttempts: Attempt[] = [];
-    for (const attempt of attempts) {
-      const code = this.#beginAttempt(attempt);
-      if (code === 'unavailable') this.#listener?.onAttemptEnded(attempt.id, createFailure(code));
-      else passedAttempts.push(attempt);
+    for (const [i, attempt] of attempts.entries()) {
+      const { id, request } = attempt;
+      const failure = this.#chooseFailure(request);
+      if (failure?.isExecuted === false) {
+        this.#listener?.onAttemptEnded(id, this.#fail(request, failure));
+        continue;
+      }
+
+      const place = places === undefined ? '' : at(places, i);
+      this.#sentRequests.set(id, { request, number: this.#process.requestCount, place, failure });
+      passedAttempts.push(attempt);
     }
     if (passedAttempts.length > 0) super.send(passedAttempts);
   }
 
+  /** A watch fails if its changes were compacted. That can happen when it begins, and after each batch of changes. */
+  override watch(...[request, onEvent]: Parameters<PortTransport['watch']>): TransportWatch {
+    // Only `lock()` watches a single key, and it handles the failures itself.
+    if (getSingleKey(request.range) !== undefined) return super.watch(request, onEvent);
+
+    const call: Call = { kind: 'watch', prefix: request.range.start };
+    const place = this.#process.faultPoints?.lastRequestPlace ?? '';
+    attemptRead(this.#process, call, `${place} begins`);
+
+    const watch = super.watch(request, onEvent);
+    return {
+      cancel: () => watch.cancel(),
+      requestMore: () => {
+        attemptRead(this.#process, call, `${place} continues`);
+        watch.requestMore();
+      },
+    };
+  }
+
   override abandon(id: number): boolean {
-    this.#sentWrites.delete(id);
+    this.#sentRequests.delete(id);
     return super.abandon(id);
   }
 
-  /** Returns the code with which the attempt must fail, if any. */
-  #beginAttempt({ id, request }: Attempt): WriteFailureCode | undefined {
-    if (this.#failsNextRequest) {
-      this.#failsNextRequest = false;
-      return 'unavailable';
+  #chooseFailure(request: Request): RequestFailure | undefined {
+    if (!this.#failsNextRequest) return this.#process.beginRequest(request);
+    this.#failsNextRequest = false;
+    return UNAVAILABLE;
+  }
+
+  #fail(request: Request, failure: RequestFailure): AttemptOutcome {
+    // A sharded client reports `unknown` only if it cannot look up its commit decision either.
+    if (failure.code === 'unknown') {
+      this.#failsNextRequest = writesCoordinatorRecord(decodeWriteOperation(request)?.operation);
     }
-    if (request.kind !== 'write') return undefined;
-
-    const code = this.#process.beginWrite(request);
-    if (code === 'unavailable') return code;
-
-    const { writeCount, faultPoints } = this.#process;
-    const place = faultPoints?.lastRequestPlace ?? '';
-    this.#sentWrites.set(id, { request, number: writeCount, place, losesResponse: code === 'unknown' });
-    return code;
+    return { kind: 'failed', cause: createError(failure) };
   }
 
   /** Returns the outcome that the client gets. */
   #endAttempt(id: number, outcome: AttemptOutcome): AttemptOutcome {
-    const write = this.#sentWrites.get(id);
-    if (write === undefined) return outcome;
-    this.#sentWrites.delete(id);
+    const sent = this.#sentRequests.get(id);
+    if (sent === undefined) return outcome;
+    this.#sentRequests.delete(id);
 
-    if (write.losesResponse) {
-      // A sharded client reports `unknown` only if it cannot look up its commit decision either.
-      this.#failsNextRequest = writesCoordinatorRecord(decodeWriteOperation(write.request)?.operation);
-      return createFailure('unknown');
-    }
-    if (outcome.kind === 'responded' && outcome.response.kind === 'done') {
-      this.#process.faultPoints?.recordWrite(
-        write.number,
-        write.request,
-        write.place,
-        hasWritten(outcome.response.result),
-      );
-    }
+    const { request, failure } = sent;
+    if (failure !== undefined) return this.#fail(request, failure);
+    if (outcome.kind !== 'responded') return outcome;
+
+    const { faultPoints } = this.#process;
+    const { response } = outcome;
+    if (response.kind === 'done') faultPoints?.recordWrite(sent, request, hasWritten(response.result));
+    else if (isProgramRead(request)) faultPoints?.recordRead(sent, request);
     return outcome;
   }
 }
 
-function createFailure(code: WriteFailureCode): AttemptOutcome {
-  return { kind: 'failed', cause: new OxideError(code, MESSAGES[code]) };
+/** Counts a read that does not pass through `send()`, and throws if the run has chosen it to fail. */
+export function attemptRead(process: RequestingProcess, call: Call, place: string): void {
+  const failure = process.beginRequest(call);
+  if (failure !== undefined) throw createError(failure);
+  process.faultPoints?.recordRead({ number: process.requestCount, place }, call);
+}
+
+function createError({ code }: RequestFailure): OxideError {
+  return new OxideError(code, MESSAGES[code]);
 }
 
 function writesCoordinatorRecord(step: Operation | TxnStep | undefined): boolean {

@@ -51,8 +51,8 @@ export interface RunResult {
   readonly hasActiveFault: boolean;
   /** How long the last fault had lasted when the end of the run, or `settle()`, cut it short. */
   readonly unfinishedFaultMs: number | undefined;
-  /** Whether the failure of a write was injected. */
-  readonly hasFailedWrite: boolean;
+  /** Whether the failure of a read or write was injected. */
+  readonly hasFailedRequest: boolean;
   /**
    * Whether the test or a process could see how many nodes the store has, so that it might behave differently with
    * fewer nodes.
@@ -104,7 +104,7 @@ class Run {
     );
     this.#testProcess = this.#createProcess('test', 1, {
       beforeStep: () => undefined,
-      beforeWrite: () => undefined,
+      beforeRequest: () => undefined,
       onExit: () => this.#fail(new Error('The test calls process.exit(), which would end the test runner too')),
     });
   }
@@ -143,7 +143,7 @@ class Run {
       injectedFaults: this.#faults.injectedFaults,
       hasActiveFault: this.#faults.isActive,
       unfinishedFaultMs: this.#faults.unfinishedFaultMs,
-      hasFailedWrite: this.#options.faults.kind === 'writeFailure' && this.#faults.injectedFaults.size > 0,
+      hasFailedRequest: this.#options.faults.kind === 'requestFailure' && this.#faults.injectedFaults.size > 0,
       mayDependOnNodeCount: firstCluster.clusters.some(({ mayDependOnNodeCount }) => mayDependOnNodeCount),
       processes: this.#supervisedProcesses,
       abandonedProcessNames: this.#findAbandonedProcesses(),
@@ -212,7 +212,7 @@ class Run {
   #createProcess(
     name: string,
     bootId: number,
-    callbacks: Pick<ProcessObserver, 'beforeStep' | 'beforeWrite' | 'onExit'>,
+    callbacks: Pick<ProcessObserver, 'beforeStep' | 'beforeRequest' | 'onExit'>,
   ): SimProcess {
     const observer: ProcessObserver = {
       ...callbacks,
@@ -290,7 +290,7 @@ class Run {
       createProcess: (bootId) =>
         this.#createProcess(name, bootId, {
           beforeStep: () => this.#faults.beforeStep(supervised),
-          beforeWrite: (request) => this.#faults.beforeWrite(supervised, request),
+          beforeRequest: (call) => this.#faults.beforeRequest(supervised, call),
           onExit: (code) => {
             this.#recordEvent(name, { kind: 'text', text: `exits with code ${code}` });
             if (code === 0 || restarts) supervised.handleExit();

@@ -15,7 +15,7 @@ import {
   hasNodeFaults,
   listLongPauses,
   listSingleFaults,
-  listWriteFailures,
+  listRequestFailures,
   shrinkLongPause,
 } from './faults.ts';
 import { CURRENT_ENV, simulateGlobals } from './globals.ts';
@@ -27,6 +27,7 @@ import { EventLog } from './event-log.ts';
 import { FailureTrace } from './failure-trace.ts';
 import {
   LockCoverage,
+  type Progress,
   describeAbandonedProcesses,
   describeEarlyCheck,
   describeUntriedFaults,
@@ -39,7 +40,7 @@ const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   timeoutMs: expectNumber(1, 86_400_000),
   nodes: expectNatural(1, 9),
   faults: expectBoolean,
-  writeFailures: expectBoolean,
+  requestFailures: expectBoolean,
   hangTimeoutMs: expectNumber(1, 86_400_000),
   signal: expectAbortSignal,
 };
@@ -47,12 +48,8 @@ const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
 export const DEFAULT_TIMEOUT_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
 const DEADLINE_FRACTION = 0.9;
-/**
- * After all single faults have been tried, runs with random faults continue until the search has made this many runs in
- * total, or has taken this much real time.
- */
-const RUNS_MAX = 200;
-const RANDOM_RUNS_DEADLINE_MS = 3000;
+/** Without `seeds`, this many runs with random faults follow the planned faults. */
+const RANDOM_RUN_COUNT = 20;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
 export const DEFAULT_HANG_TIMEOUT_MS = 600_000;
@@ -79,7 +76,16 @@ const FIRST_FAULT_SEED = 3;
  * @throws OxideError `simulation_incomplete` if `timeoutMs` is too short to try every single fault, `bad_request` for
  *   an invalid option or a call from inside a simulation
  */
-export async function simulate(options: SimulateOptions, body: TestBody): Promise<SimulationReport> {
+export function simulate(options: SimulateOptions, body: TestBody): Promise<SimulationReport> {
+  return searchSeeds(options, body, RANDOM_RUN_COUNT);
+}
+
+/** Works like {@link simulate}, with `randomRunCount` runs after the planned faults. */
+export async function searchSeeds(
+  options: SimulateOptions,
+  body: TestBody,
+  randomRunCount: number,
+): Promise<SimulationReport> {
   checkFunction('simulate({}, …)', body);
   const {
     seeds,
@@ -95,7 +101,7 @@ export async function simulate(options: SimulateOptions, body: TestBody): Promis
   const search = new SeedSearch(searchOptions, body);
   try {
     const seedRange = parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
-    if (seedRange === undefined) return await search.runUntilTimeout(timeoutMs);
+    if (seedRange === undefined) return await search.runPlan(randomRunCount, timeoutMs);
     return await search.runSeedRange(seedRange);
   } finally {
     search.close();
@@ -145,7 +151,7 @@ class SeedSearch {
   readonly #abortController: AbortController = new AbortController();
   readonly #forwardAbort = (): void => this.#abortController.abort(this.#options.signal?.reason);
   #timer: NodeJS.Timeout | undefined;
-  /** The real time at which the search must stop, or undefined if the number of runs is fixed. */
+  /** The real time at which the search must stop, or undefined if it has no time limit. */
   #deadlineMs: number | undefined;
   /** A run without faults that passed. */
   #faultFreeRun: RunResult | undefined;
@@ -174,37 +180,35 @@ class SeedSearch {
   }
 
   /**
-   * Tries every single fault, and random faults if there is time left. Rejects if the time runs out before all required
-   * faults are tried.
+   * Tries the planned faults, and then random faults. The clock can only cut this short: the search then rejects if
+   * required faults are left, and warns otherwise.
    */
-  async runUntilTimeout(timeoutMs: number): Promise<SimulationReport> {
+  async runPlan(randomRunCount: number, timeoutMs: number): Promise<SimulationReport> {
     const startMs = performance.now();
-    const hasTimeLeft = (): boolean => performance.now() < startMs + RANDOM_RUNS_DEADLINE_MS;
-    this.#deadlineMs = startMs + DEADLINE_FRACTION * timeoutMs;
+    const limitMs = DEADLINE_FRACTION * timeoutMs;
+    this.#deadlineMs = startMs + limitMs;
     this.#startTimer();
 
     try {
-      await this.#runSeeds((seed) => this.#isPlanned(seed) || (seed <= RUNS_MAX && hasTimeLeft()));
+      await this.#runSeeds((seed) => seed < FIRST_FAULT_SEED + this.#plannedFaults.length + randomRunCount);
     } catch (error) {
       if (error !== OUT_OF_TIME) throw error;
       if (this.#faultFreeRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultFreeRun);
 
-      const triedPointCount = Math.max(0, this.#runCount - 2);
-      const pointCount = this.#faultFreeRun && this.#plannedFaults.length;
-      const elapsedMs = DEADLINE_FRACTION * timeoutMs;
-      const isLoading = this.#resources?.moduleLoadDetector.isLoading === true;
-      if (pointCount === undefined || triedPointCount < this.#requiredFaultCount) {
-        throw createIncompleteError({
-          elapsedMs,
-          triedPointCount,
-          pointCount,
-          isLoading,
-          traceLines: this.#failureTrace.lines,
-        });
+      const progress: Progress = {
+        limitMs,
+        // Code that computes without waiting delays the timer.
+        elapsedMs: Math.max(limitMs, performance.now() - startMs),
+        plannedFaults: this.#faultFreeRun && this.#plannedFaults,
+        randomRunCount,
+        triedCount: Math.max(0, this.#runCount - (FIRST_FAULT_SEED - 1)),
+        isLoading: this.#resources?.moduleLoadDetector.isLoading === true,
+        traceLines: this.#failureTrace.lines,
+      };
+      if (progress.plannedFaults === undefined || progress.triedCount < this.#requiredFaultCount) {
+        throw createIncompleteError(progress);
       }
-      if (triedPointCount < pointCount) {
-        process.emitWarning(describeUntriedFaults(elapsedMs, triedPointCount, pointCount));
-      }
+      process.emitWarning(describeUntriedFaults(progress));
     }
     return this.#finish(true);
   }
@@ -300,9 +304,9 @@ class SeedSearch {
     if (this.#options.faults === false) return;
 
     const singleFaults = listSingleFaults(processes).map((singleFault): FaultPlan => ({ kind: 'single', singleFault }));
-    const writeFailures = this.#options.writeFailures === false ? [] : listWriteFailures(processes);
+    const requestFailures = this.#options.requestFailures === false ? [] : listRequestFailures(processes);
     this.#requiredFaultCount = singleFaults.length;
-    this.#plannedFaults = [...singleFaults, ...writeFailures, ...listLongPauses(processes)];
+    this.#plannedFaults = [...singleFaults, ...requestFailures, ...listLongPauses(processes)];
   }
 
   /** Stops tracking real resources once a run has used none. */

@@ -11,7 +11,7 @@ import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
-import { FailingTransport } from './request-failures.ts';
+import { FailingTransport, attemptRead } from './request-failures.ts';
 
 /**
  * Creates a client of one or several clusters. The result is a proxy that forwards each call to a separate client for
@@ -88,5 +88,9 @@ function createClusterClient({ clients }: HarnessCluster, process: SimProcess, o
 
 setSimulatedConnect((clusterCount, options) => {
   const caller = CURRENT_ENV.getStore();
-  return caller instanceof SimProcess ? createSimulatedClient(caller, clusterCount, options) : undefined;
+  if (!(caller instanceof SimProcess)) return undefined;
+
+  // The real `connect()` fails if the store is unreachable.
+  attemptRead(caller, { kind: 'connect' }, caller.faultPoints?.recordCall() ?? '');
+  return createSimulatedClient(caller, clusterCount, options);
 });

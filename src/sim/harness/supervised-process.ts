@@ -61,8 +61,8 @@ export class SupervisedProcess implements FaultTarget {
   restart(): void {
     this.crash();
     this.bootId += 1;
-    const { stepCount, writeCount, faultPoints } = this.#process;
-    this.#process = Object.assign(this.#start(), { stepCount, writeCount, faultPoints });
+    const { stepCount, requestCount, faultPoints } = this.#process;
+    this.#process = Object.assign(this.#start(), { stepCount, requestCount, faultPoints });
   }
 
   freeze(): void {

@@ -1,7 +1,7 @@
 /** Helpers that capture the errors and warnings of simulations. */
-import { performance } from 'node:perf_hooks';
-import { onTestFinished, vi } from 'vitest';
+import { vi } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
+import { searchSeeds } from '../../../src/sim/harness/simulate.ts';
 import { type SimulateOptions, type Simulation, type SimulationReport, simulate } from '../../../src/simulate.ts';
 
 /** Runs a simulation that must fail, and returns its error. */
@@ -42,18 +42,12 @@ export async function simulateWithManualTimeout(
   }
 }
 
-/** Runs a search whose time for random faults has passed at once, so that only the planned single faults are tried. */
+/** Runs a search that tries only the planned faults. */
 export function simulatePlannedFaults(
   options: SimulateOptions,
   body: (simulation: Simulation) => unknown,
 ): Promise<SimulationReport> {
-  const now = performance.now.bind(performance);
-  const spy = vi
-    .spyOn(performance, 'now')
-    .mockImplementation(() => now() + 10_000)
-    .mockImplementationOnce(now);
-  onTestFinished(() => spy.mockRestore());
-  return simulate({ ...options, timeoutMs: 600_000 }, body).finally(() => spy.mockRestore());
+  return searchSeeds({ ...options, timeoutMs: 600_000 }, body, 0);
 }
 
 /** Returns the warnings that Node.js emits during `run`. */

@@ -1,4 +1,4 @@
-/** Tests the planned faults that make a write fail, or that outlast a deadline which only the program knows. */
+/** Tests the planned faults that make a request fail, or that outlast a deadline which only the program knows. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
@@ -23,6 +23,12 @@ test.each<[string, string, Work]>([
   ['a retry', 'unknown', ({ client }) => retry(() => client.increment('balance'))],
   ['an ignored error', 'unavailable', ({ client }) => client.set('balance', '1').catch(() => undefined)],
   [
+    'an unknown outcome that is taken for a success',
+    'unknown',
+    ({ client }) =>
+      client.set('balance', '1').catch((error) => (getErrorCode(error) === 'unknown' ? 0 : Promise.reject(error))),
+  ],
+  [
     'a retry of a fenced write',
     'unknown',
     ({ client }) => retry(() => client.lock('lock', (_signal, _token, store) => store.increment('balance'))),
@@ -46,16 +52,86 @@ test.each<[string, string, Work]>([
 ])('%s is found by a write that fails with %s', async (_, code, credit) => {
   const { message } = await captureError(simulatePlannedFaults({}, createCreditTest(credit)));
   expect(message).toMatch(
-    new RegExp(`^The balance is [^]*a write of anna fails with "${code}"[^]*writeFailures: false`),
+    new RegExp(`^The balance is [^]*a write of anna fails with "${code}"[^]*requestFailures: false`),
   );
 });
 
-test('no write fails if writeFailures is false', async () => {
-  const body = createCreditTest(({ client }) => retry(() => client.increment('balance')));
-  await simulatePlannedFaults({ writeFailures: false }, body);
+/** Creates work that writes a wrong balance if `read` fails, or returns undefined. */
+const creditAfter =
+  (read: Work): Work =>
+  async (context) => {
+    const result = await read(context).catch(() => undefined);
+    await context.client.set('balance', result === undefined ? '0' : '1');
+  };
+
+async function readChanges(changes: AsyncIterable<unknown>, count: number): Promise<number> {
+  const iterator = changes[Symbol.asyncIterator]();
+  for (let i = 0; i < count; i++) await iterator.next();
+  await iterator.return?.();
+  return count;
+}
+
+test.each<[string, Work]>([
+  ['get a', ({ client }) => client.get('a').then(() => 1)],
+  ['scan a', async ({ client }) => client.scan('a')],
+  ['get b', ({ client }) => client.transaction((tx) => tx.get('b').then(() => 1))],
+  ['connect', () => connect('a:1')],
+  ['status', ({ client }) => client.status()],
+  [
+    'get user/2',
+    async ({ client }) => {
+      const first = client.get('user/1').catch(() => undefined);
+      const second = client.get('user/2');
+      return Promise.all([first, second]);
+    },
+  ],
+  [
+    'the start of a watch',
+    async ({ client }) => {
+      const changes = client.watch('a');
+      await client.set('a', '1').catch(() => client.set('a', '1'));
+      return readChanges(changes, 1);
+    },
+  ],
+  [
+    'watch a',
+    async ({ client }) => {
+      const after = await retry(() => client.set('b', '1'));
+      await retry(() => client.set('a', '1'));
+      return readChanges(client.watch('a', { after: Number(after) }), 1);
+    },
+  ],
+])('a fallback after a failed read is found: %s', async (text, read) => {
+  const { message } = await captureError(simulatePlannedFaults({}, createCreditTest(creditAfter(read))));
+  expect(message).toMatch(/^The balance is 0[^]*requestFailures: false/);
+  expect(message).toContain(`a read of anna fails with "unavailable": ${text}\n`);
+});
+
+test('a watch also fails after it has delivered a change', async () => {
+  const counts = new Set<number>();
+  await simulatePlannedFaults({}, async ({ spawn, client }) => {
+    const after = await client.set('b', '1');
+    await client.set('a', '1');
+    spawn('anna', async ({ client: own }) => {
+      const keys: Buffer[] = [];
+      try {
+        for await (const { key } of own.watch('a', { after })) keys.push(key);
+      } catch {
+        counts.add(keys.length);
+      }
+    });
+    await sleep(1000);
+  });
+  expect(counts).toEqual(new Set([0, 1]));
+});
+
+test('no read or write fails if requestFailures is false', async () => {
+  const body = createCreditTest(creditAfter(({ client }) => client.increment('visits')));
+  await simulatePlannedFaults({ requestFailures: false }, body);
 });
 
 test.each<[string, Work]>([
+  ['of a read', ({ client }) => client.get('a').then(() => client.increment('balance'))],
   ['as it is', ({ client }) => client.set('balance', '1')],
   [
     'as a cause',
@@ -69,7 +145,7 @@ test.each<[string, Work]>([
   await simulatePlannedFaults({}, createCreditTest(credit));
 });
 
-test('a transaction across shards meets both failures, and their codes are true', async () => {
+test('a transaction across shards meets every failure, and their codes are true', async () => {
   const outcomes = new Set<string>();
   const transfer = async (): Promise<void> => {
     const client = await connect('a:1+b:1');
@@ -85,6 +161,7 @@ test('a transaction across shards meets both failures, and their codes are true'
   await simulatePlannedFaults({ nodes: 1 }, ({ spawn }) => spawn('anna', transfer).done);
   expect(outcomes).toContain('unavailable undefined');
   expect(outcomes).toContain('unknown 1');
+  expect(outcomes).toContain('unknown undefined');
   expect(outcomes).not.toContain('unavailable 1');
 });
 
@@ -153,12 +230,12 @@ test('a check that fails during a long pause causes a warning if no shorter paus
   expect(warnings).toMatch(/^The simulation passed, but .*settle\(\).*Too few ticks$/);
 });
 
-test('a simulation whose time runs out among the failed writes passes with a warning', async () => {
+test('a simulation whose time runs out among the failed requests passes with a warning', async () => {
   const warnings = await captureWarnings(() =>
     simulateWithManualTimeout(
       {},
       ({ spawn }, endTime) => spawn('anna', ({ client }) => client.set('a', '1').catch(endTime)).done,
     ),
   );
-  expect(warnings).toMatch(/^The simulation passed, but its time ran out before 4 of[^]*timeoutMs: \d+_000/);
+  expect(warnings).toMatch(/^The simulation passed, but its time ran out before 25 of[^]*timeoutMs: \d+_000/);
 });
