@@ -3,6 +3,7 @@
  * hint, and never changes whether a run passes.
  */
 import { at, unreachable } from '../../lib/assert.ts';
+import { detectCommitByRestart, findCommitIndexFall } from './commit-index.ts';
 import { RULES } from './figure2.ts';
 import {
   detectWinWithoutMajority,
@@ -10,6 +11,7 @@ import {
   detectLostState,
   detectSecondVote,
   detectStaleResponse,
+  detectStaleVote,
   detectWrongArguments,
   detectWrongLeaderLog,
   detectWrongCommit,
@@ -21,7 +23,7 @@ import {
 import type { Failure } from './protocol.ts';
 import type { Property, Violation } from './safety.ts';
 import { explainUnappliedCommand, explainLostLeader, explainNoLeader, explainMessageStorm } from './stalls.ts';
-import { type Finding, type Trace, createFinding, createTrace, runDetectors } from './trace.ts';
+import { type Finding, type Trace, type TracedStep, createFinding, createTrace, runDetectors } from './trace.ts';
 import type { LabSimulation } from './simulation.ts';
 
 /** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
@@ -46,7 +48,13 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
 // One mistake makes later steps of correct code look wrong, so each list puts causes before their consequences. A list
 // contains only the detectors that are relevant to the violated property. Other detectors could report rules of later
 // stages, which the student has not implemented yet.
-const ELECTION_DETECTORS = [detectLostState, detectMissedStepDown, detectSecondVote, detectWinWithoutMajority];
+const ELECTION_DETECTORS = [
+  detectLostState,
+  detectMissedStepDown,
+  detectSecondVote,
+  detectStaleVote,
+  detectWinWithoutMajority,
+];
 const LOG_DETECTORS = [
   detectLostState,
   detectMissedStepDown,
@@ -56,13 +64,33 @@ const LOG_DETECTORS = [
   detectWrongFollowerLog,
 ];
 const MATCH_INDEX_DETECTORS = [...LOG_DETECTORS, detectStaleResponse, detectWrongMatchIndex];
-const COMMIT_DETECTORS = [...MATCH_INDEX_DETECTORS, detectWrongVote, detectWrongCommit, ...ELECTION_DETECTORS];
+const COMMIT_DETECTORS = [
+  detectCommitByRestart,
+  ...MATCH_INDEX_DETECTORS,
+  detectWrongVote,
+  detectWrongCommit,
+  ...ELECTION_DETECTORS,
+];
+
+/** Explains a step that applies the wrong command. If it commits an index for the second time, the fall is the cause. */
+function explainWrongApply(trace: Trace, step: TracedStep): Finding {
+  const { node, previousState, state, applied } = step;
+  const commandsText = applied.slice(0, 8).join(', ');
+  const commitText = `its commitIndex goes from ${previousState.commitIndex} to ${state.commitIndex}`;
+
+  const fall = findCommitIndexFall(trace, node, Math.min(previousState.commitIndex, state.commitIndex) + 1);
+  if (fall === undefined) {
+    return createFinding(step, `n${node} applies ${commandsText} in this step, in which ${commitText}.`, RULES.apply);
+  }
+  const text = `${fall.text} In the last step ${commitText}, and it applies ${commandsText}.`;
+  return createFinding(fall.step, text, ...fall.rulesToReread, RULES.apply);
+}
 
 function findCause(trace: Trace, violation: Violation): Finding | undefined {
   const { property, nodes } = violation;
   const { simulation } = trace;
   const lastStep = at(trace.steps, trace.steps.length - 1);
-  const { node, previousState, state, receivedMessage } = lastStep;
+  const { node, receivedMessage } = lastStep;
 
   switch (property) {
     case 'Election Safety':
@@ -76,12 +104,8 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
     case 'State Machine Safety':
     case 'Committed is stored':
       return runDetectors(trace, COMMIT_DETECTORS);
-    case 'Apply in order': {
-      const commandsText = lastStep.applied.slice(0, 8).join(', ');
-      const commitText = `its commitIndex goes from ${previousState.commitIndex} to ${state.commitIndex}`;
-      const text = `n${node} applies ${commandsText} in this step, in which ${commitText}.`;
-      return createFinding(lastStep, text, RULES.apply);
-    }
+    case 'Apply in order':
+      return runDetectors(trace, [detectCommitByRestart]) ?? explainWrongApply(trace, lastStep);
     case 'Terms only grow': {
       if (receivedMessage === undefined) return undefined;
       const { from, senderState } = receivedMessage;
@@ -100,7 +124,10 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
       return runDetectors(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
-      return runDetectors(trace, MATCH_INDEX_DETECTORS) ?? explainUnappliedCommand(trace, violation);
+      return (
+        runDetectors(trace, [detectCommitByRestart, ...MATCH_INDEX_DETECTORS]) ??
+        explainUnappliedCommand(trace, violation)
+      );
     case 'No storm':
       return lastStep.atMs === undefined ? undefined : explainMessageStorm(trace);
     case 'No exception':

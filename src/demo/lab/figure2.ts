@@ -5,6 +5,7 @@
 export const RULES = {
   persistent: 'State: which state is persistent, and when it is written',
   votedFor: 'State: votedFor, and the term to which a vote belongs',
+  commitIndex: 'State: volatile state on all servers, where commitIndex begins and how it may change',
   leaderState: 'State: volatile state on leaders, and when it is initialized',
   matchIndex: 'State: what matchIndex stands for',
   voteArguments: 'RequestVote RPC, arguments',

@@ -199,6 +199,12 @@ export const detectWrongVote: Detector = (step, trace) => {
   return createFinding(step, text, RULES.upToDate);
 };
 
+/** A node votes for a candidate of an earlier term. That candidate then only seems to have miscounted its votes. */
+export const detectStaleVote: Detector = (step, trace) => {
+  const finding = detectWrongVote(step, trace);
+  return finding?.rulesToReread.includes(RULES.staleVoteRequest) === true ? finding : undefined;
+};
+
 /** A node becomes the leader before it has received votes from a majority. */
 export const detectWinWithoutMajority: Detector = (step, trace) => {
   if (!isElectionWin(step)) return undefined;

@@ -3,6 +3,7 @@
  * and the timers that they set. The comment on each detector states the mistake that it finds.
  */
 import { at } from '../../lib/assert.ts';
+import { findCommitIndexFall } from './commit-index.ts';
 import { RULES } from './figure2.ts';
 import { LATENCY_MS } from './liveness.ts';
 import { measureTimeouts } from './isolated-node.ts';
@@ -396,6 +397,10 @@ export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violat
   );
   const matchingEntryCount = countCommonEntries(leader.state.log, node.state.log);
   if (matchingEntryCount < index) return explainLag(leader, node, requests);
+
+  const uncommittedNode = [leader, node].find(({ state }) => state.commitIndex < index);
+  const fall = uncommittedNode && findCommitIndexFall(trace, uncommittedNode.id, index);
+  if (fall !== undefined) return fall;
 
   if (leader.state.commitIndex < index) {
     const responses = laterSteps.filter((step) => step.node === leader.id);
