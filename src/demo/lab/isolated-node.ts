@@ -50,6 +50,11 @@ export class IsolatedNode {
     return this.takeMessage(from);
   }
 
+  /** Passes a client's command to the node, if it is the leader. */
+  receiveCommand(command: string): void {
+    if (this.state?.role === 'leader') this.#handle({ kind: 'command', command });
+  }
+
   /** Lets time pass until the node sends a message, but not beyond `untilMs`. Returns whether the node sent one. */
   waitForSend(untilMs = Infinity): boolean {
     this.#outbox.clear();

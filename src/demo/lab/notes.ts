@@ -10,6 +10,10 @@ import type { Note, StudentProgram } from './protocol.ts';
 
 /** An election may take several requests, because of pre-vote, or because the candidate's first term is taken. */
 const ELECTION_REQUESTS_MAX = 20;
+/** These texts occur in a message only as commands. */
+const PROBE_COMMANDS = ['probe-1', 'probe-2', 'probe-3'];
+/** After this many answered requests, even a leader that sends one entry at a time has nothing left to send. */
+const REPLICATION_REQUEST_COUNT = 20;
 
 /** Returns the RequestVote that a new node sends to n1 when it campaigns in term 1. */
 function createVoteRequest(program: StudentProgram, id: number): string | undefined {
@@ -35,10 +39,19 @@ function createCandidate(program: StudentProgram): { node: IsolatedNode; request
   return isCandidate ? { node, requestToN2, requestToN3 } : { node };
 }
 
-/** Lets a new node `id` campaign until `voter`, which is n1, has elected it. Returns its first AppendEntries to n1. */
-function electLeader(program: StudentProgram, id: number, voter: IsolatedNode): string | undefined {
-  const responseTimeMs = (measureTimeouts(program)?.shortestMs ?? 0) / 2;
-  const candidate = new IsolatedNode(program, id);
+/** Returns how long a node is given to respond, which is well below its election timeout. */
+function measureResponseTimeMs(program: StudentProgram): number {
+  return (measureTimeouts(program)?.shortestMs ?? 0) / 2;
+}
+
+/** Lets the new node `id` campaign until `voter`, which is n1, has elected it. Returns its first AppendEntries to n1. */
+function electLeader(
+  program: StudentProgram,
+  id: number,
+  voter: IsolatedNode,
+  candidate = new IsolatedNode(program, id),
+): string | undefined {
+  const responseTimeMs = measureResponseTimeMs(program);
   let request = candidate.awaitMessage(1);
   for (let count = 0; count < ELECTION_REQUESTS_MAX && request !== undefined; count++) {
     if (candidate.state?.role === 'leader') return request;
@@ -167,6 +180,24 @@ function staysCandidate(program: StudentProgram): boolean {
   return rival.state?.role === 'candidate' && rival.state.currentTerm === 1;
 }
 
+/** Returns whether a leader still sends all its commands to a follower that has long stored and acknowledged them. */
+function resendsWholeLog(program: StudentProgram): boolean {
+  const responseTimeMs = measureResponseTimeMs(program);
+  const follower = new IsolatedNode(program, 1);
+  const leader = new IsolatedNode(program, 2);
+  let request = electLeader(program, 2, follower, leader);
+  for (const command of PROBE_COMMANDS) leader.receiveCommand(command);
+
+  for (let count = 0; count < REPLICATION_REQUEST_COUNT && request !== undefined; count++) {
+    const response = follower.awaitReply(2, request, responseTimeMs);
+    if (response === undefined) return false;
+    request = leader.receive(1, response) ?? leader.awaitMessage(1);
+  }
+
+  const storedCommands = follower.state?.log.map(({ command }) => command) ?? [];
+  return PROBE_COMMANDS.every((command) => storedCommands.includes(command) && request?.includes(command) === true);
+}
+
 /** Returns the notes on a program. The result does not depend on a seed. */
 export function findNotes(program: StudentProgram): Note[] {
   const notes: Note[] = [];
@@ -211,6 +242,13 @@ export function findNotes(program: StudentProgram): Note[] {
     notes.push({
       text: 'A node drops a second response to the same request, even if it comes from a later term. The node learns of that term only when another message arrives.',
       reread: RULES.higherTerm,
+    });
+  }
+
+  if (resendsWholeLog(program)) {
+    notes.push({
+      text: 'A leader sends its whole log with every heartbeat, even to a follower that has acknowledged all of it. In this way, heartbeats grow with the log.',
+      reread: RULES.replicate,
     });
   }
 
