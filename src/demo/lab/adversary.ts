@@ -2,7 +2,7 @@
  * Chooses the steps of one run of the student's nodes. Random steps almost never reach a bug such as Figure 8 of the
  * paper, so the adversary pursues goals. For example, it lets a node win an election and then isolates it, or lets a
  * leader replicate until it commits. The adversary does not know the names of messages and timers, and uses only the
- * role, term, log and commitIndex of the nodes.
+ * role, term, log and commitIndex of the nodes. The scripts in receiver-steps.ts are built from its public moves.
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -36,7 +36,7 @@ const OLD_MESSAGES_MAX = 30;
 
 type Nodes = readonly LabNode[];
 
-function isLeader(node: LabNode): boolean {
+export function isLeader(node: LabNode): boolean {
   return node.state.role === 'leader';
 }
 
@@ -134,7 +134,7 @@ export class Adversary {
         // Sometimes the election is skipped, so that a deposed leader that has not heard of its successor keeps acting
         // as leader.
         if (mustChangeLeader || !isLeader(leader) || random.chance(0.7)) {
-          this.#elect(leader, this.#chooseVoters(leader, lacksMajority));
+          this.elect(leader, this.#chooseVoters(leader, lacksMajority));
         }
       }
 
@@ -198,7 +198,7 @@ export class Adversary {
     const random = this.#random;
     const { nodes, stage, majority } = this.#simulation;
     const commandCount = stage < 2 ? 0 : random.pick(lacksMajority ? [1, 1, 2, 3] : [0, 0, 1, 1, 2]);
-    this.#sendCommands(leader, commandCount + this.#chooseBurstSize(leader, 0.5));
+    this.sendCommands(leader, commandCount + this.#chooseBurstSize(leader, 0.5));
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(leader);
 
     const peers = this.#listPeers(leader);
@@ -217,7 +217,7 @@ export class Adversary {
       // Followers that are far behind now meet a high commitIndex. The next leader finds a conflict after a long common
       // prefix.
       if (!lacksMajority && random.chance(0.5)) this.#replicate(leader, peers);
-      if (random.chance(0.5)) this.#sendCommands(leader, 1);
+      if (random.chance(0.5)) this.sendCommands(leader, 1);
     }
 
     if (random.chance(this.#probabilities.redelivery)) this.#deliverOldMessages(random.pick(nodes));
@@ -235,13 +235,13 @@ export class Adversary {
     return Math.max(0, Math.min(size, LOG_ENTRIES_MAX - leader.state.log.length));
   }
 
-  #sendCommands(leader: LabNode, count: number): void {
+  sendCommands(leader: LabNode, count: number): void {
     const expectedLength = leader.state.log.length + count;
     for (let sent = 0; sent < count && isLeader(leader); sent++) {
       this.#takeStep(leader, { kind: 'command', isRepeated: this.#random.chance(this.#repeatProbability) });
     }
     // A leader may collect commands, and append them when a timer fires. Sometimes it is deposed before that.
-    if (leader.state.log.length < expectedLength && this.#random.chance(0.8)) this.#awaitResponse(leader);
+    if (leader.state.log.length < expectedLength && this.#random.chance(0.8)) this.awaitResponse(leader);
   }
 
   /**
@@ -261,7 +261,7 @@ export class Adversary {
    * Tries to elect `candidate` with the votes of `voters`. By default, it stops before any other node has learned the
    * result.
    */
-  #elect(
+  elect(
     candidate: LabNode,
     voters: Nodes,
     isDone = (): boolean =>
@@ -273,8 +273,8 @@ export class Adversary {
       // voters' timers.
       for (const voter of attempt === 2 ? voters : []) this.#timeOut(voter);
       const firstMessageId = this.#simulation.sentMessages.length;
-      this.#fireTimer(candidate);
-      this.#exchangeMessages([candidate, ...voters], firstMessageId, isDone);
+      this.fireTimer(candidate);
+      this.exchangeMessages([candidate, ...voters], firstMessageId, isDone);
     }
   }
 
@@ -289,7 +289,7 @@ export class Adversary {
       if (isSameEntry(node.state.log[lastCommittedOffset], at(safety.committed, lastCommittedOffset).entry)) continue;
       // A leader is asked only if its vote is needed, because its next heartbeat would repair the node's log.
       const voters = this.#listEligibleVoters(node).toSorted((a, b) => Number(isLeader(a)) - Number(isLeader(b)));
-      if (voters.length + 1 >= majority) this.#elect(node, voters.slice(0, majority - 1));
+      if (voters.length + 1 >= majority) this.elect(node, voters.slice(0, majority - 1));
     }
   }
 
@@ -307,9 +307,9 @@ export class Adversary {
       );
     });
     if (node === undefined) return;
-    this.#elect(node, this.#chooseVoters(node, true));
+    this.elect(node, this.#chooseVoters(node, true));
     if (!isLeader(node)) return;
-    this.#sendCommands(node, 1);
+    this.sendCommands(node, 1);
     this.#deliverOldMessages(node, OLD_MESSAGES_MAX);
     this.#replicate(node, this.#chooseRandomly(this.#listPeers(node), majority - 2));
   }
@@ -321,13 +321,13 @@ export class Adversary {
    */
   #repairAfterLongPrefix(formerLeader: LabNode): void {
     const others = this.#random.toShuffled(this.#listPeers(formerLeader));
-    this.#sendCommands(formerLeader, this.#chooseBurstSize(formerLeader, 1));
+    this.sendCommands(formerLeader, this.#chooseBurstSize(formerLeader, 1));
     this.#replicate(formerLeader, others.slice(0, 1));
-    this.#sendCommands(formerLeader, 1);
+    this.sendCommands(formerLeader, 1);
     for (const successor of others.slice(0, 2)) {
       const followers = others.filter((node) => node !== successor);
-      this.#elect(successor, followers);
-      this.#sendCommands(successor, 1);
+      this.elect(successor, followers);
+      this.sendCommands(successor, 1);
       this.#replicate(successor, followers);
     }
     this.#replicate(at(others, 1), [formerLeader]);
@@ -359,16 +359,16 @@ export class Adversary {
         }
 
         // After a burst at this point, the follower acknowledges a log that is much shorter than the leader's.
-        this.#sendCommands(leader, this.#chooseBurstSize(leader, 0.15));
+        this.sendCommands(leader, this.#chooseBurstSize(leader, 0.15));
         const lossProbability = this.#probabilities.messageLoss / (1 + this.#burstSize / 4);
-        this.#exchangeMessages(
+        this.exchangeMessages(
           [leader, follower],
           firstMessageId,
           () => isDone() || this.#random.chance(lossProbability),
         );
 
         // A leader may read its responses, or advance its commitIndex, only when a timer fires.
-        if (!isDone() && leader.state.commitIndex < leader.state.log.length) this.#awaitResponse(leader);
+        if (!isDone() && leader.state.commitIndex < leader.state.log.length) this.awaitResponse(leader);
         if (compareLogs(follower, leader) === 0 && this.#random.chance(0.7)) break;
       }
     }
@@ -381,14 +381,14 @@ export class Adversary {
   #replicateWithOverlap(leader: LabNode): void {
     const { sentMessages } = this.#simulation;
     const followers = this.#chooseVoters(leader, true);
-    this.#elect(leader, followers);
+    this.elect(leader, followers);
     this.#replicate(leader, followers);
 
     const firstRequestId = sentMessages.length;
     for (let remaining = this.#random.int(2, 3); remaining > 0; remaining--) {
       const messageCount = sentMessages.length;
-      this.#sendCommands(leader, 1);
-      if (sentMessages.length === messageCount) this.#fireTimer(leader);
+      this.sendCommands(leader, 1);
+      if (sentMessages.length === messageCount) this.fireTimer(leader);
     }
 
     for (const request of sentMessages.slice(firstRequestId)) {
@@ -396,8 +396,8 @@ export class Adversary {
       if (follower === undefined) continue;
       const { commitIndex } = leader.state;
       const firstResponseId = sentMessages.length;
-      this.#deliver(request);
-      this.#exchangeMessages([leader, follower], firstResponseId, () => leader.state.commitIndex > commitIndex);
+      this.deliver(request);
+      this.exchangeMessages([leader, follower], firstResponseId, () => leader.state.commitIndex > commitIndex);
     }
     for (const follower of followers) this.#deliverOldMessages(follower, OLD_MESSAGES_MAX);
   }
@@ -406,10 +406,10 @@ export class Adversary {
   #deliverOldMessages(node: LabNode, count = this.#random.pick([2, OLD_MESSAGES_MAX])): void {
     const firstMessageId = this.#simulation.sentMessages.length;
     const oldMessages = this.#simulation.sentMessages.filter(({ to }) => to === node.id);
-    for (const message of this.#chooseRandomly(oldMessages, count)) this.#deliver(message);
-    this.#awaitResponse(node);
+    for (const message of this.#chooseRandomly(oldMessages, count)) this.deliver(message);
+    this.awaitResponse(node);
     if (this.#random.chance(0.3)) {
-      this.#exchangeMessages([node, this.#random.pick(this.#listPeers(node))], firstMessageId);
+      this.exchangeMessages([node, this.#random.pick(this.#listPeers(node))], firstMessageId);
     }
   }
 
@@ -423,17 +423,17 @@ export class Adversary {
     const firstMessageId = sentMessages.length;
     const candidates = this.#chooseRandomly(nodes, random.pick([1, 2]));
     const timeoutProbability = random.pick(PROBABILITIES) / 2;
-    for (const node of candidates) this.#fireTimer(node);
+    for (const node of candidates) this.fireTimer(node);
     for (
       let remaining = candidates.length === 2 ? 8 * nodes.length : 0;
       remaining > 0 && sentMessages.length > firstMessageId;
       remaining--
     ) {
-      if (random.chance(timeoutProbability)) this.#fireTimer(random.pick(candidates));
+      if (random.chance(timeoutProbability)) this.fireTimer(random.pick(candidates));
       const message = random.pick(sentMessages.slice(firstMessageId));
       const receiver = this.#simulation.node(message.to);
-      this.#deliver(message, this.#probabilities.restart / 2);
-      if (!isLeader(receiver)) this.#awaitResponse(receiver);
+      this.deliver(message, this.#probabilities.restart / 2);
+      if (!isLeader(receiver)) this.awaitResponse(receiver);
     }
   }
 
@@ -459,11 +459,11 @@ export class Adversary {
       // here.
       for (let remaining = 3; remaining > 0 && rival.state.currentTerm < term; remaining--) {
         const { currentTerm } = rival.state;
-        this.#elect(rival, others, () => rival.state.currentTerm > currentTerm);
+        this.elect(rival, others, () => rival.state.currentTerm > currentTerm);
       }
-      this.#awaitResponse(rival);
+      this.awaitResponse(rival);
     }
-    if (this.#random.chance(0.3)) return this.#exchangeMessages(nodes, firstMessageId);
+    if (this.#random.chance(0.3)) return this.exchangeMessages(nodes, firstMessageId);
 
     for (const rival of rivals) {
       const freeVoters = this.#listPeers(rival).filter(
@@ -473,9 +473,9 @@ export class Adversary {
       // Only the rival's own messages are delivered at first, so that it does not hear that the other one has won.
       const firstResponseId = sentMessages.length;
       for (const message of sentMessages.slice(firstMessageId)) {
-        if (message.from === rival.id && voters.some(({ id }) => id === message.to)) this.#deliver(message);
+        if (message.from === rival.id && voters.some(({ id }) => id === message.to)) this.deliver(message);
       }
-      this.#exchangeMessages([rival, ...voters], firstResponseId, () => isLeader(rival));
+      this.exchangeMessages([rival, ...voters], firstResponseId, () => isLeader(rival));
 
       if (!isLeader(rival)) this.#deliverOldMessages(rival);
       else if (rival === rivals[0]) this.#provokeVoteWithdrawal(rival, voters);
@@ -494,7 +494,7 @@ export class Adversary {
    * Delivers, in order, the messages between the nodes of a group, starting with `firstMessageId`. All other messages
    * stay in flight. Whenever no message is left, the nodes get time to respond from a timer.
    */
-  #exchangeMessages(group: Nodes, firstMessageId: number, isDone = (): boolean => false): void {
+  exchangeMessages(group: Nodes, firstMessageId: number, isDone = (): boolean => false): void {
     const { sentMessages, longestLogLength } = this.#simulation;
     const ids = group.map(({ id }) => id);
     // A leader always has a heartbeat to send, so the exchange waits for it only while another log differs from its
@@ -508,14 +508,14 @@ export class Adversary {
       if (message === undefined) {
         const node = group.findLast(isAwaited);
         if (node === undefined) return;
-        if (this.#awaitResponse(node)) remaining -= 0.5;
+        if (this.awaitResponse(node)) remaining -= 0.5;
         continue;
       }
 
       id += 1;
       if (!ids.includes(message.from) || !ids.includes(message.to)) continue;
       remaining -= 1;
-      this.#deliver(message, this.#probabilities.restart / 6);
+      this.deliver(message, this.#probabilities.restart / 6);
     }
   }
 
@@ -523,7 +523,7 @@ export class Adversary {
    * Fires the short timers of a node that may have put off work, until it sends a message. Returns whether a timer
    * fired.
    */
-  #awaitResponse(node: LabNode): boolean {
+  awaitResponse(node: LabNode): boolean {
     const { steps } = this.#simulation;
     const stepCount = steps.length;
     if (this.#busyNodes.delete(node)) this.#takeStep(node, { kind: 'timer', withinMs: this.#responseTimeMs });
@@ -534,20 +534,20 @@ export class Adversary {
    * Fires a node's election or heartbeat timer. Work that the node has put off comes first, because its timer is due
    * earlier.
    */
-  #fireTimer(node: LabNode): void {
-    if (!isLeader(node)) this.#awaitResponse(node);
+  fireTimer(node: LabNode): void {
+    if (!isLeader(node)) this.awaitResponse(node);
     this.#takeStep(node, { kind: 'timer' });
-    if (!isLeader(node)) this.#awaitResponse(node);
+    if (!isLeader(node)) this.awaitResponse(node);
   }
 
   /** Lets a node hear nothing until its election timeout elapses. A leader steps down then if it checks its quorum. */
   #timeOut(node: LabNode): void {
     for (let count = 0; count < UNANSWERED_HEARTBEATS_MAX && (count === 0 || isLeader(node)); count++) {
-      this.#fireTimer(node);
+      this.fireTimer(node);
     }
   }
 
-  #deliver(message: Message, restartProbability = 0): void {
+  deliver(message: Message, restartProbability = 0): void {
     const receiver = this.#simulation.node(message.to);
     this.#takeStep(receiver, { kind: 'message', message });
     if (this.#random.chance(restartProbability)) this.#takeStep(receiver, { kind: 'restart' });
@@ -590,7 +590,7 @@ export class Adversary {
     const request = this.#simulation.sentMessages.findLast(({ from, to }) => from === candidate?.id && to === voter.id);
     if (candidate === undefined || request === undefined || this.#hasOfferedVote) return;
     this.#hasOfferedVote = true;
-    this.#exchangeMessages([candidate, voter], request.id, () => isLeader(candidate));
+    this.exchangeMessages([candidate, voter], request.id, () => isLeader(candidate));
   }
 
   /**
@@ -635,7 +635,7 @@ export class Adversary {
   #exploitStateLoss(forgetfulNode: LabNode, { sent, state: { currentTerm: term } }: Step): void {
     const { nodes } = this.#simulation;
     // Nodes that are in earlier terms must not learn of that node's term, because they are needed as rivals.
-    for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.#deliver(message);
+    for (const message of sent) if (this.#simulation.node(message.to).state.currentTerm >= term) this.deliver(message);
 
     const earlierTermNodes = nodes.filter(({ state }) => state.currentTerm < term);
     const remembersVote = forgetfulNode.state.currentTerm >= term && forgetfulNode.state.votedFor !== null;
@@ -645,14 +645,14 @@ export class Adversary {
     // node has forgotten.
     const rival = this.#random.pick(earlierTermNodes);
     for (let remaining = 12; remaining > 0 && !isLeader(rival) && rival.state.currentTerm < term - 1; remaining--) {
-      this.#fireTimer(rival);
+      this.fireTimer(rival);
     }
 
     const followers = this.#listPeers(rival).filter(
       (node) => rival === forgetfulNode || node === forgetfulNode || earlierTermNodes.includes(node),
     );
-    if (!isLeader(rival)) this.#elect(rival, followers);
-    if (this.#simulation.stage > 1) this.#sendCommands(rival, 1);
+    if (!isLeader(rival)) this.elect(rival, followers);
+    if (this.#simulation.stage > 1) this.sendCommands(rival, 1);
     this.#replicate(rival, followers);
   }
 

@@ -387,6 +387,79 @@ const RARE_EVENT_BUGS: readonly Bug[] = [
   },
 ];
 
+/** These edits make the leader send at most `size` entries at once, and the follower commit up to the end of its log. */
+function createFullBatchEdits(size: number): readonly Edit[] {
+  return [
+    ['this.log.slice(prevLogIndex + 1)', `this.log.slice(prevLogIndex + 1, prevLogIndex + 1 + ${size})`],
+    ['Math.min(m.leaderCommit, index)', 'Math.min(m.leaderCommit, this.lastIndex)'],
+  ];
+}
+
+/** Mistakes in a receiver step that show only in a rare situation. */
+const RECEIVER_BUGS: readonly Bug[] = [
+  {
+    name: 'vote granted in the term of a stale request',
+    stage: 1,
+    edits: [
+      ['m.term === this.currentTerm && isFree', 'isFree'],
+      ['term: this.currentTerm, voteGranted', 'term: voteGranted ? m.term : this.currentTerm, voteGranted'],
+    ],
+  },
+  {
+    name: 'only the first entry of a request is compared',
+    stage: 2,
+    edits: [
+      [
+        'this.log[index]?.term !== entry.term',
+        'index > this.lastIndex || (entry === m.entries[0] && this.log[index].term !== entry.term)',
+      ],
+    ],
+  },
+  {
+    name: 'only an entry of an earlier term is a conflict',
+    stage: 2,
+    edits: [['this.log[index]?.term !== entry.term', '(this.log[index]?.term ?? 0) < entry.term']],
+  },
+  {
+    name: 'known entries appended again if new ones follow',
+    stage: 2,
+    edits: [
+      [
+        'let index = m.prevLogIndex;',
+        `let index = m.prevLogIndex;
+        const isOverlap = index + m.entries.length > this.lastIndex && this.log[index + 1]?.term === m.entries[0].term;
+        if (isOverlap) { this.log.push(...m.entries); this.save(); }`,
+      ],
+    ],
+  },
+  { name: 'commits beyond a full batch of 8', stage: 3, edits: createFullBatchEdits(8) },
+  { name: 'commits beyond a full batch of 64', stage: 3, edits: createFullBatchEdits(64) },
+];
+
+/** With this edit, a node applies whatever lies between its old and its new commitIndex. */
+const APPLY_FROM_COMMIT_INDEX: Edit = [
+  'if (m.term > this.currentTerm)',
+  'this.lastApplied = this.commitIndex; if (m.term > this.currentTerm)',
+];
+
+const COMMIT_INDEX_BUGS: readonly Bug[] = [
+  {
+    name: 'late request lowers commitIndex',
+    stage: 3,
+    edits: [APPLY_FROM_COMMIT_INDEX, ['if (m.leaderCommit > this.commitIndex) ', '']],
+  },
+  {
+    name: 'new leader resets commitIndex',
+    stage: 3,
+    edits: [APPLY_FROM_COMMIT_INDEX, ["this.role = 'leader';", "this.role = 'leader'; this.commitIndex = 0;"]],
+  },
+  {
+    name: 'restored log taken for committed',
+    stage: 4,
+    edits: [['Object.assign(this, saved);', 'Object.assign(this, saved); this.commitIndex = this.lastIndex;']],
+  },
+];
+
 /** Mistakes that are not about Raft. */
 const CODE_BUGS: readonly Bug[] = [
   {
@@ -413,6 +486,8 @@ export const BUGS: readonly Bug[] = [
   ...LOG_BUGS,
   ...PERSISTENCE_BUGS,
   ...RARE_EVENT_BUGS,
+  ...RECEIVER_BUGS,
+  ...COMMIT_INDEX_BUGS,
   ...CODE_BUGS,
 ];
 
@@ -429,6 +504,11 @@ export const DEVIATIONS: readonly Deviation[] = [
     name: 'candidate ignores the leader of its term',
     expectedNote: /stays a candidate/,
     edits: [["this.role = 'follower'; this.resetTimer();", 'this.resetTimer();']],
+  },
+  {
+    name: 'whole log in every heartbeat',
+    expectedNote: /sends its whole log/,
+    edits: [['const prevLogIndex = this.nextIndex[peer] - 1;', 'const prevLogIndex = 0;']],
   },
   {
     name: 'no step-down on a reply',

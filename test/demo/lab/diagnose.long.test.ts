@@ -4,8 +4,10 @@
  */
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/demo/lab/figure2.ts';
+import { loadProgram } from '../../../src/demo/lab/load-program.ts';
+import { checkProgram } from '../../../src/demo/lab/search.ts';
 import { BUGS } from './bugs.ts';
-import type { Edit } from './fixtures.ts';
+import { type Edit, withFixture } from './fixtures.ts';
 import { checkFixture } from './verdicts.ts';
 
 test.for([
@@ -22,6 +24,24 @@ test.for([
   const { cause, steps, reread } = outcome.kind === 'failed' ? outcome.failure : expect.unreachable();
   expect(reread).toEqual([rule]);
   expect(steps[cause?.step ?? -1]).toMatchObject({ node: cause?.node, input: { kind }, state: { role } });
+});
+
+test.for([
+  ['late request lowers commitIndex', -1, [RULES.commitIndex, RULES.followerCommit, RULES.apply]],
+  ['new leader resets commitIndex', -1, [RULES.commitIndex, RULES.apply]],
+  ['restored log taken for committed', 1, [RULES.commitIndex]],
+] as const)('the report on "%s" marks the step that moved commitIndex', async ([name, direction, rules]) => {
+  const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
+  const { outcome } = await withFixture(bug, (path) =>
+    checkProgram(loadProgram(path), { seed: 1, firstStage: bug.stage }),
+  );
+  const { cause, steps, reread } = outcome.kind === 'failed' ? outcome.failure : expect.unreachable();
+  const [before = 0, after = 0] = steps
+    .filter(({ node }, position) => node === cause?.node && position <= (cause.step ?? -1))
+    .slice(-2)
+    .map(({ state }) => state.commitIndex);
+  expect(Math.sign(after - before)).toBe(direction);
+  expect(reread).toEqual(rules);
 });
 
 test.for<[string, Edit, RegExp]>([
