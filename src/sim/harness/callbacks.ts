@@ -2,6 +2,7 @@
 import EventEmitter from 'node:events';
 import { types } from 'node:util';
 import { isObject } from '../../lib/validate.ts';
+import { formatCall, getFunctionName } from './call-text.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { KilledError, SimProcess } from './process.ts';
 
@@ -13,6 +14,7 @@ interface Invocation {
   readonly callback: object;
   /** The place in the user's code that handed the callback over. */
   readonly place: string;
+  readonly args: readonly unknown[];
   /** Calls the callback with the receiver and the arguments of this call. */
   readonly run: () => unknown;
   /** Whether the receiver is an event emitter that has the callback as a listener at present. */
@@ -83,6 +85,7 @@ export class ProcessCallbacks {
       return invoke({
         callback,
         place,
+        args,
         run: () => Reflect.apply(callback, this, args),
         isListening: () => hasListener(this, wrapper),
       });
@@ -99,7 +102,14 @@ export class ProcessCallbacks {
     const caller = CURRENT_ENV.getStore();
     if (!this.#isOtherProcess(caller)) return invocation.run();
 
-    const result = this.#isNeededAtOnce(invocation) ? this.#runAtOnce(invocation) : this.#runAsStep(invocation);
+    const run = (): unknown => {
+      this.#owner.trace(
+        `is called: ${formatCall(getFunctionName(invocation.callback) || 'callback', invocation.args)}`,
+      );
+      return invocation.run();
+    };
+    const traced = { ...invocation, run };
+    const result = this.#isNeededAtOnce(traced) ? this.#runAtOnce(traced) : this.#runAsStep(traced);
     return types.isPromise(result) ? this.#rejectIfKilled(result, caller) : result;
   }
 

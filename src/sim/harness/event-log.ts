@@ -3,17 +3,22 @@ import { LOCK_QUEUE_PREFIX } from '../../client/sharding/reserved-keys.ts';
 import { describeCommand } from '../../kv/describe.ts';
 import {
   NEWEST_REVISION_QUERY,
+  type KeyValue,
   type Operation,
   type OperationResult,
+  type Put,
   type Query,
   type QueryResult,
+  type Txn,
   type TxnStep,
+  type TxnStepResult,
+  decodeSingleKeyLeaseTtl,
 } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1, isBytes, toLatin1 } from '../../lib/bytes.ts';
-import { getSingleKey } from '../../lib/key-range.ts';
+import { type KeyRange, getSingleKey } from '../../lib/key-range.ts';
 import { sanitize } from '../../lib/text.ts';
-import type { Reply, Request } from '../../net/protocol.ts';
+import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import { RunHash } from '../engine/run-hash.ts';
 import { IdNormalizer } from './ids.ts';
@@ -37,6 +42,7 @@ export interface LoggedEvent {
 /** When the log reaches this size, its older half is dropped. */
 const ENTRIES_MAX = 50_000;
 const VALUE_CHARS_MAX = 60;
+const LIST_ITEMS_MAX = 5;
 /** The label of a step that was caused by a timer instead of a response. */
 export const TIMER_LABEL = 'a timer';
 
@@ -124,14 +130,52 @@ export function formatEvent(event: ProcessEvent): string {
   const { request, reply } = event;
   if (request === undefined || reply === undefined) return '';
   const requestText = formatRequest(request);
-  if (reply.kind === 'error') return requestText === '' ? '' : `${requestText} → ${reply.message}`;
+  if (requestText === '') return formatLostLock(request, reply);
+  if (reply.kind === 'error') return `${requestText} → ${reply.message}`;
   if (reply.kind === 'read') {
-    const shouldOmitResult = requestText === '' || (request.kind === 'query' && isRevisionQuery(request.query));
-    return shouldOmitResult ? requestText : `${requestText} → ${formatReadResult(reply.result)}`;
+    if (request.kind !== 'query' || isRevisionQuery(request.query)) return requestText;
+    return `${requestText} → ${formatReadResult(request.query, reply.result)}`;
   }
   if (reply.kind !== 'done') return requestText;
   if (!isConditionUnmet(reply.result)) return requestText;
-  return requestText.startsWith('locks ') ? '' : `${requestText} → refused: the condition does not hold`;
+  if (requestText.startsWith('locks ')) return `${requestText} → refused: another came first`;
+  return `${requestText} → refused: ${findOwnLock(request) === undefined ? 'the condition does not hold' : 'the lock is lost'}`;
+}
+
+/** Returns the key of the lock that a write requires its process to hold, if any. */
+function findOwnLock(request: Request): string | undefined {
+  const operation = decodeWriteOperation(request)?.operation;
+  const [compare] = operation?.kind === 'txn' && !isLockQueueStep(operation) ? operation.compares : [];
+  return compare?.kind === 'createRevision' && compare.operand > 0 ? compare.range.start : undefined;
+}
+
+/** Describes the renewal of a lock if it is refused, because that is how a process learns that it has lost the lock. */
+function formatLostLock(request: Request, reply: Reply): string {
+  const key = reply.kind === 'done' && isConditionUnmet(reply.result) ? findOwnLock(request) : undefined;
+  return key === undefined ? '' : `renews ${formatData(key)} → refused: the lock is lost`;
+}
+
+/** Returns the lines for an event of a watch. A watch of a single key has none, because only `lock()` opens one. */
+export function formatWatchEvent({ range, after }: WatchRequest, event: WatchEvent): readonly string[] {
+  if (getSingleKey(range) !== undefined) return [];
+  const watchText = `watch ${formatData(range.start)}`.trimEnd();
+  switch (event.kind) {
+    case 'started':
+      if (after === undefined || after === event.revision) return [`${watchText} from now on`];
+      return [`${watchText} after revision ${after}, while the store is at ${event.revision}`];
+    case 'changes':
+      return event.changes.map((change) => {
+        const changeText = change.version === 0 ? `${formatData(change.key)} is deleted` : formatKeyValue(change);
+        return `${watchText} → ${changeText}`;
+      });
+    case 'rejected':
+      return [`${watchText} → refused: ${event.reason}`];
+    case 'error':
+      // The client resumes the watch by itself, which has its own line.
+      return [];
+    default:
+      return unreachable(event);
+  }
 }
 
 /** Returns whether the condition of an operation did not hold. */
@@ -200,10 +244,12 @@ function formatQuery(query: Query): string {
     case 'page': {
       const key = getSingleKey(query.range);
       if (key === '') return '';
-      if (key === undefined) return `scan ${formatData(query.range.start)}`.trimEnd();
-      return `${isRevisionQuery(query) ? 'watch' : 'get'} ${formatData(key)}`;
+      if (key !== undefined && isRevisionQuery(query)) return `watch ${formatData(key)}`;
+      // Outside of a transaction, a client reads with `get` and `page`.
+      return `${query.kind === 'range' ? 'transaction: ' : ''}${formatRead(query.range)}`;
     }
     case 'txn':
+      return formatList(query.success, formatTxnStep);
     case 'leaseTimeToLive':
     case 'leases':
     case 'hash':
@@ -220,47 +266,90 @@ function formatQuery(query: Query): string {
 function formatOperation(operation: Operation): string {
   if (operation.kind === 'put' && !operation.ignoreValue) {
     const { key, value, onlyIf } = operation;
-    const putText = `${formatData(key)}=${formatData(value)}`;
+    const putText = `${formatData(key)}=${formatData(value)}${formatTtl(operation)}`;
     if (onlyIf === undefined) return putText;
     return `${putText} if it is ${onlyIf.value === undefined ? 'absent' : formatData(onlyIf.value)}`;
   }
+  if (operation.kind === 'deleteRange') return `del ${formatRange(operation.range)}`;
   if (operation.kind !== 'txn') return describeCommand(createWriteRequest(operation).command);
 
   const [firstCompare] = operation.compares;
   const [firstStep] = operation.success;
-  if (firstCompare?.kind !== 'createRevision' || firstStep === undefined) {
-    return operation.success.map(formatTxnStep).join(', ');
-  }
+  if (firstCompare?.kind !== 'createRevision' || firstStep === undefined) return formatTransaction(operation);
 
   // The renewals of a lock are not shown.
   const lockName = formatData(firstCompare.range.start);
   if (firstStep.kind === 'put' && firstStep.key === firstCompare.range.start) {
-    return firstCompare.operand === 0 ? `locks ${lockName}` : '';
+    return firstCompare.operand === 0 ? `locks ${lockName}${formatTtl(firstStep)}` : '';
   }
   if (firstStep.kind === 'deleteRange' && firstStep.range.start === firstCompare.range.start) {
     return `frees ${lockName}`;
   }
-  return `${operation.success.map(formatTxnStep).join(', ')} with ${lockName}`;
+  return `${formatList(operation.success, formatTxnStep)} with ${lockName}`;
+}
+
+/** Describes a commit with the keys that it has read, which tells it from a write that may overwrite another. */
+function formatTransaction({ compares, success }: Txn): string {
+  const writesText = formatList(success, formatTxnStep);
+  const readRanges = compares.filter(({ kind }) => kind === 'modRevision').map(({ range }) => range);
+  if (readRanges.length === 0) return writesText;
+  return `transaction: ${writesText} if ${formatList(readRanges, formatRange)} ${readRanges.length === 1 ? 'is' : 'are'} unchanged`;
 }
 
 function formatTxnStep(step: TxnStep): string {
-  return step.kind === 'range' ? formatQuery(step) : formatOperation(step);
+  return step.kind === 'range' ? formatRead(step.range) : formatOperation(step);
 }
 
-function formatReadResult(result: QueryResult): string {
+function formatRead(range: KeyRange): string {
+  return `${getSingleKey(range) === undefined ? 'scan' : 'get'} ${formatData(range.start)}`.trimEnd();
+}
+
+/** Formats a key, or a prefix with a star. */
+function formatRange(range: KeyRange): string {
+  return `${formatData(range.start)}${getSingleKey(range) === undefined ? '*' : ''}`;
+}
+
+function formatTtl(put: Put): string {
+  const ttlMs = decodeSingleKeyLeaseTtl(put);
+  return ttlMs === undefined ? '' : ` for ${ttlMs} ms`;
+}
+
+function formatReadResult(query: Query | TxnStep | undefined, result: QueryResult | TxnStepResult): string {
   if (result.kind === 'get') return result.keyValue === undefined ? 'nothing' : formatValue(result.keyValue.value);
+  if (result.kind === 'txn' && query?.kind === 'txn') {
+    return formatList([...result.responses.entries()], ([i, each]) => formatReadResult(query.success[i], each));
+  }
   if (result.kind !== 'range' && result.kind !== 'page') return result.kind;
+
   const [keyValue] = result.keyValues;
   if (keyValue === undefined) return 'nothing';
-  return result.keyValues.length === 1 ? formatValue(keyValue.value) : `${result.keyValues.length} keys`;
+  const isOfOneKey = query !== undefined && 'range' in query && getSingleKey(query.range) !== undefined;
+  return isOfOneKey ? formatValue(keyValue.value) : formatList(result.keyValues, formatKeyValue);
 }
 
-function formatValue(value: Uint8Array): string {
-  const text = sanitize(decodeUtf8Lossy(value));
-  return text.length > VALUE_CHARS_MAX ? `${text.slice(0, VALUE_CHARS_MAX)}…` : text;
+function formatKeyValue({ key, value }: KeyValue): string {
+  return `${formatData(key)}=${formatValue(value)}`;
+}
+
+/** Formats the first items of a list, and counts the others. */
+export function formatList<T>(items: readonly T[], formatItem: (item: T) => string): string {
+  const text = items
+    .slice(0, LIST_ITEMS_MAX)
+    .map((item) => formatItem(item))
+    .join(', ');
+  return items.length > LIST_ITEMS_MAX ? `${text} and ${items.length - LIST_ITEMS_MAX} more` : text;
+}
+
+/** Makes a text safe to print, and truncates it if it is long. */
+export function formatText(text: string): string {
+  return text.length > VALUE_CHARS_MAX ? `${sanitize(text.slice(0, VALUE_CHARS_MAX))}…` : sanitize(text);
+}
+
+export function formatValue(value: Uint8Array): string {
+  return formatText(decodeUtf8Lossy(value));
 }
 
 /** Formats a key or value, and truncates it if it is long. */
-function formatData(data: string): string {
+export function formatData(data: string): string {
   return formatValue(fromLatin1(data));
 }

@@ -113,7 +113,7 @@ export class FaultInjector {
   readonly #plan: FaultPlan;
   readonly #firstCluster: HarnessCluster;
   readonly #locks: LockTracker;
-  readonly #log: (text: string) => void;
+  readonly #log: (targetName: string, text: string) => void;
   /**
    * The kinds of faults in this run. Using a random subset finds bugs that the other kinds would hide (Groce et al.,
    * "Swarm testing", 2012).
@@ -134,7 +134,7 @@ export class FaultInjector {
     firstCluster: HarnessCluster,
     processes: readonly SupervisedProcess[],
     locks: LockTracker,
-    log: (text: string) => void,
+    log: (targetName: string, text: string) => void,
   ) {
     this.#processes = processes;
     this.#plan = plan;
@@ -197,7 +197,7 @@ export class FaultInjector {
       call.kind === 'write'
         ? `a write of ${name} fails with "${code}" ${effect}`
         : `a read of ${name} fails with "${code}"`;
-    this.#log(`${text}: ${formatCall(call)}`);
+    this.#log(name, `${text}: ${formatCall(call)}`);
     return plan.failure;
   }
 
@@ -257,7 +257,7 @@ export class FaultInjector {
     this.injectedFaults.set(name, target.name);
     const { text, endMethod } = FAULTS[fault];
     this.totalDurationMs += durationMs;
-    this.#log(`${target.name} ${text} for ${Math.round(durationMs)} ms`);
+    this.#log(target.name, `${target.name} ${text} for ${Math.round(durationMs)} ms`);
     this.#lastFaultStartMs = this.#firstCluster.time.nowMs();
     this.#stepsSinceLastFault = 0;
     target[fault]();
@@ -275,7 +275,7 @@ export class FaultInjector {
 
       const extraMs = this.totalDurationMs;
       this.totalDurationMs += extraMs;
-      this.#log(`${target.name} stays paused for another ${extraMs} ms`);
+      this.#log(target.name, `${target.name} stays paused for another ${extraMs} ms`);
       this.#scheduleEnd(target, extraMs, endFault);
     });
   }

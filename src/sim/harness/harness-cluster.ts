@@ -2,9 +2,11 @@
  * A cluster that the processes of `simulate()` connect to. A run has one cluster, or several if the program under test
  * uses shards. All clusters and processes of a run share one virtual time.
  */
+import type { Change } from '../../kv/operation.ts';
 import { at } from '../../lib/assert.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
+import { ExpiryObserver } from './expiries.ts';
 import { HarnessNode } from './harness-node.ts';
 import { VirtualClients } from '../time-travel/virtual-clients.ts';
 import { VirtualRun } from '../time-travel/virtual-run.ts';
@@ -35,6 +37,8 @@ export class HarnessCluster {
    * nodes.
    */
   mayDependOnNodeCount = false;
+  /** Called when a key has expired. Only the first cluster's listener is used, and it hears of all clusters. */
+  onExpiry: (deletion: Change) => void = () => undefined;
   readonly seed: number;
   readonly #run: VirtualRun;
   readonly #startingNodes: Set<number> = new Set();
@@ -58,6 +62,7 @@ export class HarnessCluster {
     this.nodes = ids.map((id) => new HarnessNode(id, this));
 
     const host = new InProcessHost({ seed: deriveRunSeed(seed) });
+    const expiries = new ExpiryObserver();
     const run: VirtualRun = new VirtualRun({
       settings: {
         seed,
@@ -72,7 +77,11 @@ export class HarnessCluster {
       host,
       observer: {
         onNodeStarted: (id) => void this.#startingNodes.add(id),
-        onTurnFinished: (id) => {
+        onTurnFinished: (id, { observation }) => {
+          const { node } = host.node(id);
+          const deletions = node === undefined ? [] : expiries.takeExpiries(node, observation.raft.applied);
+          for (const deletion of deletions) at(clusters, 0).onExpiry(deletion);
+
           const wasStarting = this.#startingNodes.delete(id);
           if (wasStarting) this.clients.handleNodeUp(id);
           this.clients.setLeader(run.scheduler.leader);

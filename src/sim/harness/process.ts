@@ -37,6 +37,8 @@ export interface ProcessObserver {
   /** Called before a request is sent. Returns how it must fail, if at all. */
   beforeRequest(call: Call): RequestFailure | undefined;
   onEvent(event: ProcessEvent): void;
+  /** See {@link SimProcess.trace}. */
+  onTrace(text: string, seenRevision?: number): void;
   /** Called when the process has an uncaught error. */
   onError(error: unknown): void;
   /** Called when the process has called `process.exit()`. */
@@ -169,6 +171,15 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     if (!this.isDead) this.#observer.onEvent({ kind: 'text', text });
   }
 
+  /**
+   * Adds a line to the failure report. Unlike printed text, the line plays no part when runs are compared.
+   *
+   * @param seenRevision the revision of the store that the line tells of, so that its write is listed first
+   */
+  trace(text: string, seenRevision?: number): void {
+    this.#observer.onTrace(text, seenRevision);
+  }
+
   fail(error: unknown): void {
     if (!this.isDead && !(error instanceof KilledError)) this.#observer.onError(error);
   }
@@ -199,6 +210,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   thaw(): void {
     if (!this.#isFrozen) return;
     this.#isFrozen = false;
+    if (!this.isDead) this.trace('resumes');
     // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that microtasks run between
     // the callbacks.
     const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
@@ -222,6 +234,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** Makes the wall clock jump. */
   skew(): void {
     this.#wallOffsetMs = this.random.int(-CLOCK_OFFSET_MS_MAX, CLOCK_OFFSET_MS_MAX);
+    this.trace(`its clock is ${Math.abs(this.#wallOffsetMs)} ms ${this.#wallOffsetMs < 0 ? 'behind' : 'ahead'}`);
   }
 
   resetClock(): void {

@@ -9,10 +9,10 @@ import { SupervisedProcess } from './supervised-process.ts';
 import type { RealResources } from './real-resources.ts';
 import { type ProcessObserver, SimProcess } from './process.ts';
 import { createSimulatedClient } from './simulated-client.ts';
-import type { ProcessEvent, EventLog } from './event-log.ts';
+import { type ProcessEvent, type EventLog, formatData } from './event-log.ts';
 import { wrapService } from './service.ts';
 import { HarnessCluster } from './harness-cluster.ts';
-import { type FailureTrace, getStoreOrder } from './failure-trace.ts';
+import { type FailureTrace, type TraceOptions, getStoreOrder } from './failure-trace.ts';
 import { isInjectedError } from './request-failures.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
@@ -94,7 +94,10 @@ class Run {
   constructor(runOptions: RunOptions) {
     this.#options = runOptions;
     this.#firstCluster = new HarnessCluster(runOptions.seed, runOptions.nodes);
-    const logFault = (text: string): void => this.#recordEvent('fault', { kind: 'text', text });
+    this.#firstCluster.onExpiry = ({ key, modRevision }) =>
+      this.#trace('store', `${formatData(key)} expires`, modRevision);
+    const logFault = (faultTarget: string, text: string): void =>
+      this.#recordEvent('fault', { kind: 'text', text }, { faultTarget });
     this.#faults = new FaultInjector(
       runOptions.faults,
       this.#firstCluster,
@@ -218,11 +221,11 @@ class Run {
       ...callbacks,
       onResponse: (request, reply) => {
         this.#locks.recordResponse({ holder: process, atMs: this.#firstCluster.time.nowMs() }, request, reply);
-        // The revisions of different clusters cannot be compared.
-        const storeOrder = this.#firstCluster.clusters.length === 1 ? getStoreOrder(request, reply) : undefined;
-        this.#addToFailureTrace(name, { kind: 'step', request, reply }, storeOrder);
+        const storeOrder = this.#hasComparableRevisions ? getStoreOrder(request, reply) : undefined;
+        this.#addToFailureTrace(name, { kind: 'step', request, reply }, { storeOrder });
       },
       onEvent: (event) => this.#recordEvent(name, event),
+      onTrace: (text, seenRevision) => this.#trace(name, text, seenRevision),
       onError: (error) => {
         const text = `ends with an error: ${getErrorMessage(error)}`;
         if (name !== 'test') this.#recordEvent(name, { kind: 'text', text });
@@ -234,17 +237,26 @@ class Run {
     return process;
   }
 
-  #recordEvent(source: string, event: ProcessEvent): void {
+  /** The revisions of different clusters cannot be compared. */
+  get #hasComparableRevisions(): boolean {
+    return this.#firstCluster.clusters.length === 1;
+  }
+
+  #trace(source: string, text: string, seenRevision: number | undefined): void {
+    this.#addToFailureTrace(source, { kind: 'text', text }, this.#hasComparableRevisions ? { seenRevision } : {});
+  }
+
+  #recordEvent(source: string, event: ProcessEvent, options: TraceOptions = {}): void {
     this.#options.log.add(this.#firstCluster.time.nowMs(), source, event);
-    if (event.kind === 'text') this.#addToFailureTrace(source, event);
+    if (event.kind === 'text') this.#addToFailureTrace(source, event, options);
   }
 
   /**
    * Adds an event to the failure trace. A request is added when the store responds, even if the requesting process is
    * paused or dead.
    */
-  #addToFailureTrace(source: string, event: ProcessEvent, storeOrder?: number): void {
-    this.#options.failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, storeOrder });
+  #addToFailureTrace(source: string, event: ProcessEvent, options: TraceOptions): void {
+    this.#options.failureTrace.add({ atMs: this.#firstCluster.time.nowMs(), source, event, ...options });
   }
 
   #createSimulation(): Simulation {
@@ -312,7 +324,7 @@ class Run {
   /** Wraps fault controls so that each use is logged. */
   #createLoggedControls(name: string, controls: FaultControls): FaultControls {
     const createLoggedControl = (fault: keyof FaultControls) => (): void => {
-      this.#recordEvent('test', { kind: 'text', text: `${fault} ${name}` });
+      this.#recordEvent('test', { kind: 'text', text: `${fault} ${name}` }, { faultTarget: name });
       controls[fault]();
     };
     return {

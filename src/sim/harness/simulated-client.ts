@@ -5,9 +5,12 @@
 import { type ConnectOptions, RemoteCluster, RemoteShards, setSimulatedConnect } from '../../client/connect.ts';
 import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
 import type { StatusDocument } from '../../client/status-document.ts';
+import type { TransportWatch } from '../../client/transport.ts';
 import { at } from '../../lib/assert.ts';
 import { isObject } from '../../lib/validate.ts';
+import type { WatchEvent, WatchRequest } from '../../net/protocol.ts';
 import { toStatusDocument } from '../../server/json-lines/replies.ts';
+import { formatWatchEvent } from './event-log.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { SimProcess } from './process.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
@@ -62,8 +65,26 @@ function createProcessClient(
   return clusterCount === 1 ? at(clients, 0) : new RemoteShards(clients);
 }
 
+/** Adds the events of watches to the failure report when the process receives them. */
+class TracingTransport extends FailingTransport {
+  readonly #process: SimProcess;
+
+  constructor(process: SimProcess) {
+    super(process);
+    this.#process = process;
+  }
+
+  override watch(request: WatchRequest, onEvent: (event: WatchEvent) => void): TransportWatch {
+    return super.watch(request, (event) => {
+      const seenRevision = event.kind === 'started' || event.kind === 'changes' ? event.revision : undefined;
+      for (const text of formatWatchEvent(request, event)) this.#process.trace(text, seenRevision);
+      onEvent(event);
+    });
+  }
+}
+
 function createClusterClient({ clients }: HarnessCluster, process: SimProcess, options: ConnectOptions): RemoteCluster {
-  const transport = new FailingTransport(process);
+  const transport = new TracingTransport(process);
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(transport, {
     timeoutMs,

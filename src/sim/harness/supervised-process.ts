@@ -63,6 +63,7 @@ export class SupervisedProcess implements FaultTarget {
     this.bootId += 1;
     const { stepCount, requestCount, faultPoints } = this.#process;
     this.#process = Object.assign(this.#start(), { stepCount, requestCount, faultPoints });
+    this.#process.trace('restarts');
   }
 
   freeze(): void {

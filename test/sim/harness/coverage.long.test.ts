@@ -73,7 +73,7 @@ test('the error for a run that does not end in time lists the events of that run
   );
   expect(error).toMatchObject({ code: 'simulation_incomplete' });
   expect(error.message).toMatch(
-    /^A run did not finish in time: the test body was still waiting after 0\.9 s[^]*anna +n=\d+/,
+    /^A run did not finish in time: the test body was still waiting after 0\.9 s[^]*anna +transaction: n=\d+/,
   );
 });
 

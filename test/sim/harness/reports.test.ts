@@ -1,0 +1,149 @@
+/** Tests that a failure report shows each way in which a process learns or changes something. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { FailureTrace } from '../../../src/sim/harness/failure-trace.ts';
+import { type Simulation, simulate } from '../../../src/simulate.ts';
+import { captureFailure } from './failure.ts';
+
+function removeTime(line: string): string {
+  return line.replace(/^ +([\d.]+ s)? */, '').replaceAll(/ +/g, ' ');
+}
+
+/** Runs a body without injected faults, and returns the events of its report. */
+async function listEvents(body: (simulation: Simulation) => Promise<unknown>): Promise<readonly string[]> {
+  const { message } = await captureFailure({ seeds: 1 }, async (simulation) => {
+    await body(simulation);
+    throw new Error('deliberate failure');
+  });
+  const [, , events = ''] = message.split('\n\n');
+  return events.split('\n').map(removeTime);
+}
+
+test('a report shows watches, restarts, TTLs and expiries', async () => {
+  const events = await listEvents(async ({ spawn, client }) => {
+    const indexer = spawn('indexer', async ({ client: own }) => {
+      for await (const _ of own.watch('doc/')) await sleep(1);
+    });
+    await sleep(100);
+    indexer.crash();
+    await client.set('doc/1', 'missed');
+    indexer.restart();
+    await sleep(100);
+    await client.set('doc/2', 'seen', { ttlMs: 1000 });
+    await client.set('deleted-in-time', 'x', { ttlMs: 1000 });
+    await client.delete('deleted-in-time');
+    await sleep(3000);
+  });
+
+  expect(events).toEqual([
+    'indexer watch doc/ from now on',
+    'test crash indexer',
+    'test doc/1=missed',
+    'test restart indexer',
+    'indexer restarts',
+    'indexer watch doc/ from now on',
+    'test doc/2=seen for 1000 ms',
+    'indexer watch doc/ → doc/2=seen',
+    'test deleted-in-time=x for 1000 ms',
+    'test del deleted-in-time',
+    'store doc/2 expires',
+    'indexer watch doc/ → doc/2 is deleted',
+  ]);
+});
+
+test('a report tells increment() from a get and a set', async () => {
+  expect(await listEvents(({ client }) => client.increment('visits'))).toEqual([
+    'test transaction: get visits → nothing',
+    'test transaction: visits=1 if visits is unchanged',
+  ]);
+});
+
+test('a report shows that a lock expires, and that its holder learns of it', async () => {
+  const events = await listEvents(async ({ spawn }) => {
+    const anna = spawn('anna', ({ client }) => client.lock('job', () => sleep(30_000)).catch(() => undefined));
+    await sleep(100);
+    anna.freeze();
+    await sleep(12_000);
+    anna.thaw();
+    await sleep(30_000);
+  });
+
+  expect(events.slice(0, 3)).toEqual(['anna locks job for 10000 ms', 'test freeze anna', 'store job expires']);
+  expect(events).toContain('anna resumes');
+  expect(events.at(-1)).toMatch(/^anna \w+ job → refused: the lock is lost$/);
+});
+
+class Bank {
+  async pay(order: unknown, onPaid?: (amount: number) => void): Promise<number> {
+    await sleep(5);
+    if (order === undefined) throw new Error('no order');
+    onPaid?.(7);
+    return 7;
+  }
+}
+
+test('a report shows the calls of a service and its callbacks, with short and harmless values', async () => {
+  const events = await listEvents(async ({ spawn, service }) => {
+    const bank = service(new Bank());
+    await spawn('anna', async () => {
+      await bank.pay({ note: `\u001B${'x'.repeat(100)}`, items: [1, 2, 3, 4, 5, 6, 7] });
+      await bank.pay(undefined).catch(() => undefined);
+      await bank.pay(17, function onPaid() {});
+    }).done;
+  });
+
+  expect(events).toEqual([
+    `anna Bank.pay({note: "␛${'x'.repeat(59)}…", items: [1, 2, 3, 4, 5 and 2 more]}) → 7`,
+    'anna Bank.pay(undefined) → throws "no order"',
+    'anna Bank.pay(17, a function)',
+    'anna is called: onPaid(7)',
+    'anna Bank.pay(17, a function) → 7',
+  ]);
+});
+
+test('formatting the arguments of a call runs none of their code', async () => {
+  let callCount = 0;
+  const count = (): never[] => {
+    callCount += 1;
+    return [];
+  };
+  const order = Object.defineProperty({ toString: count }, 'total', { get: count, enumerable: true });
+  await simulate({ seeds: 1 }, ({ service }) => service(new Bank()).pay([order, new Proxy({}, { ownKeys: count })]));
+  expect(callCount).toBe(0);
+});
+
+/** Returns the report of events such as `web read`, where `fault web` is a fault of that process. */
+function formatTrace(events: readonly string[]): readonly string[] {
+  const trace = new FailureTrace();
+  for (const event of events) {
+    const [source = '', text = ''] = event.split(' ');
+    trace.add({ atMs: 0, source, event: { kind: 'text', text }, ...(source === 'fault' && { faultTarget: text }) });
+  }
+  return trace.lines.map(removeTime);
+}
+
+test('a loop is folded, but a single repetition is not', () => {
+  const loop = Array.from({ length: 10 }, () => 'web poll');
+  expect(formatTrace(['web pay', 'web pay', ...loop])).toEqual([
+    'web pay',
+    'web pay',
+    'web poll',
+    '… 8 more like these',
+    'web poll',
+  ]);
+});
+
+test('the steps of a process around its fault are neither folded nor omitted', () => {
+  const loop = Array.from({ length: 10 }, () => 'web read');
+  const noise = Array.from({ length: 100 }, (_, i) => `other ${i}`);
+  const lines = formatTrace([...loop, ...noise, 'fault web', ...noise, 'web write', ...noise]);
+
+  expect(lines.filter((line) => !line.startsWith('other') && !line.startsWith('…'))).toEqual([
+    'web read',
+    'web read',
+    'web read',
+    'web read',
+    'fault web',
+    'web write',
+  ]);
+});
