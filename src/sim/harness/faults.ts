@@ -327,8 +327,9 @@ export function listRequestFailures(processes: readonly SupervisedProcess[]): re
   const failures: PlannedFailure[] = [];
   for (const { name: processName, process } of processes) {
     for (const { kind, number: requestNumber } of process.faultPoints?.requests.values() ?? []) {
-      for (const failure of FAILURES[kind])
+      for (const failure of FAILURES[kind]) {
         failures.push({ kind: 'requestFailure', processName, requestNumber, failure });
+      }
     }
   }
   return failures;

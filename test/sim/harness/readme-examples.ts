@@ -23,7 +23,7 @@ export async function runExample(markers: readonly string[], seeds: number): Pro
     expect,
     simulate: (options: SimulateOptions, body: (simulation: Simulation) => unknown) =>
       simulate({ ...options, seeds }, body),
-    test: (_name: string, _options: object, run: () => unknown) => void tests.push(run),
+    test: (_: string, run: () => unknown) => void tests.push(run),
   });
   expect(tests).toHaveLength(1);
   await tests[0]?.();
