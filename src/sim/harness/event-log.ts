@@ -205,10 +205,10 @@ function isLockQueueStep(step: Operation | Query | undefined): boolean {
 }
 
 /** Something that a client asks of the store, and that can fail. */
-export type Call = Request | { readonly kind: 'connect' } | { readonly kind: 'watch'; readonly prefix: string };
+export type StoreCall = Request | { readonly kind: 'connect' } | { readonly kind: 'watch'; readonly prefix: string };
 
 /** Describes a call like {@link formatRequest}, but also names the reads that a report otherwise leaves out. */
-export function formatCall(call: Call): string {
+export function formatStoreCall(call: StoreCall): string {
   if (call.kind === 'watch') return `watch ${formatData(call.prefix)}`.trimEnd();
   if (call.kind === 'connect' || call.kind === 'status') return call.kind;
   if (call.kind !== 'query') return formatRequest(call);

@@ -4,7 +4,7 @@
  * consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
  */
 import type { Request } from '../../net/protocol.ts';
-import { type Call, TIMER_LABEL, formatCall, formatRequest, isProgramWrite } from './event-log.ts';
+import { type StoreCall, TIMER_LABEL, formatStoreCall, formatRequest, isProgramWrite } from './event-log.ts';
 import { IdNormalizer } from './ids.ts';
 import { captureStack } from './real-resources.ts';
 
@@ -68,8 +68,8 @@ export class FaultPoints {
     return Array.from({ length: count }, (_, i) => places.at(i - count) ?? this.lastRequestPlace);
   }
 
-  recordRead({ number, place }: NumberedRequest, call: Call): void {
-    const key = `${place} ${createLabel(formatCall(call))}`;
+  recordRead({ number, place }: NumberedRequest, call: StoreCall): void {
+    const key = `${place} ${createLabel(formatStoreCall(call))}`;
     if (!this.requests.has(key)) this.requests.set(key, { kind: 'read', number });
   }
 

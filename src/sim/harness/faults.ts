@@ -9,7 +9,7 @@
 import { Random } from '../../lib/random.ts';
 import type { LockTracker } from './locks.ts';
 import type { SupervisedProcess } from './supervised-process.ts';
-import { type Call, TIMER_LABEL, formatCall } from './event-log.ts';
+import { type StoreCall, TIMER_LABEL, formatStoreCall } from './event-log.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 import type { FaultTarget } from './target.ts';
 import { FAILURES, type RequestFailure } from './request-failures.ts';
@@ -185,7 +185,7 @@ export class FaultInjector {
   }
 
   /** Called before each request of a process. Returns how the request must fail, if at all. */
-  beforeRequest({ name, process }: SupervisedProcess, call: Call): RequestFailure | undefined {
+  beforeRequest({ name, process }: SupervisedProcess, call: StoreCall): RequestFailure | undefined {
     const plan = this.#plan;
     if (this.#hasEnded || plan.kind !== 'requestFailure') return undefined;
     if (name !== plan.processName || process.requestCount !== plan.requestNumber) return undefined;
@@ -197,7 +197,7 @@ export class FaultInjector {
       call.kind === 'write'
         ? `a write of ${name} fails with "${code}" ${effect}`
         : `a read of ${name} fails with "${code}"`;
-    this.#log(name, `${text}: ${formatCall(call)}`);
+    this.#log(name, `${text}: ${formatStoreCall(call)}`);
     return plan.failure;
   }
 

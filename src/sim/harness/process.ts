@@ -7,7 +7,7 @@ import { CURRENT_ENV } from './globals.ts';
 import { IdGenerator, type IdMask } from './ids.ts';
 import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from './fakes.ts';
-import type { Call, ProcessEvent } from './event-log.ts';
+import type { StoreCall, ProcessEvent } from './event-log.ts';
 import type { FaultPoints } from './fault-points.ts';
 import type { HarnessCluster } from './harness-cluster.ts';
 import type { RequestFailure } from './request-failures.ts';
@@ -35,7 +35,7 @@ export interface ProcessObserver {
    */
   beforeStep(): void;
   /** Called before a request is sent. Returns how it must fail, if at all. */
-  beforeRequest(call: Call): RequestFailure | undefined;
+  beforeRequest(call: StoreCall): RequestFailure | undefined;
   onEvent(event: ProcessEvent): void;
   /** See {@link SimProcess.trace}. */
   onTrace(text: string, seenRevision?: number): void;
@@ -144,7 +144,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   /** Counts a request, and returns how it must fail, if at all. */
-  beginRequest(call: Call): RequestFailure | undefined {
+  beginRequest(call: StoreCall): RequestFailure | undefined {
     this.requestCount += 1;
     return this.#observer.beforeRequest(call);
   }

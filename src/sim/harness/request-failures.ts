@@ -12,7 +12,7 @@ import { getSingleKey } from '../../lib/key-range.ts';
 import { isObject } from '../../lib/validate.ts';
 import type { Request } from '../../net/protocol.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
-import { type Call, isProgramRead } from './event-log.ts';
+import { type StoreCall, isProgramRead } from './event-log.ts';
 import { hasWritten } from './failure-trace.ts';
 import type { FaultPoints, NumberedRequest } from './fault-points.ts';
 
@@ -49,7 +49,7 @@ export function isInjectedError(error: unknown, wrappers: readonly unknown[] = [
 interface RequestingProcess {
   readonly requestCount: number;
   readonly faultPoints: FaultPoints | undefined;
-  beginRequest(call: Call): RequestFailure | undefined;
+  beginRequest(call: StoreCall): RequestFailure | undefined;
 }
 
 interface SentRequest extends NumberedRequest {
@@ -102,7 +102,7 @@ export class FailingTransport extends PortTransport {
     // Only `lock()` watches a single key, and it handles the failures itself.
     if (getSingleKey(request.range) !== undefined) return super.watch(request, onEvent);
 
-    const call: Call = { kind: 'watch', prefix: request.range.start };
+    const call: StoreCall = { kind: 'watch', prefix: request.range.start };
     const place = this.#process.faultPoints?.lastRequestPlace ?? '';
     attemptRead(this.#process, call, `${place} begins`);
 
@@ -154,7 +154,7 @@ export class FailingTransport extends PortTransport {
 }
 
 /** Counts a read that does not pass through `send()`, and throws if the run has chosen it to fail. */
-export function attemptRead(process: RequestingProcess, call: Call, place: string): void {
+export function attemptRead(process: RequestingProcess, call: StoreCall, place: string): void {
   const failure = process.beginRequest(call);
   if (failure !== undefined) throw createError(failure);
   process.faultPoints?.recordRead({ number: process.requestCount, place }, call);

@@ -49,7 +49,7 @@ export const DEFAULT_TIMEOUT_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
 const DEADLINE_FRACTION = 0.9;
 /** Without `seeds`, this many runs with random faults follow the planned faults. */
-const RANDOM_RUN_COUNT = 20;
+export const RANDOM_RUN_COUNT = 20;
 /** The abort reason of a search that runs out of time. */
 const OUT_OF_TIME = new Error('The time is up');
 export const DEFAULT_HANG_TIMEOUT_MS = 600_000;

@@ -74,7 +74,7 @@ async function readChanges(changes: AsyncIterable<unknown>, count: number): Prom
 test.each<[string, Work]>([
   ['get a', ({ client }) => client.get('a').then(() => 1)],
   ['scan a', async ({ client }) => client.scan('a')],
-  ['get b', ({ client }) => client.transaction((tx) => tx.get('b').then(() => 1))],
+  ['transaction: get b', ({ client }) => client.transaction((tx) => tx.get('b').then(() => 1))],
   ['connect', () => connect('a:1')],
   ['status', ({ client }) => client.status()],
   [
