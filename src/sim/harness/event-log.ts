@@ -296,16 +296,17 @@ function formatTransaction({ compares, success }: Txn): string {
   return `transaction: ${writesText} if ${formatList(readRanges, formatRange)} ${readRanges.length === 1 ? 'is' : 'are'} unchanged`;
 }
 
-function formatTxnStep(step: TxnStep): string {
+export function formatTxnStep(step: TxnStep): string {
   return step.kind === 'range' ? formatRead(step.range) : formatOperation(step);
 }
 
+/** A sharded client scans all keys from `\x01` on, which skips the reserved ones. */
 function formatRead(range: KeyRange): string {
-  return `${getSingleKey(range) === undefined ? 'scan' : 'get'} ${formatData(range.start)}`.trimEnd();
+  return `${getSingleKey(range) === undefined ? 'scan' : 'get'} ${formatData(range.start === '\x01' ? '' : range.start)}`.trimEnd();
 }
 
 /** Formats a key, or a prefix with a star. */
-function formatRange(range: KeyRange): string {
+export function formatRange(range: KeyRange): string {
   return `${formatData(range.start)}${getSingleKey(range) === undefined ? '*' : ''}`;
 }
 
@@ -314,7 +315,7 @@ function formatTtl(put: Put): string {
   return ttlMs === undefined ? '' : ` for ${ttlMs} ms`;
 }
 
-function formatReadResult(query: Query | TxnStep | undefined, result: QueryResult | TxnStepResult): string {
+export function formatReadResult(query: Query | TxnStep | undefined, result: QueryResult | TxnStepResult): string {
   if (result.kind === 'get') return result.keyValue === undefined ? 'nothing' : formatValue(result.keyValue.value);
   if (result.kind === 'txn' && query?.kind === 'txn') {
     return formatList([...result.responses.entries()], ([i, each]) => formatReadResult(query.success[i], each));

@@ -1,5 +1,5 @@
 /** Observes which keys expire in a cluster, for the failure report. It only reads, so it cannot change a run. */
-import { LOCK_QUEUE_PREFIX } from '../../client/sharding/reserved-keys.ts';
+import { isReservedKey } from '../../client/sharding/reserved-keys.ts';
 import { decodeCommand } from '../../kv/command-codec.ts';
 import type { Change } from '../../kv/operation.ts';
 import type { Node } from '../../node/node.ts';
@@ -23,7 +23,7 @@ export class ExpiryObserver {
     return node
       .readChanges(previousRevision)
       .filter(({ version, previous }) => version === 0 && previous !== undefined && expiredLeases.has(previous.lease))
-      .filter(({ key }) => !key.startsWith(LOCK_QUEUE_PREFIX));
+      .filter(({ key }) => !isReservedKey(key));
   }
 }
 

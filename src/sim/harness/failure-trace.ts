@@ -3,7 +3,8 @@ import type { OperationResult, TxnStepResult } from '../../kv/operation.ts';
 import { at } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import { type LoggedEvent, formatEvent } from './event-log.ts';
+import { type LoggedEvent, type ProcessEvent, formatEvent } from './event-log.ts';
+import { formatShardRequest } from './shard-text.ts';
 
 export interface TraceOptions {
   /** See {@link getStoreOrder}. */
@@ -123,6 +124,11 @@ function omitMiddleRows(rows: readonly Row[]): readonly string[] {
   return texts;
 }
 
+function describeEvent(event: ProcessEvent): string {
+  if (event.kind === 'text' || event.request === undefined || event.reply === undefined) return formatEvent(event);
+  return formatShardRequest(event.request, event.reply) ?? formatEvent(event);
+}
+
 function formatLine({ atMs, source, text }: Line): string {
   const shortText = text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}…` : text;
   const indentedText = shortText
@@ -141,7 +147,7 @@ function sortByStoreOrder(entries: readonly TraceEntry[]): readonly Line[] {
   const lines: Line[] = [];
   for (const entry of entries) {
     const { source, storeOrder } = entry;
-    const text = formatEvent(entry.event);
+    const text = describeEvent(entry.event);
     if (text === '') continue;
     if (storeOrder === undefined) {
       lines.push({ ...entry, text });

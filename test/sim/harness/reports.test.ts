@@ -1,6 +1,7 @@
 /** Tests that a failure report shows each way in which a process learns or changes something. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
+import { connect } from '../../../src/client.ts';
 import { FailureTrace } from '../../../src/sim/harness/failure-trace.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
@@ -71,6 +72,20 @@ test('a report shows that a lock expires, and that its holder learns of it', asy
   expect(events.slice(0, 3)).toEqual(['anna locks job for 10000 ms', 'test freeze anna', 'store job expires']);
   expect(events).toContain('anna resumes');
   expect(events.at(-1)).toMatch(/^anna \w+ job → refused: the lock is lost$/);
+});
+
+test('a report of a sharded store shows the keys of the program, and not the bookkeeping of the client', async () => {
+  const events = await listEvents(async () => {
+    const client = await connect('a:9001+b:9001');
+    await client.transaction(async (tx) => {
+      await tx.get('ann');
+      for (const name of ['ann', 'bob', 'cleo', 'dora']) tx.set(name, '1');
+    });
+  });
+
+  expect(events[0]).toBe('test get ann → nothing');
+  expect(events.join('\n')).toMatch(/transaction: .* if ann is unchanged/);
+  expect(events.join('\n')).not.toContain('␀');
 });
 
 class Bank {
