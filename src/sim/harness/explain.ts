@@ -19,6 +19,9 @@ interface RerunContext {
 const REQUEST_FAILURE_HINT = `The simulation made a request fail, as an outage of the store would.
 If the test may assume that every read and write succeeds, use simulate({ requestFailures: false }, …).`;
 
+const SERVICE_HINT =
+  'The processes did not use the store. To see their calls of a fake here, wrap the fake in service().';
+
 /** Returns the error of a failed run, extended with the events that led to it. */
 export async function explainFailure(
   seed: number,
@@ -45,6 +48,8 @@ export async function explainFailure(
   const resourcesText =
     resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
   const requestFailureText = minimalRun.hasFailedRequest ? `${REQUEST_FAILURE_HINT}\n\n` : '';
+  const isStoreUnused = minimalRun.processes.every(({ process }) => process.requestCount === 0);
+  const serviceText = count > 0 && isStoreUnused && !minimalRun.hasService ? `${SERVICE_HINT}\n\n` : '';
 
   return appendToError(
     error,
@@ -52,7 +57,7 @@ export async function explainFailure(
 
 ${failureTrace.lines.join('\n')}
 
-${requestFailureText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
+${requestFailureText}${serviceText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
 `,
   );
 }

@@ -58,6 +58,8 @@ export interface RunResult {
    * fewer nodes.
    */
   readonly mayDependOnNodeCount: boolean;
+  /** Whether the test has wrapped an object in `service()`. */
+  readonly hasService: boolean;
   readonly processes: readonly SupervisedProcess[];
   /** The names of the processes that the test started, but that had no chance to do any work before the test ended. */
   readonly abandonedProcessNames: readonly string[];
@@ -89,6 +91,7 @@ class Run {
   readonly #locks: LockTracker = new LockTracker();
   readonly #testProcess: SimProcess;
   readonly #supervisedProcesses: SupervisedProcess[] = [];
+  #hasService = false;
   #outcome: Pick<RunResult, 'hasFailed' | 'error' | 'isErrorOfTest'> | undefined;
 
   constructor(runOptions: RunOptions) {
@@ -148,6 +151,7 @@ class Run {
       unfinishedFaultMs: this.#faults.unfinishedFaultMs,
       hasFailedRequest: this.#options.faults.kind === 'requestFailure' && this.#faults.injectedFaults.size > 0,
       mayDependOnNodeCount: firstCluster.clusters.some(({ mayDependOnNodeCount }) => mayDependOnNodeCount),
+      hasService: this.#hasService,
       processes: this.#supervisedProcesses,
       abandonedProcessNames: this.#findAbandonedProcesses(),
     };
@@ -278,7 +282,10 @@ class Run {
         return nodes;
       },
       spawn: (name, run, options) => this.#spawn(name, run, options),
-      service: (object) => wrapService(this.#testProcess, object),
+      service: (object) => {
+        this.#hasService = true;
+        return wrapService(this.#testProcess, object);
+      },
       settle: async () => {
         this.#faults.end();
         for (const cluster of this.#firstCluster.clusters) cluster.perform({ kind: 'heal' });

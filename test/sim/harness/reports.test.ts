@@ -116,6 +116,18 @@ test('a report shows the calls of a service and its callbacks, with short and ha
   ]);
 });
 
+test('a report suggests service() if it cannot show what the processes did', async () => {
+  const { message } = await captureFailure({ seeds: 5 }, ({ spawn }) => {
+    const anna = spawn('anna', async () => {
+      const startMs = Date.now();
+      await new Bank().pay(17);
+      if (Date.now() - startMs > 1000) throw new Error('late');
+    });
+    return anna.done;
+  });
+  expect(message).toContain('wrap the fake in service()');
+});
+
 test('formatting the arguments of a call runs none of their code', async () => {
   let callCount = 0;
   const count = (): never[] => {
