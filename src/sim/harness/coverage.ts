@@ -31,6 +31,8 @@ const RUN_COSTS: Readonly<Record<FaultPlan['kind'], number>> = {
 const SAFETY_FACTOR = 1.5;
 /** If no run has finished, the suggested timeout is the elapsed time multiplied by this factor. */
 const FALLBACK_FACTOR = 4;
+/** If no run has finished, the number of runs is unknown too, so at least the guide's timeout is suggested. */
+const FALLBACK_SECONDS_MIN = 60;
 
 /** Creates the error that says what was not covered, how much time the simulation needs, and how to set the timeout. */
 export function createIncompleteError(progress: Progress): OxideError {
@@ -77,7 +79,8 @@ export function describeEarlyCheck(error: unknown): string {
 
 /** Estimates the timeout that is enough for all runs. */
 function estimateSeconds(progress: Progress): number {
-  return 5 * Math.ceil((estimateTimeFactor(progress) * progress.elapsedMs) / 5000);
+  const seconds = 5 * Math.ceil((estimateTimeFactor(progress) * progress.elapsedMs) / 5000);
+  return progress.plannedFaults === undefined ? Math.max(seconds, FALLBACK_SECONDS_MIN) : seconds;
 }
 
 /** Estimates how many times longer than the finished runs all runs will take. */

@@ -75,6 +75,7 @@ test('the error for a run that does not end in time lists the events of that run
   expect(error.message).toMatch(
     /^A run did not finish in time: the test body was still waiting after 0\.9 s[^]*anna +transaction: n=\d+/,
   );
+  expect(error.message).toContain('give the test 60 s');
 });
 
 test('virtual time does not advance while a module is loading, however long that takes', async () => {
