@@ -17,6 +17,7 @@ interface RerunContext {
 }
 
 const REQUEST_FAILURE_HINT = `The simulation made a request fail, as an outage of the store would.
+If the error only passes that failure on, say so with new Error(…, { cause }), and the run passes.
 If the test may assume that every read and write succeeds, use simulate({ requestFailures: false }, …).`;
 
 const SERVICE_HINT =

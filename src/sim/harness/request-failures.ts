@@ -35,10 +35,11 @@ const MESSAGES: Readonly<Record<RequestFailure['code'], string>> = {
   unknown: `The write may or may not have happened: ${INJECTED_TEXT}`,
 };
 
-/** Returns whether an error is an injected failure, or only wraps one. */
+/** Returns whether an error is an injected failure, or only wraps one: as its cause, or in its message. */
 export function isInjectedError(error: unknown, wrappers: readonly unknown[] = []): boolean {
   if (!isObject(error) || wrappers.includes(error)) return false;
-  if (error['name'] === 'OxideError' && getErrorMessage(error).includes(INJECTED_TEXT)) return true;
+  // A failed assertion also quotes the failure if the program has mistaken it for data, and that is a finding.
+  if (error['name'] !== 'AssertionError' && getErrorMessage(error).includes(INJECTED_TEXT)) return true;
 
   const { cause, errors } = error;
   const causes: readonly unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];

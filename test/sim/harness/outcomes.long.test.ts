@@ -1,4 +1,5 @@
 /** Tests the planned faults that make a request fail, or that outlast a deadline which only the program knows. */
+import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
@@ -138,11 +139,27 @@ test.each<[string, Work]>([
     ({ client }) => client.set('balance', '1').catch((cause) => Promise.reject(new Error('No', { cause }))),
   ],
   [
+    'in a message',
+    ({ client }) => client.set('balance', '1').catch((error) => Promise.reject(new Error(`No: ${String(error)}`))),
+  ],
+  [
     'in a list',
     ({ client }) => client.set('balance', '1').catch((error) => Promise.reject(new AggregateError([error]))),
   ],
 ])('a program passes if it throws the injected error %s', async (_, credit) => {
   await simulatePlannedFaults({}, createCreditTest(credit));
+});
+
+test('a program fails if it mistakes the injected error for data', async () => {
+  const body: TestBody = async ({ spawn }) => {
+    const reader = spawn('anna', async ({ client }) => {
+      const text = await client.getText('a').catch(String);
+      assert.equal(text, undefined);
+    });
+    await reader.done;
+  };
+  const error = await captureError(simulatePlannedFaults({}, body));
+  expect(error.message).toMatch(/has injected this failure[^]*a read of anna fails/);
 });
 
 test('a transaction across shards meets every failure, and their codes are true', async () => {
