@@ -39,7 +39,9 @@ const MESSAGES: Readonly<Record<RequestFailure['code'], string>> = {
 export function isInjectedError(error: unknown, wrappers: readonly unknown[] = []): boolean {
   if (!isObject(error) || wrappers.includes(error)) return false;
   // A failed assertion also quotes the failure if the program has mistaken it for data, and that is a finding.
-  if (error['name'] !== 'AssertionError' && getErrorMessage(error).includes(INJECTED_TEXT)) return true;
+  // Jest's assertion errors have no name of their own.
+  const isAssertionError = error['name'] === 'AssertionError' || 'matcherResult' in error;
+  if (!isAssertionError && getErrorMessage(error).includes(INJECTED_TEXT)) return true;
 
   const { cause, errors } = error;
   const causes: readonly unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];

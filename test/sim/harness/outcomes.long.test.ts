@@ -1,5 +1,4 @@
 /** Tests the planned faults that make a request fail, or that outlast a deadline which only the program knows. */
-import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
@@ -150,15 +149,15 @@ test.each<[string, Work]>([
   await simulatePlannedFaults({}, createCreditTest(credit));
 });
 
-test('a program fails if it mistakes the injected error for data', async () => {
-  const body: TestBody = async ({ spawn }) => {
-    const reader = spawn('anna', async ({ client }) => {
-      const text = await client.getText('a').catch(String);
-      assert.equal(text, undefined);
-    });
-    await reader.done;
+test.each([
+  { runner: 'Vitest', fields: { name: 'AssertionError' } },
+  { runner: 'Jest', fields: { matcherResult: { pass: false } } },
+])('an assertion of $runner that quotes the injected error is a finding', async ({ fields }) => {
+  const read: Work = async ({ client }) => {
+    const text = await client.getText('a').catch(String);
+    if (text !== undefined) throw Object.assign(new Error(`expected ${text} to be undefined`), fields);
   };
-  const error = await captureError(simulatePlannedFaults({}, body));
+  const error = await captureError(simulatePlannedFaults({}, ({ spawn }) => spawn('anna', read).done));
   expect(error.message).toMatch(/has injected this failure[^]*a read of anna fails/);
 });
 
