@@ -1,10 +1,9 @@
 /**
  * `cluster.json` in the data directory records the cluster's name (which peers compare when they connect), the number
- * of initial members, the used ids, the storage engine, and the number of simulated runs. The current members are in
- * the logs of the nodes.
+ * of initial members, the used ids, and the storage engine. The current members are in the logs of the nodes.
  *
  * ```text
- * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
+ * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":0}
  * ```
  */
 import { encodeUtf8 } from '../lib/bytes.ts';
@@ -24,10 +23,10 @@ import { readIdentity } from '../storage/data-directory.ts';
 import { OtherFormatError, readTextFile, replaceFile } from '../storage/files.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
+import { NODES_DEFAULT } from './options.ts';
 
 const FILE_NAME = 'cluster.json';
 const NODE_DIRECTORY_PATTERN = /^node-([1-9][0-9]{0,5})$/;
-export const NODES_DEFAULT = 3;
 
 const validateRecord = expectFields({
   cluster: expectText(),
@@ -38,6 +37,7 @@ const validateRecord = expectFields({
   /** The directories of removed nodes may still exist, but these nodes are not started. */
   removed: expectList(expectNatural(1)),
   engine: expectEnum('memory', 'lsm'),
+  /** Format 7 requires this field, but nothing uses it. */
   runs: expectNatural(),
 });
 type ClusterRecord = ReturnType<typeof validateRecord>;
@@ -46,12 +46,9 @@ type ClusterRecord = ReturnType<typeof validateRecord>;
 export class ClusterMetadata {
   readonly #fs: FileSystem;
   readonly #dataDir: string;
-  /** Whether `open()` has just created the file, because the directory held no cluster. */
-  readonly isNew: boolean;
   #record: ClusterRecord;
 
-  private constructor(fs: FileSystem, dataDir: string, record: ClusterRecord, isNew: boolean) {
-    this.isNew = isNew;
+  private constructor(fs: FileSystem, dataDir: string, record: ClusterRecord) {
     this.#fs = fs;
     this.#dataDir = dataDir;
     this.#record = record;
@@ -97,13 +94,13 @@ export class ClusterMetadata {
         engine: engine ?? 'memory',
         runs: 0,
       };
-      const metadata = new ClusterMetadata(fs, dataDir, record, true);
+      const metadata = new ClusterMetadata(fs, dataDir, record);
       metadata.#write(record);
       return metadata;
     }
 
     const record = parseRecord(readTextFile(fs, path), dataDir);
-    const existing = new ClusterMetadata(fs, dataDir, record, false);
+    const existing = new ClusterMetadata(fs, dataDir, record);
 
     // The initial number of nodes is accepted too, so that the same command still works after a membership change.
     const currentCount = existing.nodeIds.length;
@@ -129,7 +126,7 @@ export class ClusterMetadata {
     try {
       const path = `${dataDir}/${FILE_NAME}`;
       if (fs.exists(path)) {
-        const existing = new ClusterMetadata(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir), false);
+        const existing = new ClusterMetadata(fs, dataDir, parseRecord(readTextFile(fs, path), dataDir));
         return Math.max(0, ...existing.nodeIds);
       }
     } catch {
@@ -192,35 +189,6 @@ export class ClusterMetadata {
     }
     this.#write({ ...this.#record, removed: removed.filter((each) => each !== id) });
     return id;
-  }
-
-  /** Marks an id as used although it did not come from {@link allocateId}. */
-  markUsed(id: number): void {
-    this.#write({ ...this.#record, nextId: Math.max(this.#record.nextId, id + 1) });
-  }
-
-  /**
-   * Makes the highest ids available again. It lowers `nextId` as long as the highest used id belongs to a removed node
-   * whose directory has been deleted.
-   */
-  releaseRemovedIds(): void {
-    const { removed } = this.#record;
-    let { nextId } = this.#record;
-    while (removed.includes(nextId - 1) && !this.#fs.exists(this.getNodeDirectory(nextId - 1))) nextId -= 1;
-    this.#write({ ...this.#record, nextId, removed: removed.filter((id) => id < nextId) });
-  }
-
-  /** Counts a new simulated run, and returns its number. */
-  incrementRunCount(): number {
-    const runs = this.#record.runs + 1;
-    this.#write({ ...this.#record, runs });
-    return runs;
-  }
-
-  /** Marks all nodes except those in `ids` as removed. */
-  keepOnly(ids: readonly number[]): void {
-    const usedIds = Array.from({ length: this.#record.nextId - 1 }, (_, i) => i + 1);
-    this.#write({ ...this.#record, removed: usedIds.filter((id) => !ids.includes(id)) });
   }
 
   /** Marks a node as removed, so that it is not started again. */

@@ -33,7 +33,7 @@ import { awaitLeader, compactHistory, describeSlowDisk, resetCluster } from './s
 import { DirectoryLock } from './directory-lock.ts';
 import { checkDirectorySync } from './disk-kind.ts';
 import { EventStream } from './event-stream.ts';
-import { ClusterMetadata, NODES_DEFAULT } from './cluster-metadata.ts';
+import { ClusterMetadata } from './cluster-metadata.ts';
 import { Listeners } from './listeners.ts';
 import { MembershipManager } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';
@@ -48,6 +48,7 @@ import {
   checkClusterOptions,
   createUnknownNodeError,
   createNodeSettings,
+  NODES_DEFAULT,
 } from './options.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';

@@ -1,6 +1,6 @@
 /** A file on the simulated disk, with its current bytes and the changes that a power cut may undo. */
 
-export type DataChange =
+type DataChange =
   | { readonly kind: 'write'; readonly offset: number; readonly bytes: Uint8Array }
   | { readonly kind: 'truncate'; readonly size: number };
 
@@ -53,28 +53,19 @@ export function changeFile(file: DiskFile, change: DataChange): void {
   file.changes.push({ change, undo: applyChange(file.content, change), state: 'pending' });
 }
 
-/**
- * Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. Returns these changes,
- * oldest first.
- */
-export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'dropped'): readonly DataChange[] {
-  const resolvedChanges: DataChange[] = [];
-  for (const logged of file.changes) {
-    if (logged.state !== 'pending') continue;
-    logged.state = state;
-    resolvedChanges.push(logged.change);
-  }
+/** Marks the pending changes as `durable` after a sync, or as `dropped` after a failed sync. */
+export function resolvePendingChanges(file: DiskFile, state: 'durable' | 'dropped'): void {
+  for (const logged of file.changes) if (logged.state === 'pending') logged.state = state;
   if (file.changes.every((logged) => logged.state === 'durable')) file.changes = [];
-  return resolvedChanges;
 }
 
 /**
  * Computes the content of a file after a power cut. `applySurviving` is called for each pending change, oldest first,
- * and applies whatever part of it survives. By default all pending changes are lost.
+ * and applies whatever part of it survives.
  */
 export function computeContentAfterPowerCut(
   file: DiskFile,
-  applySurviving: (change: DataChange, content: FileContent) => void = () => undefined,
+  applySurviving: (change: DataChange, content: FileContent) => void,
 ): FileContent {
   const content = copyContent(file.content);
   for (const { undo } of file.changes.toReversed()) revert(content, undo);

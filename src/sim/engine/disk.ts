@@ -9,7 +9,6 @@ import { SYNC_UNSUPPORTED_CODES, StorageError } from '../../lib/errors.ts';
 import type { Random } from '../../lib/random.ts';
 import {
   type FileContent,
-  type DataChange,
   type DiskFile,
   computeContentAfterPowerCut,
   applyChange,
@@ -114,29 +113,12 @@ interface DirectoryChange {
   readonly inode: DiskFile | Directory | undefined;
 }
 
-export interface Directory {
+interface Directory {
   readonly kind: 'directory';
   /** The directory entries that programs see, including those that are not yet synced. */
   readonly cached: Map<string, DiskFile | Directory>;
   /** The directory entries that certainly survive a power cut. */
   readonly durable: Map<string, DiskFile | Directory>;
-}
-
-/** The contents of a disk with all pending operations, as plain data. */
-export interface DiskImage {
-  readonly root: Directory;
-  /**
-   * The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is
-   * atomic.
-   */
-  readonly pendingDirectoryChanges: readonly (readonly DirectoryChange[])[];
-}
-
-export interface SyncListener {
-  /** Called with the changes that a sync of `file` has made durable, oldest first. */
-  onFileSynced(file: DiskFile, changes: readonly DataChange[]): void;
-  /** Called when directory entries below `root` have become durable. */
-  onDirectorySynced(root: Directory): void;
 }
 
 /**
@@ -149,27 +131,24 @@ export class CrashFileSystem implements FileSystem {
   /** The total space for all files. A write that exceeds it is cut short and fails with ENOSPC. */
   capacityBytes: number = Infinity;
   openFileCount: number = 0;
-  listener: SyncListener | undefined;
   readonly #sectorBytes: number;
   readonly #root: Directory;
-  #pendingDirectoryChanges: readonly (readonly DirectoryChange[])[];
+  /**
+   * The pending changes to directory entries, oldest first. Each inner list, such as the two changes of a rename, is
+   * atomic.
+   */
+  #pendingDirectoryChanges: readonly (readonly DirectoryChange[])[] = [];
   #callCount = 0;
   readonly #callCountsByKind = new Map<CallKind, number>();
   #isPoweredOff = false;
 
   /**
    * @param options.sectorBytes the size of an atomic write; default 512
-   * @param options.image the initial contents, of which the disk takes ownership; by default the disk is empty
+   * @param options.root the initial contents, of which the disk takes ownership; by default the disk is empty
    */
-  constructor(options: { readonly sectorBytes?: number; readonly image?: DiskImage } = {}) {
+  constructor(options: { readonly sectorBytes?: number; readonly root?: Directory } = {}) {
     this.#sectorBytes = options.sectorBytes ?? 512;
-    this.#root = options.image?.root ?? createDirectory();
-    this.#pendingDirectoryChanges = options.image?.pendingDirectoryChanges ?? [];
-  }
-
-  /** The contents of the disk, for moving them to another disk. Do not use this disk afterwards. */
-  get image(): DiskImage {
-    return { root: this.#root, pendingDirectoryChanges: this.#pendingDirectoryChanges };
+    this.#root = options.root ?? createDirectory();
   }
 
   get callCount(): number {
@@ -213,8 +192,7 @@ export class CrashFileSystem implements FileSystem {
       }
       return createDirectory(entries);
     };
-    const image = { root: copyTree(this.#root), pendingDirectoryChanges: [] };
-    return new CrashFileSystem({ sectorBytes: this.#sectorBytes, image });
+    return new CrashFileSystem({ sectorBytes: this.#sectorBytes, root: copyTree(this.#root) });
   }
 
   /** Returns the current bytes of a file. This does not count as a call. */
@@ -306,7 +284,6 @@ export class CrashFileSystem implements FileSystem {
       else remainingChanges.push(changes);
     }
     this.#pendingDirectoryChanges = remainingChanges;
-    this.listener?.onDirectorySynced(this.#root);
   }
 
   /** This method never fails, and does not count as a call. */
@@ -383,8 +360,7 @@ export class CrashFileSystem implements FileSystem {
         if (fault?.kind === 'dropPages') resolvePendingChanges(inode, 'dropped');
         if (fault !== undefined) throw createErrnoError('sync', path, fault.errno);
 
-        const changes = resolvePendingChanges(inode, 'durable');
-        this.listener?.onFileSynced(inode, changes);
+        resolvePendingChanges(inode, 'durable');
       },
       close: () => {
         if (isOpen) this.openFileCount -= 1;
@@ -476,7 +452,7 @@ export class CrashFileSystem implements FileSystem {
 }
 
 /** Creates a durable directory, which takes ownership of `entries`. */
-export function createDirectory(entries: Directory['durable'] = new Map()): Directory {
+function createDirectory(entries: Directory['durable'] = new Map()): Directory {
   return { kind: 'directory', cached: new Map(entries), durable: entries };
 }
 

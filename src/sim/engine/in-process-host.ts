@@ -4,15 +4,13 @@ import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { RULES } from '../../raft/rules.ts';
 import type { MutantRegistry, HostCall, HostResult, NodeHost } from './host.ts';
-import { type DiskMirror, SimDisk } from './sim-disk.ts';
+import { SimDisk } from './sim-disk.ts';
 import { SimNode } from './sim-node.ts';
 
 interface InProcessOptions {
   readonly seed: string;
   /** Looks up mutants by name. Without it, only correct nodes can run. */
   readonly mutantRegistry?: MutantRegistry | undefined;
-  /** Returns the real directory that mirrors a node's disk. Without one, the disk exists only in memory. */
-  readonly getDiskMirror?: (id: NodeId) => DiskMirror | undefined;
 }
 
 const rejectMutants: MutantRegistry = (name) => {
@@ -34,10 +32,8 @@ export class InProcessHost implements NodeHost {
 
   /** Returns a node, so that the caller can read its state between calls. */
   node(id: NodeId): SimNode {
-    const { seed, mutantRegistry = rejectMutants, getDiskMirror } = this.#options;
-    const node =
-      this.#nodes.get(id) ??
-      new SimNode(new SimDisk({ seed: `${seed}/disk/${id}`, mirror: getDiskMirror?.(id) }), mutantRegistry);
+    const { seed, mutantRegistry = rejectMutants } = this.#options;
+    const node = this.#nodes.get(id) ?? new SimNode(new SimDisk({ seed: `${seed}/disk/${id}` }), mutantRegistry);
     this.#nodes.set(id, node);
     return node;
   }

@@ -164,17 +164,12 @@ export class ScheduledNode {
 /** All nodes of a run. Some join and leave during the run. */
 export class ScheduledNodes {
   readonly #seed: string;
-  readonly #bootIdOffset: number;
   /** Removed nodes stay in this map, so that the boot id of a node keeps growing if the node is added again. */
   readonly #nodesById: Map<NodeId, ScheduledNode> = new Map();
   currentNodes: readonly ScheduledNode[] = [];
 
-  /**
-   * @param bootIdOffset boot ids begin above this value, so that they exceed those of earlier runs on the same disks
-   */
-  constructor(seed: string, bootIdOffset: number) {
+  constructor(seed: string) {
     this.#seed = seed;
-    this.#bootIdOffset = bootIdOffset;
   }
 
   /** Returns a node, even if it was removed. */
@@ -190,7 +185,6 @@ export class ScheduledNodes {
     assert(!this.currentNodes.some((node) => node.id === id), `n${id} has already been added`);
     // The word "seat" is part of the seed. Changing it would turn every known seed into a different run.
     const node = this.#nodesById.get(id) ?? new ScheduledNode(id, new Random(`${this.#seed}/seat/${id}`));
-    node.bootId = Math.max(node.bootId, this.#bootIdOffset);
     this.#nodesById.set(id, node);
     this.currentNodes = [...this.currentNodes, node];
   }

@@ -92,12 +92,10 @@ export class Scheduler {
     readonly host: NodeHost;
     readonly observer: SchedulerObserver;
     readonly trace?: ((line: string) => void) | undefined;
-    /** Boot ids begin above this value, so that they exceed those of earlier runs on the same disks. Default: 0. */
-    readonly bootIdOffset?: number;
   }) {
     const { nodes, nodeSettings, quality } = options;
     const { seed } = nodeSettings;
-    this.#nodes = new ScheduledNodes(seed, options.bootIdOffset ?? 0);
+    this.#nodes = new ScheduledNodes(seed);
     this.#nodeSettings = { ...nodeSettings, seed: options.nodeSeed ?? `${seed}/node` };
     this.#getRaftOverrides = options.getRaftOverrides;
     this.#timing = options.timing;

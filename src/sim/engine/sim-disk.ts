@@ -2,15 +2,7 @@
 import { defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { truncateLog, flipBit, flipRecentBit } from './damage.ts';
-import {
-  type CallKind,
-  CrashFileSystem,
-  type CrashMode,
-  type Directory,
-  type DiskImage,
-  type SyncListener,
-  type Fault,
-} from './disk.ts';
+import { type CallKind, CrashFileSystem, type CrashMode, type Fault } from './disk.ts';
 import { type DiskFaultSettings, HEALTHY_DISK, type HostCall } from './host.ts';
 
 export const DATA_DIRECTORY = 'data';
@@ -18,22 +10,13 @@ export const DATA_DIRECTORY = 'data';
 /** Calls that need a file descriptor. */
 const DESCRIPTOR_CALLS: ReadonlySet<CallKind> = new Set<CallKind>(['create', 'open', 'list', 'syncDirectory']);
 
-/** A real directory that mirrors the durable contents of a simulated disk. */
-export interface DiskMirror extends SyncListener {
-  /** Reads the contents of the real directory. */
-  load(): DiskImage;
-  /** Starts to mirror a disk whose contents are already the same as those of the directory. */
-  attach(root: Directory): void;
-}
-
 type DiskCall = Extract<HostCall, { readonly kind: 'cutPower' | 'wipe' | 'disk' | 'damage' | 'copy' | 'swap' }>;
 
 export class SimDisk {
   /** The file system is replaced after a power cut, and when it is swapped with the copy. */
-  fs: CrashFileSystem;
+  fs: CrashFileSystem = new CrashFileSystem();
   /** The time that slow syncs have taken, on the scheduler's clock. The caller resets it to 0. */
   busyMs = 0;
-  readonly #mirror: DiskMirror | undefined;
   /** Decides what survives a power cut. */
   readonly #random: Random;
   /** The copy that a `copy` call has saved for a later `swap`. */
@@ -42,19 +25,9 @@ export class SimDisk {
   #capacityBytes = Infinity;
   #callCount = 0;
 
-  /**
-   * @param options.seed a seed that is used for this disk only
-   * @param options.mirror the real directory that mirrors the disk; by default the disk is empty and exists only in
-   *   memory
-   */
-  constructor(options: { readonly seed: string; readonly mirror?: DiskMirror | undefined }) {
-    const { seed, mirror } = options;
-    this.#random = new Random(seed);
-    this.#mirror = mirror;
-    const image = mirror?.load();
-    this.fs = new CrashFileSystem(image === undefined ? {} : { image });
-    mirror?.attach(this.fs.image.root);
-    this.#configureFileSystem();
+  /** @param options.seed a seed that is used for this disk only */
+  constructor(options: { readonly seed: string }) {
+    this.#random = new Random(options.seed);
   }
 
   /** Executes a call and returns a description of what was done. */
@@ -78,7 +51,7 @@ export class SimDisk {
         this.fs.intercept = undefined;
         const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog }[call.method];
         const description = damage(this.fs, DATA_DIRECTORY, this.#random);
-        this.#replaceFileSystem(this.fs);
+        this.#configureFileSystem();
         return description;
       }
       case 'copy':
@@ -87,7 +60,6 @@ export class SimDisk {
       case 'swap': {
         const copy = defined(this.#copy, 'saved copy of the disk');
         this.#copy = this.fs;
-        this.#copy.listener = undefined;
         this.#replaceFileSystem(copy);
         return 'swapped the disk with its saved copy';
       }
@@ -100,17 +72,15 @@ export class SimDisk {
     this.#replaceFileSystem(this.fs.crash(this.#random, mode));
   }
 
-  /** Switches to another file system, and updates the mirror to match it. */
+  /** Switches to another file system, which gets the capacity and the faults of this disk. */
   #replaceFileSystem(fs: CrashFileSystem): void {
     this.fs = fs;
-    this.#mirror?.onDirectorySynced(fs.image.root);
     this.#configureFileSystem();
   }
 
   /** Applies the capacity and the faults to the current file system. */
   #configureFileSystem(): void {
     const { faults, syncMs, ignoresSyncs, isOutOfDescriptors } = this.#faultSettings;
-    this.fs.listener = this.#mirror;
     this.fs.capacityBytes = this.#capacityBytes;
     if (faults.length === 0 && syncMs === 0 && !ignoresSyncs && !isOutOfDescriptors) {
       this.fs.intercept = undefined;

@@ -70,7 +70,6 @@ export class HarnessCluster {
         initialMembers: ids,
         cluster: 'demo',
         engine: 'memory',
-        runNumber: 1,
         timeoutOrder: [],
         quiesceAfterMs: QUIESCE_AFTER_MS,
       },

@@ -129,15 +129,9 @@ export interface TimeControl extends Clock {
   beginCommand(command: string): Promise<void> | undefined;
   /** Undoes the last command and resolves with its text. Rejects if there is none. */
   undo(): Promise<string>;
-  /**
-   * Ends this run and starts another. Resolves when the new nodes are running. Rejects if this run started with
-   * existing data.
-   */
+  /** Ends this run and starts another. Resolves when the new nodes are running. */
   restart(setup: RunSetup): Promise<void>;
-  /**
-   * Encodes the run up to the moment shown as a text that can be replayed. Rejects if the run is too long, or started
-   * with existing data.
-   */
+  /** Encodes the run up to the moment shown as a text that can be replayed. Rejects if the run is too long. */
   share(): Promise<string>;
   /**
    * Returns the frames (the recorded states of the cluster) up to the present, even while the view shows the past. The
@@ -185,7 +179,7 @@ export interface InteractiveCluster extends Omit<
   readonly baseDelayMs?: number;
   /** The requested client port that was taken, if the cluster has moved to other ports. */
   readonly takenPort?: number | undefined;
-  /** The directory that holds the directories of the nodes. A simulated cluster may have none. */
+  /** The directory that holds the directories of the nodes. A simulated cluster has none. */
   readonly dataDir?: string | undefined;
   /**
    * Reports every request that arrives at the client ports, until the returned function is called. Only clusters in

@@ -21,8 +21,6 @@ export interface RunSettings extends Omit<RunSetup, 'nodes'> {
   readonly initialMembers: readonly number[];
   readonly cluster: string;
   readonly engine: EngineKind;
-  /** The number of this run among the runs on the same data, starting at 1. */
-  readonly runNumber: number;
   /** The idle time after which nodes quiesce (stop sending heartbeats). By default they never do. */
   readonly quiesceAfterMs?: number | undefined;
   /** Whether turns and healthy links take no virtual time, as in the test server. See `VirtualClusterOptions`. */
@@ -83,8 +81,6 @@ const TEST_SERVER_HISTORY_LIMITS = {
   historyRevisions: Number.MAX_SAFE_INTEGER,
   historyBytesMax: 64 * 2 ** 20,
 };
-/** An upper bound on how often a node starts in one run. */
-const BOOTS_MAX = 1_000_000;
 /**
  * The nodes in `RunSetup.timeoutOrder` time out in a fixed order, because each has its own range of election timeouts.
  * `ORDERED_TIMEOUT_STEP` is the distance between the starts of two ranges, and `ORDERED_TIMEOUT_SPREAD` is the width of
@@ -118,7 +114,6 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     initialMembers,
     cluster,
     engine,
-    runNumber,
     timeoutOrder,
     mutantName,
     oneEntryPerAppend,
@@ -162,7 +157,6 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
     getRaftOverrides: (id) => computeTimeoutRange(timeoutOrder, id),
     timing: isInstant ? INSTANT_TIMING : DEFAULT_TIMING,
     quality: createLinkQuality({ loss: 0, delayMs: 0 }, isInstant),
-    bootIdOffset: (runNumber - 1) * BOOTS_MAX,
   };
 }
 

@@ -3,7 +3,6 @@
  * through stored views of the cluster. To act at such a past moment, the run is rewound: it is replayed from its start
  * up to that moment, and continues from there as a new branch.
  */
-import type { ClusterMetadata } from '../../cluster/cluster-metadata.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { VERSION } from '../../lib/version.ts';
@@ -27,7 +26,6 @@ interface TimeTravelOptions {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
   readonly nodes: VirtualNodes;
-  readonly identity: ClusterMetadata;
   readonly mutantRegistry: MutantRegistry | undefined;
   /** Replaces all nodes with new ones, in their state at the start of the run. */
   readonly resetNodes: (reason: string) => NodeHost;
@@ -156,15 +154,11 @@ export class TimeTravel implements TimeControl {
   }
 
   async restart(setup: RunSetup): Promise<void> {
-    const { run, identity, nodes, mutantRegistry } = this.#options;
-    if (!identity.isNew) {
-      throw new OxideError('bad_request', 'a new run needs an empty store, and this one started with existing data');
-    }
+    const { run, nodes, mutantRegistry } = this.#options;
     // The lookup throws for an unknown mutant, before anything has changed.
     mutantRegistry?.(setup.mutantName);
 
     const ids = Array.from({ length: setup.nodes }, (_, i) => i + 1);
-    identity.markUsed(ids.length);
     const settings = {
       ...run.settings,
       ...pickSelectableSettings(setup),
@@ -174,24 +168,19 @@ export class TimeTravel implements TimeControl {
     };
 
     await this.#trackRewind(this.#rewind({ target: START_POSITION, reason: 'Another run begins', settings }));
-    // The id of a node that this run adds must not depend on earlier runs.
-    identity.releaseRemovedIds();
     await nodes.startAll();
   }
 
   async share(): Promise<string> {
-    const { run, pastViews, identity } = this.#options;
+    const { run, pastViews } = this.#options;
     this.#checkRunIsRecorded();
-    if (!identity.isNew) {
-      throw new OxideError('bad_request', 'the run started with existing data, which only this machine has');
-    }
-    const { nodes, quiesceAfterMs } = run.settings;
+    const { nodes, engine, quiesceAfterMs } = run.settings;
     const position = pastViews.position ?? run.position;
     return await encodeRun({
       version: VERSION,
       ...pickSelectableSettings(run.settings),
       nodes: nodes.length,
-      engine: identity.engine,
+      engine,
       quiesceAfterMs,
       actions: run.listActionsBefore(position),
       position,
@@ -200,8 +189,7 @@ export class TimeTravel implements TimeControl {
 
   /** Replays a recorded run to its end. The current run must be empty. */
   async playRecordedRun({ actions, position }: RecordedRun, host: NodeHost): Promise<void> {
-    const { run, clock, identity, onChange } = this.#options;
-    for (const { action } of actions) if (action.kind === 'add') identity.markUsed(action.node);
+    const { run, clock, onChange } = this.#options;
     this.#isPlayingRecordedRun = true;
     try {
       await this.#trackRewind(run.replay(host, position, actions));
@@ -259,7 +247,7 @@ export class TimeTravel implements TimeControl {
       if (settings === undefined) pastViews.dropLaterViews();
       else pastViews.clear();
       this.#isRewinding = false;
-      await nodes.reconcileResources();
+      await nodes.reconcilePorts();
       if (undoneCommand !== undefined) onRewound('undo', `undoes: ${undoneCommand}`);
       else onRewound(settings === undefined ? 'fork' : 'begin', reason);
     }

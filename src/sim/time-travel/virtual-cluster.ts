@@ -1,6 +1,6 @@
 /**
  * An interactive cluster in virtual time: the simulator's scheduler runs the code of all nodes on this thread. The
- * same seed, data and input at the same moments give the same run.
+ * same seed and the same input at the same moments give the same run.
  */
 import { clearInterval, setInterval } from 'node:timers';
 import type { StoreClient } from '../../client/store-client.ts';
@@ -33,7 +33,7 @@ import type {
 import { resetCluster } from '../../cluster/shared-methods.ts';
 import { EventStream, type PendingEvent } from '../../cluster/event-stream.ts';
 import { Listeners } from '../../cluster/listeners.ts';
-import { type ClusterData, createMemoryData } from './cluster-data.ts';
+import { NODES_DEFAULT } from '../../cluster/options.ts';
 import { ClusterProxy } from './cluster-proxy.ts';
 import { PastViews } from './past-views.ts';
 import { findMostCommittedStatus, buildClusterView } from '../../cluster/cluster-view.ts';
@@ -48,8 +48,8 @@ import { VirtualRun } from './virtual-run.ts';
 import { pickSelectableSettings, deriveRunSeed } from './run-settings.ts';
 import { type ChangeKind, TurnClassifier } from './turn-classifier.ts';
 import { VirtualTime } from './virtual-time.ts';
-import { toStartError } from '../../cluster/start-error.ts';
 
+const CLUSTER_NAME = 'demo';
 const VIEW_INTERVAL_MS = 100;
 const COMPACT_TIMEOUT_MS = 30_000;
 const USER_EVENT = { node: 0, level: 0, kind: 'user', detail: { kind: 'user' } } as const;
@@ -67,9 +67,7 @@ const MESSAGE_EVENT_TEXTS: Readonly<Record<MessageAction, string>> = {
 };
 
 export interface VirtualClusterOptions
-  extends
-    Pick<ClusterOptions, 'nodes' | 'dataDir' | 'engine' | 'clientPorts'>,
-    Omit<RunSetup, 'nodes' | 'timeoutOrder'> {
+  extends Pick<ClusterOptions, 'nodes' | 'engine' | 'clientPorts'>, Omit<RunSetup, 'nodes' | 'timeoutOrder'> {
   /** See {@link ClusterOptions}. */
   readonly quiesceAfterMs?: number | undefined;
   /** See {@link RunSetup}. Default: none. */
@@ -101,24 +99,11 @@ export interface VirtualClusterOptions
   readonly isManual?: boolean;
 }
 
-/**
- * Opens the cluster's data, which is kept in memory unless a directory is given. The code for directories is imported
- * on demand, because it cannot run in a browser.
- */
-async function openData({ dataDir, nodes, engine }: VirtualClusterOptions): Promise<ClusterData> {
-  const options = { nodes, engine, name: 'demo' };
-  if (dataDir === undefined) return createMemoryData(options);
-  const { ClusterDirectory } = await import('./cluster-directory.ts');
-  return await ClusterDirectory.open(dataDir, options);
-}
-
 export class VirtualCluster implements InteractiveCluster {
   readonly time: TimeControl;
-  readonly dataDir: string | undefined;
   readonly #options: VirtualClusterOptions;
   readonly #clock: VirtualTime;
   readonly #pastViews: PastViews = new PastViews();
-  readonly #data: ClusterData;
   readonly #timeTravel: TimeTravel;
   #host: InProcessHost;
   readonly #run: VirtualRun;
@@ -132,50 +117,41 @@ export class VirtualCluster implements InteractiveCluster {
   #lastViewMs = -1;
   #hasImportantChangeSinceLastView = false;
 
-  /**
-   * Starts the nodes, with time stopped at 0. Rejects if a directory is in use or damaged, in which case nothing is
-   * left running.
-   */
+  /** Starts the nodes, with time stopped at 0. Rejects if a client port cannot be opened, and leaves nothing running. */
   static async start(options: VirtualClusterOptions): Promise<VirtualCluster> {
     const { mutantName, mutantRegistry } = options;
     // This lookup throws for an unknown mutant, which a recorded run from another version may name.
     mutantRegistry?.(mutantName);
-    const data = await openData(options).catch((error: unknown) => {
-      throw toStartError(error);
-    });
 
-    const cluster = new VirtualCluster(options, data);
+    const cluster = new VirtualCluster(options);
     try {
       if (options.isForReplay !== true) await cluster.#nodes.startAll();
       await cluster.#openServers(options.clientPorts ?? false);
     } catch (error) {
       await cluster.stop();
-      throw toStartError(error);
+      throw error;
     }
 
-    const sameInputText = data.identity.isNew ? 'the same key presses' : 'the same key presses and data';
-    const text = `--seed ${options.seed} and ${sameInputText} give the same run`;
+    const text = `--seed ${options.seed} and the same key presses give the same run`;
     cluster.#log({ node: 0, level: 1, kind: 'seed', text }, 0);
     return cluster;
   }
 
-  private constructor(options: VirtualClusterOptions, data: ClusterData) {
-    const { nodeIds, initialMembers, clusterName, engine } = data.identity;
+  private constructor(options: VirtualClusterOptions) {
+    const { nodes = NODES_DEFAULT, engine = 'memory' } = options;
+    const nodeIds = Array.from({ length: nodes }, (_, i) => i + 1);
     const { seed, quiesceAfterMs, isTraced, isInstant, memoryBytesMax } = options;
     const chosenSettings = { ...pickSelectableSettings(options), quiesceAfterMs, isTraced, isInstant, memoryBytesMax };
     this.#options = options;
-    this.dataDir = options.dataDir;
-    this.#data = data;
     this.#host = this.#createHost(seed);
 
     const run = new VirtualRun({
       settings: {
         ...chosenSettings,
         nodes: nodeIds,
-        initialMembers,
-        cluster: clusterName,
+        initialMembers: nodeIds,
+        cluster: CLUSTER_NAME,
         engine,
-        runNumber: data.runNumber,
       },
       host: this.#host,
       observer: {
@@ -236,7 +212,6 @@ export class VirtualCluster implements InteractiveCluster {
       clock: this.#clock,
       clients: this.#clients,
       nodes: this.#nodes,
-      identity: this.#data.identity,
       mutantRegistry: this.#options.mutantRegistry,
       resetNodes: (reason) => this.#resetNodes(reason),
       onRewound: (kind, text) => {
@@ -250,7 +225,6 @@ export class VirtualCluster implements InteractiveCluster {
   #createHost(seed: number): InProcessHost {
     return new InProcessHost({
       seed: deriveRunSeed(seed),
-      getDiskMirror: (id) => this.#data.getDiskMirror(id),
       mutantRegistry: this.#options.mutantRegistry,
     });
   }
@@ -263,7 +237,7 @@ export class VirtualCluster implements InteractiveCluster {
    */
   async playRecordedRun(run: RecordedRun): Promise<void> {
     await this.#timeTravel.playRecordedRun(run, this.#host);
-    await this.#nodes.reconcileResources();
+    await this.#nodes.reconcilePorts();
   }
 
   /** Whether any request is still waiting for its response. */
@@ -431,7 +405,6 @@ export class VirtualCluster implements InteractiveCluster {
     this.#stopTimers();
     await this.#timeTravel.close();
     await Promise.all([this.#clients.close(), this.#nodes.servers?.close()]);
-    this.#data.close();
   }
 
   #createNodes(): VirtualNodes {
@@ -439,7 +412,6 @@ export class VirtualCluster implements InteractiveCluster {
       run: this.#run,
       clock: this.#clock,
       clients: this.#clients,
-      data: this.#data,
       readStatus: (id) => this.#readStatus(id),
       getClientAddress: (id) => this.#nodes.servers?.getAddress(id) ?? '',
       getViewCommitIndex: () => findMostCommittedStatus(this.#buildPresentView().nodes)?.raft.commit ?? 0,
@@ -464,12 +436,12 @@ export class VirtualCluster implements InteractiveCluster {
       clientPorts,
       time: this.#clock,
       clients: this.#clients,
-      cluster: this.#data.identity.clusterName,
+      cluster: CLUSTER_NAME,
       getNodeSummary: (id) => this.#host.node(id).node?.summary,
       onClientRequest: (request) => this.#reportClientRequest(request),
       onFirstClient: (node) => this.#log({ ...FIRST_CLIENT_EVENT, node }),
     });
-    const portNotice = this.#nodes.servers.ports.describeMove(this.#data.identity.nodeIds);
+    const portNotice = this.#nodes.servers.ports.describeMove(this.#run.settings.nodes);
     if (portNotice !== '') this.#log({ node: 0, level: 0, kind: 'ports', text: portNotice }, 0);
   }
 

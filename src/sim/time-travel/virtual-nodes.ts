@@ -1,26 +1,21 @@
-/** The set of nodes of a simulated cluster. It adds and removes them, with their directories and client ports. */
+/** The set of nodes of a simulated cluster. It adds and removes them, with their client ports. */
 import { MembershipManager } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { LINK_NODE_ID_MAX } from '../../net/faults.ts';
 import type { VirtualAction } from './api.ts';
-import type { ClusterData } from './cluster-data.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import { type NodeContext, VirtualNode } from './virtual-node.ts';
 import type { VirtualServers } from './virtual-servers.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
-/**
- * After a node is added, virtual time advances by at most this much until the node's directory and client port are
- * ready.
- */
-const PREPARE_MS = 1;
+/** After a node is added, virtual time advances by at most this much until the node's client port is open. */
+const PORT_OPENING_MS = 1;
 
 interface VirtualNodesOptions extends NodeContext {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
-  readonly data: ClusterData;
   /** The index of the newest configuration that the view shows. */
   readonly getViewCommitIndex: () => number;
   /** Logs a notice about the client port of a node. */
@@ -33,11 +28,14 @@ export class VirtualNodes {
   readonly #options: VirtualNodesOptions;
   #nodes: readonly VirtualNode[];
   #members: MembershipManager;
+  /** All ids from this one on are unused. A rewind does not lower it, so an id means one node in all branches of a run. */
+  #nextId: number;
 
   constructor(options: VirtualNodesOptions) {
     this.#options = options;
     this.#members = this.#createMembers();
     this.#nodes = options.run.settings.nodes.map((id) => new VirtualNode(id, options));
+    this.#nextId = this.#nodes.length + 1;
   }
 
   get all(): readonly VirtualNode[] {
@@ -62,29 +60,31 @@ export class VirtualNodes {
 
   /** Starts the nodes of a new run. They start in zero time, so that the first view already shows them running. */
   async startAll(): Promise<void> {
+    // The id of a node that this run adds must not depend on earlier runs.
+    this.#nextId = this.#nodes.length + 1;
     await Promise.all(this.#nodes.map((node) => node.start(0)));
   }
 
-  /** Creates new nodes for a replay, with the data from the beginning of the run. */
+  /** Creates new nodes for a replay. */
   reset(reason: string): void {
     for (const node of this.#nodes) node.handleDown(reason);
     this.#members = this.#createMembers();
     this.#nodes = this.#options.run.settings.nodes.map((id) => new VirtualNode(id, this.#options));
-    this.#options.data.restore();
   }
 
   /** Called before each action, including those of a replay. */
   beforeAction(action: VirtualAction): void {
-    if (action.kind === 'add') this.#nodes = [...this.#nodes, new VirtualNode(action.node, this.#options)];
+    if (action.kind === 'add') {
+      this.#nodes = [...this.#nodes, new VirtualNode(action.node, this.#options)];
+      this.#nextId = Math.max(this.#nextId, action.node + 1);
+    }
     if (action.kind === 'remove') this.#nodes = this.#nodes.filter(({ id }) => id !== action.node);
     if ('node' in action) this.find(action.node)?.beforeAction(action);
   }
 
-  /** Updates directories and ports to match the nodes that exist after a replay. */
-  async reconcileResources(): Promise<void> {
-    const ids = this.#nodes.map(({ id }) => id);
-    await this.#options.data.keepOnlyNodes(ids);
-    await this.servers?.reconcile(ids);
+  /** Opens and closes client ports to match the nodes that exist after a replay. */
+  async reconcilePorts(): Promise<void> {
+    await this.servers?.reconcile(this.#nodes.map(({ id }) => id));
   }
 
   #createMembers(): MembershipManager {
@@ -107,18 +107,17 @@ export class VirtualNodes {
 
   /** Starts a node, which then waits to become a member. */
   async #startNode(): Promise<VirtualNode> {
-    const { run, clock, data } = this.#options;
-    const id = data.identity.allocateId(LINK_NODE_ID_MAX);
+    const { run, clock } = this.#options;
+    const id = this.#chooseId();
     run.perform({ kind: 'add', node: id });
     const node = this.get(id);
     const startPromise = node.start();
-    const preparationPromise = this.#prepareResources(id);
-    // Virtual time waits for the preparation, because a replay could otherwise diverge.
-    clock.blockUntilDone(clock.nowMs() + PREPARE_MS, preparationPromise);
+    const portPromise = this.#openPort(id);
+    // Virtual time waits for the port, because a replay could otherwise diverge.
+    clock.blockUntilDone(clock.nowMs() + PORT_OPENING_MS, portPromise);
     try {
       await startPromise;
-      const failure = await preparationPromise;
-      if (failure !== undefined) throw failure;
+      await portPromise;
     } catch (error) {
       if (this.#nodes.includes(node)) await this.#discardNode(id, false);
       throw error;
@@ -127,27 +126,30 @@ export class VirtualNodes {
   }
 
   /**
-   * Prepares the directory and the client port of a new node. Resolves with the error if the directory is unavailable.
+   * Returns an unused id, or else the lowest id of a removed node.
+   *
+   * @throws OxideError `too_many_members`
    */
-  async #prepareResources(id: number): Promise<unknown> {
-    const { data, logPortNotice } = this.#options;
-    try {
-      await data.lockNode(id);
-    } catch (error) {
-      return error;
-    }
+  #chooseId(): number {
+    if (this.#nextId <= LINK_NODE_ID_MAX) return this.#nextId;
+    for (let id = 1; id <= LINK_NODE_ID_MAX; id++) if (this.find(id) === undefined) return id;
+    throw new OxideError('too_many_members', `Cannot add a node: all ids up to ${LINK_NODE_ID_MAX} are used`);
+  }
+
+  /** Opens the client port of a new node. A failure is only logged, because the node also works without a port. */
+  async #openPort(id: number): Promise<void> {
+    const { logPortNotice } = this.#options;
     try {
       const notice = await this.servers?.add(id);
       if (notice !== undefined) logPortNotice(id, notice);
     } catch (error) {
       logPortNotice(id, getErrorMessage(error));
     }
-    return undefined;
   }
 
   /** Stops and discards a node that was removed from the cluster, or that failed to join it. */
   async #discardNode(id: number, keepData: boolean): Promise<void> {
-    const { run, clients, data, logAction } = this.#options;
+    const { run, clients, logAction } = this.#options;
     if (this.find(id) === undefined) return;
     // The node is removed from the list first, so that its crash is not reported as an event.
     this.#nodes = this.#nodes.filter((node) => node.id !== id);
@@ -155,7 +157,6 @@ export class VirtualNodes {
     run.perform({ kind: 'remove', node: id });
     clients.handleNodeDown(id, true);
     void this.servers?.remove(id);
-    data.removeNode(id, keepData);
     logAction(id, { kind: 'removed' }, describeRemoval(keepData));
   }
 }

@@ -43,22 +43,6 @@ test('virtual time does not advance while a test waits for something other than 
   expect(order).toEqual(['ben']);
 });
 
-test('supports the same methods as `Cluster`, which runs its nodes on threads', async () => {
-  const cluster = await startCluster();
-  const client = cluster.client();
-  const leader = await cluster.leader();
-  await client.set('a', '1');
-  await leader.crash();
-  expect(await client.getText('a')).toBe('1');
-  expect((await cluster.leader()).id).not.toBe(leader.id);
-  await cluster.reset();
-  expect(leader.state).toBe('running');
-  expect(await client.getText('a')).toBeUndefined();
-  expect((await cluster.addNode()).id).toBe(4);
-  await cluster.removeNode(leader.id);
-  expect(cluster.nodes).toHaveLength(3);
-});
-
 test('a write finds a new leader if the old one fails while the cluster is idle and sends no heartbeats', async () => {
   const cluster = await startCluster();
   const client = cluster.client();

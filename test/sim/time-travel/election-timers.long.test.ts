@@ -29,7 +29,6 @@ test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, wi
       initialMembers: nodes,
       mutantName: undefined,
       cluster: 'test',
-      runNumber: 1,
     };
     const host = new InProcessHost({ seed: `${seed}` });
     const scheduler = new Scheduler({

@@ -2,9 +2,6 @@
  * Tests that a run encoded as text replays identically elsewhere, and that an invalid text is rejected with a reason.
  */
 import { createCas } from '../../../src/kv/operation.ts';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { decodeRun, encodeRun, type RecordedRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
@@ -180,18 +177,6 @@ describe('a run that is encoded as text', () => {
     const { cluster } = await replay(await decodeRun(await first.time.share()));
     expect(cluster.view().atMs).toBe(first.view().atMs);
     expect(cluster.time.commands().map(({ text }) => text)).toEqual(['crash n1']);
-  });
-
-  test('cannot be created if the run began with existing data', async () => {
-    const dataDir = mkdtempSync(join(tmpdir(), 'shared-run-'));
-    onTestFinished(() => rmSync(dataDir, { recursive: true }));
-    const options = { nodes: 3, seed: 5, dataDir } as const;
-    const first = await VirtualCluster.start(options);
-    expect((await decodeRun(await first.time.share())).nodes).toBe(3);
-    await first.stop();
-    const second = await VirtualCluster.start(options);
-    onTestFinished(() => second.stop());
-    await expect(second.time.share()).rejects.toThrow('existing data, which only this machine has');
   });
 
   test('preserves every kind of action', async () => {

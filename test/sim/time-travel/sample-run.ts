@@ -21,7 +21,6 @@ export function startRun(): VirtualRun {
       seed: 1,
       cluster: 'test',
       engine: 'memory',
-      runNumber: 1,
       timeoutOrder: [],
       mutantName: undefined,
     },
