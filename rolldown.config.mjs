@@ -11,9 +11,18 @@ import { build } from 'rolldown';
 function bundle(dir, input, external, chunkFileNames = '[name].js') {
   return build({
     input,
-    external,
+    external: [...external, '#runtime-metrics'],
     platform: 'node',
     output: { dir, chunkFileNames, sourcemap: true },
+  });
+}
+
+/** Replaces what tsc has made of a file with a bundle of it and its libraries, so that users need not install them. */
+function bundleLibraries(input) {
+  return build({
+    input,
+    platform: 'node',
+    output: { dir: join('dist', dirname(input)), comments: { jsdoc: false }, sourcemap: true },
   });
 }
 
@@ -25,7 +34,7 @@ const threads = await bundle(
 );
 
 // The lab's workers have a bundle of their own, so that they do not split the chunks that every node loads.
-await bundle('dist/threads', ['workers/lab.ts', 'workers/lab-node.ts'], ['sucrase'], 'lab-[name].js');
+const lab = await bundle('dist/threads', ['workers/lab.ts', 'workers/lab-node.ts'], ['sucrase'], 'lab-[name].js');
 
 // The entry points that package.json exports.
 const entryPoints = await bundle(
@@ -42,6 +51,10 @@ const testServer = await bundle(
   'test-server/[name].js',
 );
 
+// Each of these files is loaded on demand, and is the only one that imports its libraries.
+const runtimeMetrics = await bundleLibraries('src/server/runtime-metrics.ts');
+const selfSigned = await bundleLibraries('src/cli/etcd/self-signed.ts');
+
 // Fixtures run this file of a clone directly; only an installation would make it executable.
 chmodSync('dist/bin/oxide-etcd.js', 0o755);
 
@@ -49,7 +62,8 @@ const dashboard = await bundleDashboard();
 
 const page = await bundlePage();
 
-writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses([threads, entryPoints, testServer, dashboard, page]));
+const bundles = [threads, lab, entryPoints, testServer, runtimeMetrics, selfSigned, dashboard, page];
+writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses(bundles));
 writeFileSync('dist/oxide-kv.html', renderPage(page));
 
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */

@@ -88,7 +88,7 @@ describe('the published package', () => {
       .split('\n---\n\n')
       .slice(1);
     expect(licences.flatMap((text) => text.slice(0, text.indexOf('\n\n')).match(/^\S+/gm) ?? [])).toEqual(
-      expect.arrayContaining(['ink', 'react', 'yoga-layout', 'msgpackr', 'comlink']),
+      expect.arrayContaining(['ink', 'react', 'yoga-layout', 'msgpackr', 'comlink', 'prom-client', '@peculiar/x509']),
     );
     expect(licences.filter((text) => !/copyright/i.test(text))).toEqual([]);
   });
@@ -98,6 +98,33 @@ describe('the published package', () => {
     expect(readFileSync(path, 'utf8')).not.toMatch(/\.development\.js|OxideError (?:= class|extends)/);
     const program = `console.log(typeof (await import(${JSON.stringify(pathToFileURL(path))})).runDashboard)`;
     expect(run(process.execPath, ['--input-type=module', '--eval', program], folder)).toBe('function\n');
+  });
+
+  test.each([
+    ['prom-client', 'nodejs_eventloop_lag_max_seconds', 'dist/src/server/runtime-metrics.js'],
+    ['@peculiar/x509', 'X509CertificateGenerator', 'dist/src/cli/etcd/self-signed.js'],
+  ])('has one copy of %s', (_, marker, bundle) => {
+    const hasMarker = (name: string): boolean => readFileSync(join(packageDirectory, name), 'utf8').includes(marker);
+    expect(packedFiles.filter((name) => /\.(?:js|html)$/.test(name)).filter(hasMarker)).toEqual([bundle]);
+  });
+
+  test('serves the metrics of Node.js from a real and a simulated node, generates a certificate, and then exits', () => {
+    const program = `
+      import { Cluster } from 'oxide-kv';
+      import { generateCertificate } from './node_modules/oxide-kv/dist/src/cli/etcd/self-signed.js';
+      import { TestServer } from './node_modules/oxide-kv/dist/src/sim/script/test-server.js';
+      const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
+      const testServer = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
+      for (const address of [cluster.node(1).client, ...testServer.addresses]) {
+        console.log(await (await fetch('http://' + address + '/metrics')).text());
+      }
+      console.log((await generateCertificate()).cert);
+      await Promise.all([cluster.stop(), testServer.stop()]);
+    `;
+    writeFileSync(join(folder, 'libraries.mjs'), program);
+    const output = run(process.execPath, ['--disallow-code-generation-from-strings', 'libraries.mjs'], folder);
+    expect(output.match(/^nodejs_eventloop_lag_max_seconds \d/gm)).toHaveLength(2);
+    expect(output).toContain('BEGIN CERTIFICATE');
   });
 
   test('prints its version', () => {

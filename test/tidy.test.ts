@@ -38,6 +38,7 @@ const TOP_LEVEL_ENTRY =
 /** The entry points of the package, of the browser pages, and of the build. All other files must be imported. */
 const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
+  'src/server/runtime-metrics.ts',
   'src/demo/web/main.tsx',
   'src/demo/web/node-shims.ts',
 ]);

@@ -16,7 +16,20 @@ type Labels = Readonly<Record<string, string | number>>;
 type Sample = readonly [labels: Labels, value: number];
 type MetricType = 'gauge' | 'counter' | 'histogram';
 
-/** Renders the whole page. */
+/**
+ * Renders the standard metrics of Node.js. Their library is loaded at the first scrape, so a node that nobody monitors
+ * pays nothing for it. If that fails, the result is a comment with the reason, and the other metrics are still served.
+ */
+export async function fetchRuntimeMetrics(): Promise<string> {
+  try {
+    const { formatRuntimeMetrics } = await import('#runtime-metrics');
+    return await formatRuntimeMetrics();
+  } catch (error) {
+    return `# The metrics of Node.js are missing: ${JSON.stringify(String(error))}\n`;
+  }
+}
+
+/** Renders the metrics of the store. */
 export function formatMetrics(status: NodeStatus, service: NodeService, server: ServerMetrics): string {
   return [
     ...formatRaftMetrics(status),
@@ -26,7 +39,7 @@ export function formatMetrics(status: NodeStatus, service: NodeService, server: 
     ...formatRequestMetrics(server),
     ...formatCallMetrics(server),
     ...formatClientMetrics(server),
-    ...formatProcessMetrics(),
+    ...formatCpuTime(),
     '',
   ].join('\n');
 }
@@ -174,13 +187,10 @@ function formatClientMetrics({ traffic }: ServerMetrics): readonly string[] {
   ];
 }
 
-/** All nodes in one process report the same values. */
-function formatProcessMetrics(): readonly string[] {
+/** All nodes in one process report the same value. */
+function formatCpuTime(): readonly string[] {
   const { user, system } = process.cpuUsage();
-  return [
-    ...formatGauge('process_resident_memory_bytes', 'Memory of the process', process.memoryUsage.rss()),
-    ...formatCounter('process_cpu_seconds_total', 'CPU time of the process', (user + system) / 1e6),
-  ];
+  return formatCounter('process_cpu_seconds_total', 'CPU time of the process', (user + system) / 1e6);
 }
 
 /** A gauge whose value is unknown is left out. */

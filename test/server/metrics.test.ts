@@ -35,15 +35,15 @@ async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
   expect(response.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8');
   const samples = new Map<string, number>();
   let name = '';
-  for (const line of (await response.text()).trimEnd().split('\n')) {
-    const [, helpName] = /^# HELP ([a-z_]+) \S.*[^.]$/.exec(line) ?? [];
+  for (const line of (await response.text()).trimEnd().split(/\n+/)) {
+    const [, helpName] = /^# HELP ([a-z_\d]+) \S/.exec(line) ?? [];
     if (helpName !== undefined) {
       name = helpName;
     } else if (line.startsWith('#')) {
       expect(line).toMatch(new RegExp(`^# TYPE ${name} (?:gauge|counter|histogram)$`));
     } else {
       const [, key = '', value] =
-        /^([a-z_]+(?:\{(?:[A-Za-z_]+="[^"\\]*",?)+\})?) (-?[\d.]+(?:e[+-]\d+)?)$/.exec(line) ?? [];
+        /^([a-z_\d]+(?:\{(?:[A-Za-z_]+="[^"\\]*",?)+\})?) (-?[\d.]+(?:e[+-]\d+)?)$/.exec(line) ?? [];
       expect([line, key.startsWith(name), samples.has(key)]).toEqual([line, true, false]);
       samples.set(key, Number(value));
     }
@@ -163,6 +163,31 @@ test('requests of all protocols are counted by kind and outcome, and etcd API ca
     [`grpc_server_started_total{${labels}}`]: 1,
     [`grpc_server_handled_total{${labels},grpc_code="ResourceExhausted"}`]: 1,
   });
+});
+
+test('/metrics has the standard metrics of Node.js, and no gauge among them is named like a counter', async () => {
+  const samples = await fetchSamples();
+  const names = ['nodejs_heap_size_used_bytes', 'process_resident_memory_bytes', 'process_start_time_seconds'];
+  for (const name of names) expect(samples.get(name), name).toBeGreaterThan(0);
+  expect([...samples.keys()].filter((key) => /^nodejs_.*_total$/.test(key))).toEqual([]);
+});
+
+test('the CPU time counts from the start of the process, not from the first scrape', async () => {
+  const { user, system } = process.cpuUsage();
+  expect((await fetchSamples()).get('process_cpu_seconds_total')).toBeGreaterThanOrEqual((user + system) / 1e6);
+});
+
+test('the lag shows a thread that was blocked right after the previous scrape', async () => {
+  await fetchSamples();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+  expect((await fetchSamples()).get('nodejs_eventloop_lag_max_seconds')).toBeGreaterThan(0.19);
+});
+
+test('scrapes that overlap or follow each other at once all report a measured lag', async () => {
+  const overlapping = await Promise.all([fetchSamples(), fetchSamples()]);
+  for (const samples of [...overlapping, await fetchSamples(), await fetchSamples()]) {
+    expect(samples.get('nodejs_eventloop_lag_min_seconds')).toBeLessThan(60);
+  }
 });
 
 test('traffic is reported by client address, even after the client has disconnected', async () => {

@@ -8,7 +8,6 @@ import type { Args } from '../args.ts';
 import { readCertificates } from '../certificates.ts';
 import { UsageError } from '../failure.ts';
 import { expandAddress } from '../test-server.ts';
-import { generateCertificate } from './self-signed.ts';
 
 interface Url extends Address {
   readonly scheme: string;
@@ -19,7 +18,7 @@ interface Url extends Address {
  *
  * @throws UsageError if a URL or a TLS flag is invalid
  */
-export function readListeners(args: Args): TestServerOptions['listen'] {
+export async function readListeners(args: Args): Promise<TestServerOptions['listen']> {
   const requestedUrls = readUrls(args, 'listen-client-urls');
   const urls = [
     ...(requestedUrls.length > 0 ? requestedUrls : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
@@ -34,7 +33,7 @@ export function readListeners(args: Args): TestServerOptions['listen'] {
   }
 
   // As in etcd, the TLS flags are ignored unless there is an https URL.
-  const tls = urls.some(({ scheme }) => scheme === 'https') ? readTls(args) : undefined;
+  const tls = urls.some(({ scheme }) => scheme === 'https') ? await readTls(args) : undefined;
   return expandAndDeduplicate(urls).map(({ scheme, host, port }, i) => ({
     host,
     port,
@@ -86,7 +85,7 @@ function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
  * As in etcd, `--trusted-ca-file` alone already requires client certificates, and files take precedence over
  * `--auto-tls`.
  */
-function readTls(args: Args): Certificates {
+async function readTls(args: Args): Promise<Certificates> {
   const files = {
     ca: args.text('trusted-ca-file'),
     cert: args.text('cert-file'),
@@ -97,6 +96,10 @@ function readTls(args: Args): Certificates {
   }
   const certificates = readCertificates(files);
   if (certificates.cert !== undefined) return certificates;
-  if (args.has('auto-tls')) return { ...certificates, ...generateCertificate() };
+  if (args.has('auto-tls')) {
+    // The X.509 library is slow to load, and only this flag needs it.
+    const { generateCertificate } = await import('./self-signed.ts');
+    return { ...certificates, ...(await generateCertificate()) };
+  }
   throw new UsageError('An https URL needs --cert-file and --key-file, or --auto-tls');
 }

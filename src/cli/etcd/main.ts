@@ -61,7 +61,7 @@ function formatVersion(): string {
 
 async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, context: Context): Promise<number> {
   const warnings = checkUnsupportedFlags(args);
-  const listen = readListeners(args);
+  const listen = await readListeners(args);
   const options: TestServerOptions = {
     nodes: 3,
     seed: 1,

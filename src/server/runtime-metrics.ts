@@ -1,0 +1,55 @@
+/**
+ * The standard metrics of Node.js for the calling thread: event-loop lag, heap and garbage collection. Importing this
+ * file starts the measurements, which run until the thread ends but do not keep it alive. The build bundles the file
+ * with prom-client, and all other bundles share that copy under the name `#runtime-metrics`.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Registry, collectDefaultMetrics } from 'prom-client';
+
+/** The interval of the timer whose delays are the lag. */
+const SAMPLE_INTERVAL_MS = 10;
+
+/**
+ * The first pattern matches gauges with the suffix of counters, which `promtool check metrics` rejects. The second
+ * matches the CPU time, which metrics.ts reports, because prom-client would count it only from the first scrape on.
+ */
+const UNWANTED_NAMES = [/^nodejs_active_.*_total$/, /^process_cpu_/];
+
+const registry = createRegistry();
+const firstSample = waitForSample();
+let pendingText: Promise<string> | undefined;
+
+/**
+ * Renders the metrics in the text format of Prometheus. The lag covers the time since the previous collection.
+ * Overlapping calls share one collection, so a flood of scrapes causes little work.
+ */
+export function formatRuntimeMetrics(): Promise<string> {
+  pendingText ??= collectText().finally(() => (pendingText = undefined));
+  return pendingText;
+}
+
+function createRegistry(): Registry {
+  const register = new Registry();
+  collectDefaultMetrics({ register, eventLoopMonitoringPrecision: SAMPLE_INTERVAL_MS });
+  for (const { name } of register.getMetricsAsArray()) {
+    if (UNWANTED_NAMES.some((pattern) => pattern.test(name))) register.removeSingleMetric(name);
+  }
+  return register;
+}
+
+async function collectText(): Promise<string> {
+  await firstSample;
+  const text = await registry.metrics();
+
+  // The collection has discarded all samples, and the next one may follow at once.
+  await waitForSample();
+  return text;
+}
+
+/**
+ * Without a sample, prom-client reports a mean lag of NaN and a minimum of 292 years. A sample is the time between two
+ * ticks of the timer. One long sleep would not do, because a blocked thread ticks only once in it.
+ */
+async function waitForSample(): Promise<void> {
+  for (let tick = 0; tick < 2; tick++) await sleep(SAMPLE_INTERVAL_MS + 1, undefined, { ref: false });
+}
