@@ -13,7 +13,7 @@ import type { File } from '../../src/storage/fs.ts';
 import { describeFileSystem } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { requireLinux, requirePrograms } from '../support/requirements.ts';
-import { failNthCall, hasPendingChanges } from '../support/disk-faults.ts';
+import { failNthCall } from '../support/disk-faults.ts';
 
 function createTemporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
   const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);
@@ -109,7 +109,7 @@ function createDiskWithFile(): { readonly fs: CrashFileSystem; readonly file: Fi
   file.write(encodeUtf8('old'), 0);
   file.sync();
   fs.syncDirectory('.');
-  expect(hasPendingChanges(fs)).toBe(false);
+  expect(fs.hasPendingChanges).toBe(false);
   return { fs, file };
 }
 
@@ -126,11 +126,11 @@ describe('CrashFileSystem', () => {
       const { fs, file } = createDiskWithFile();
       file.write(encodeUtf8('newer'), 0);
       fs.open('g', 'create').close();
-      expect(hasPendingChanges(fs)).toBe(true);
+      expect(fs.hasPendingChanges).toBe(true);
       const recovered = fs.crash(new Random(0), mode);
       expect(recovered.peekFile('f')).toEqual(encodeUtf8(mode === 'loseAll' ? 'old' : 'newer'));
       expect(recovered.list('.')).toEqual(mode === 'loseAll' ? ['f'] : ['f', 'g']);
-      expect(hasPendingChanges(recovered)).toBe(false);
+      expect(recovered.hasPendingChanges).toBe(false);
     }
   });
 

@@ -1,5 +1,5 @@
 /** Faults for the simulated disk. */
-import type { CallKind, Fault, CallInterceptor, CrashFileSystem, Directory } from '../../src/sim/engine/disk.ts';
+import type { CallKind, Fault, CallInterceptor } from '../../src/sim/engine/disk.ts';
 
 /**
  * Injects `fault` into the nth disk call, counted from the creation of the disk. With `kind`, only calls of that kind
@@ -10,13 +10,4 @@ export function failNthCall(callNumber: number, fault: Fault, kind?: CallKind): 
     if (kind === undefined) return call.number === callNumber ? fault : undefined;
     return call.kind === kind && call.numberOfKind === callNumber ? fault : undefined;
   };
-}
-
-/** Whether a power cut now could lose something. */
-export function hasPendingChanges({ image }: CrashFileSystem): boolean {
-  const hasPendingData = ({ cached }: Directory): boolean =>
-    [...cached.values()].some((node) =>
-      node.kind === 'directory' ? hasPendingData(node) : node.changes.some(({ state }) => state === 'pending'),
-    );
-  return image.pendingDirectoryChanges.length > 0 || hasPendingData(image.root);
 }

@@ -151,6 +151,12 @@ export class CrashFileSystem implements FileSystem {
     this.#root = options.root ?? createDirectory();
   }
 
+  /** Whether a power cut now could lose something. */
+  get hasPendingChanges(): boolean {
+    if (this.#pendingDirectoryChanges.length > 0) return true;
+    return [...this.#iterateFiles()].some(({ changes }) => changes.some(({ state }) => state === 'pending'));
+  }
+
   get callCount(): number {
     return this.#callCount;
   }

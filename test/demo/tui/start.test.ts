@@ -1,12 +1,15 @@
 /** Tests what the dashboard says about the place in which its cluster has started: its ports and its directory. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { Cluster } from '../../../src/cluster/cluster.ts';
+import { splitKeys } from '../../../src/demo/tui/keys.ts';
+import { DashboardSession } from '../../../src/demo/tui/session.ts';
+import { createStoreSource } from '../../../src/demo/tui/source.ts';
 import { reservePort } from '../../../src/net/listen.ts';
 import { LOAD_KEYS } from '../../../src/sim/script/workload.ts';
+import { temporaryDirectory, until } from '../../cluster/support.ts';
 import { expectWellFormed } from './frames.ts';
-import { openSession, openSessionWith, SMALL_TERMINAL } from './support.ts';
+import { drawScreen, openSession, openSessionWith, SMALL_TERMINAL } from './support.ts';
 
 test('if a port is taken, the header keeps showing an address that reaches the cluster', async () => {
   const reservation = await reservePort({ host: '127.0.0.1', port: 0 });
@@ -20,22 +23,42 @@ test('if a port is taken, the header keeps showing an address that reaches the c
   expect(frame).toContain(`Port ${reservation.port} is taken: to reach this demo, add -e ${address} to commands.`);
 });
 
+/** Opens a session on a real cluster of one node. */
+async function openRealSession(dataDir: string) {
+  const cluster = await Cluster.start({ nodes: 1, dataDir });
+  const session = new DashboardSession(createStoreSource(cluster), () => undefined);
+  session.subscribe(() => undefined);
+  const close = async (): Promise<void> => {
+    await session.close();
+    await cluster.stop();
+  };
+  onTestFinished(close);
+  return { session, close, draw: () => drawScreen(session.getState(), SMALL_TERMINAL) };
+}
+
 test('a second start says what it recovered, and the details show the whole path of the directory', async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-test-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
-  const dataDir = join(folder, 'd'.repeat(80));
-  const first = await openSessionWith({ nodes: 3, dataDir });
-  await first.type(':set x 1\r');
-  expect(await first.draw(SMALL_TERMINAL)).not.toContain('Recovered');
-  const lastIndex = first.session.getState().nodes[0]?.lastIndex;
+  const dataDir = join(temporaryDirectory(), 'd'.repeat(80));
+  const first = await openRealSession(dataDir);
+  await until("the leader's no-op is committed", () => first.session.getState().nodes[0]?.commit === 1);
+  expect(first.draw()).not.toContain('Recovered');
   await first.close();
 
-  const { type, draw } = await openSessionWith({ nodes: 3, dataDir });
-  expect(await draw(SMALL_TERMINAL)).toContain(`from disk: term 1, and the log up to index ${lastIndex}.`);
+  const { session, draw } = await openRealSession(dataDir);
+  await until('the recovery is shown', () => draw().includes('Recovered'));
+  expect(draw()).toContain('from disk: term 1, and the log up to index 1.');
+  session.handleKeys(splitKeys('1\r', {}));
+  await until('the details are shown', () => draw().includes('Esc close'));
+  const frame = draw();
+  expectWellFormed(frame, SMALL_TERMINAL);
+  expect(frame.replaceAll(/ *│\n│ /g, '')).toContain(`Data directory: ${join(dataDir, 'node-1')}`);
+});
+
+test('the details of a simulated node name no directory', async () => {
+  const { type, draw } = await openSession(3);
   await type('2\r', 0);
   const frame = await draw(SMALL_TERMINAL);
-  expectWellFormed(frame, SMALL_TERMINAL);
-  expect(frame.replaceAll(/ *│\n│ /g, '')).toContain(`Data directory: ${join(dataDir, 'node-2')}`);
+  expect(frame).toContain('n2 · running');
+  expect(frame).not.toContain('directory');
 });
 
 test('all keys of the load fit into the smallest terminal', async () => {

@@ -1,5 +1,4 @@
 /** Tests the parts of the scheduler in isolation: the queue, clocks, the network, disk damage and the run hash. */
-import { hasPendingChanges } from '../../support/disk-faults.ts';
 import { createGetRequest } from '../../support/requests.ts';
 import { toLatin1 } from '../../../src/lib/bytes.ts';
 import { describe, expect, test } from 'vitest';
@@ -232,7 +231,7 @@ describe('a sync that reports success without writing', () => {
     file.sync();
     fs.syncDirectory('');
     expect(fs.peekFile('a').length).toBe(3);
-    expect(hasPendingChanges(fs)).toBe(isSyncSkipped);
+    expect(fs.hasPendingChanges).toBe(isSyncSkipped);
     expect(fs.crash(new Random(1), 'loseAll').exists('a')).toBe(!isSyncSkipped);
   });
 });

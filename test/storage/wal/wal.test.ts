@@ -18,7 +18,7 @@ import {
   createThreeSegments,
   crashWorstCase,
 } from './support.ts';
-import { failNthCall, hasPendingChanges } from '../../support/disk-faults.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 
 const FIRST_SEGMENT = 'wal/000001.wal';
 
@@ -261,7 +261,7 @@ describe('Wal.open() and torn tails', () => {
     const image = fs.peekFile(FIRST_SEGMENT);
     expect(recoverTexts(fs)).toEqual(['a']);
     expect(fs.peekFile(FIRST_SEGMENT)).toEqual(image);
-    expect(hasPendingChanges(fs)).toBe(false);
+    expect(fs.hasPendingChanges).toBe(false);
   });
 });
 
