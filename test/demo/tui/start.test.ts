@@ -39,7 +39,7 @@ async function openRealSession(dataDir: string) {
 test('a second start says what it recovered, and the details show the whole path of the directory', async () => {
   const dataDir = join(temporaryDirectory(), 'd'.repeat(80));
   const first = await openRealSession(dataDir);
-  await until("the leader's no-op is committed", () => first.session.getState().nodes[0]?.commit === 1);
+  await until("the leader's no-op is committed", () => first.session.getState().nodes[0]?.commitIndex === 1);
   expect(first.draw()).not.toContain('Recovered');
   await first.close();
 
