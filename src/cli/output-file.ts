@@ -19,6 +19,7 @@ import {
   writeSync,
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import { getErrorCode, getErrorMessage } from '../lib/errors.ts';
 import { discardPath, renamePath } from '../storage/fs.ts';
 import type { Context, StopSignal } from './command.ts';
@@ -197,7 +198,7 @@ class StreamFile implements OutputFile {
       const writtenBytes = wrapSystemCall('write to', this.#path, () => this.#writeSome(unwrittenPart));
       unwrittenPart = unwrittenPart.subarray(writtenBytes);
       waitMs = writtenBytes > 0 ? 1 : Math.min(2 * waitMs, RETRY_MS_MAX);
-      if (writtenBytes === 0) await new Promise<void>((resolve) => void setTimeout(resolve, waitMs));
+      if (writtenBytes === 0) await sleep(waitMs);
     }
   }
 
@@ -248,7 +249,7 @@ class AtomicFile implements OutputFile {
   async write(chunk: string | Uint8Array): Promise<void> {
     wrapSystemCall('write', this.#path, () => writeAll(this.#descriptor, chunk));
     // Yielding to the event loop lets it handle signals and sockets.
-    await new Promise<void>((resolve) => void setImmediate(resolve));
+    await setImmediate();
   }
 
   async commit(): Promise<void> {

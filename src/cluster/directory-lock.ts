@@ -20,6 +20,7 @@ import type { Server } from 'node:net';
 import { hostname } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { basename, dirname, join, resolve as resolvePath } from 'node:path';
 import { encodeUtf8 } from '../lib/bytes.ts';
 import { crc32 } from '../lib/crc32.ts';
@@ -379,7 +380,7 @@ function getOwnHost(): string {
 
 async function waitBeforeRetry(): Promise<void> {
   const ms = RETRY_DELAY_MS_MIN + Math.random() * (RETRY_DELAY_MS_MAX - RETRY_DELAY_MS_MIN);
-  await new Promise((resolve) => void setTimeout(resolve, ms));
+  await sleep(ms);
 }
 
 /** Deletes the contents of a data directory, except its lock and what belongs to the volume. */

@@ -3,6 +3,7 @@
  * the number of connections and their idle time. mux.ts serves each connection.
  */
 import { type Server, type Socket, createServer } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Address, ListenError } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
 import { type ErrorReply, type NodeService, createErrorReply } from '../net/protocol.ts';
@@ -279,7 +280,7 @@ async function retryWhilePortInUse<T>(waitMs: number, open: () => Promise<T>): P
       const isTaken = error instanceof ListenError && error.code === 'EADDRINUSE';
       if (!isTaken || performance.now() > untilMs) throw error;
     }
-    await new Promise<void>((resolve) => void setTimeout(resolve, LISTEN_RETRY_MS));
+    await sleep(LISTEN_RETRY_MS);
   }
 }
 
