@@ -173,7 +173,7 @@ async function checkLearn(workplace) {
   const [response] = await once(get(link, options), 'response');
   assert.equal(response.statusCode, 200);
   const page = gunzipSync(await buffer(response)).toString();
-  assert(page.includes('<title>Oxide-KV') && page.includes('<script'), `This is not the page: ${page.slice(0, 200)}`);
+  assert(page.includes('<title>Raft') && page.includes('<script'), `This is not the page: ${page.slice(0, 200)}`);
 }
 
 async function checkLab(workplace) {
