@@ -8,9 +8,8 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster } from '../src/index.ts';
-import { readArgs } from '../src/cli/args.ts';
-import { CLI_COMMANDS } from '../src/cli/main.ts';
 import { runInProcess } from './cli/fake-context.ts';
+import { parseCommandLine } from './cli/parse.ts';
 import { until } from './cluster/support.ts';
 import {
   PAGES,
@@ -125,16 +124,13 @@ describe('the documentation', () => {
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
-  test('mentions only commands and options that exist', async () => {
+  test('mentions only commands and options that exist', () => {
     const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');
     const lines = Array.from(shellText.matchAll(/npx oxide-kv ([\w-]+)( [^|&\n]*)?/g));
     expect(lines).not.toEqual([]);
     for (const [line, name = '', rest = ''] of lines) {
-      const load = CLI_COMMANDS.find(([each]) => each === name)?.[2];
-      if (load === undefined) throw new Error(`There is no command for "${line}"`);
-      const { command } = await load();
-      expect(() => readArgs(command, rest.trim().split(/ +/).filter(Boolean)), line).not.toThrow();
+      expect(() => parseCommandLine([name, ...rest.split(' ').filter(Boolean)]), line).not.toThrow();
     }
   });
 });

@@ -1,60 +1,16 @@
 /** Parses the addresses on the command line, rejects unprotected public ports, and assigns ids to the nodes. */
 import { lookup } from 'node:dns/promises';
 import { getErrorCode } from '../lib/errors.ts';
-import { omitUndefined } from '../lib/options.ts';
 import { formatCount } from '../lib/units.ts';
 import { type Address, tryParseAddress, formatAddress, isLoopback, isWildcardHost } from '../net/address.ts';
-import type { Args, Options } from './args.ts';
 import { UsageError } from './failure.ts';
 import { LIMITS } from '../net/protocol.ts';
 import type { CliOutput } from './output.ts';
 
 const RESOLVE_INTERVAL_MS = 500;
 
-/** The option that sets the client ports of a cluster that runs in one process. */
-export const CLIENT_PORT_OPTION: Options = {
-  '--client-port PORT':
-    'Client port of the first node; the others use the next ports (default 9001; 0: any free ports)',
-};
-
-export function parseClientPort(args: Args): number {
-  return args.integer('client-port', { min: 0, max: 65_535 }, 9001);
-}
-
-export const CONNECTIONS_OPTION: Options = {
-  '--connections-per-address N':
-    'Maximum number of connections to a node from one remote address; raise it if clients connect through a proxy (default 256)',
-};
-
-export function parseConnectionLimit(args: Args): { readonly connectionsPerAddress?: number } {
-  return omitUndefined({
-    connectionsPerAddress: args.integer('connections-per-address', { min: 1, max: 1024 }, undefined),
-  });
-}
-
-/**
- * The option that opens a port without TLS for probes, that is, health checks and metrics requests. It has the same
- * name in etcd.
- */
-export const PROBES_OPTION: Options = {
-  '--listen-metrics-urls URL':
-    'An extra http://HOST:PORT, without TLS, that serves only /readyz, /livez, /health and /metrics. PORT alone means 127.0.0.1:PORT. Several nodes use consecutive ports (default: only the client port serves these paths)',
-};
-
-export function parseProbeAddress(args: Args): { readonly probes?: string } {
-  const url = args.text('listen-metrics-urls');
-  if (url === undefined) return {};
-  const hostAndPort = url.replace(/^http:\/\//, '').replace(/\/$/, '');
-  const probes = /^\d+$/.test(hostAndPort) ? `127.0.0.1:${hostAndPort}` : hostAndPort;
-  if (tryParseAddress(probes) !== undefined) return { probes };
-  throw new UsageError(
-    `Option --listen-metrics-urls is "${url}", expected one http://HOST:PORT with a port from 1 to 65535`,
-  );
-}
-
-/** Parses a node id such as `4` or `n4`. `label` names the command in the error message. */
-export function parseNodeId(text: string, label: string): number {
-  if (text === '') throw new UsageError(`"${label}" needs ID`, 'The id of a node, as "oxide-kv member list" shows it');
+/** Parses a node id such as `4` or `n4`. */
+export function parseNodeId(text: string): number {
   const digits = /^n?([1-9]\d{0,9})$/.exec(text)?.[1];
   const id = Number(digits);
   if (digits !== undefined && id <= LIMITS.nodeIdMax) return id;

@@ -9,9 +9,9 @@ import { isDeepStrictEqual } from 'node:util';
 import { getErrorMessage } from '../lib/errors.ts';
 import { RenewableCertificates } from '../net/renewable-certificates.ts';
 import type { Certificates } from '../net/tls.ts';
-import type { Args } from './args.ts';
 import { isPipe, warnAboutCertExpiry } from './certificates.ts';
 import type { CliOutput } from './output.ts';
+import type { ServerTlsFlags } from './security-options.ts';
 
 const POLL_INTERVAL_MS = 500;
 
@@ -29,13 +29,13 @@ type Reading = Certificates | { readonly problem: string };
  * @param initial the certificates with which the server has started, or undefined if it does not use TLS
  */
 export async function followCertificates(
-  args: Args,
+  flags: ServerTlsFlags,
   initial: Certificates | undefined,
   server: TlsServer,
   err: CliOutput,
 ): Promise<void> {
-  const certPath = args.text('cert') ?? '';
-  const keyPath = args.text('key') ?? '';
+  const certPath = flags.cert ?? '';
+  const keyPath = flags.key ?? '';
   if (initial === undefined || isPipe(certPath) || isPipe(keyPath)) return;
 
   const warn = (message: string): void => err.line(`Warning: ${message} (${certPath}, ${keyPath})`);

@@ -5,35 +5,30 @@ import { omitUndefined } from '../lib/options.ts';
 import { describeCertExpiry } from '../net/cert-expiry.ts';
 import { RenewableCertificates } from '../net/renewable-certificates.ts';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
-import { type Args, type Options, rejectDirectory } from './args.ts';
+import { rejectDirectory } from './input-file.ts';
 import type { CliOutput } from './output.ts';
 import { UsageError } from './failure.ts';
+import type { ClientTlsFlags, ServerTlsFlags } from './security-options.ts';
 
 type CertificateFiles = { readonly [Name in keyof Certificates]: string | undefined };
 
 /** The texts of the pipes that have been read, by path. */
 const PIPE_TEXTS: Map<string, string> = new Map();
 
-export const CLIENT_TLS_OPTIONS: Options = {
-  '--ca FILE': 'Use TLS, and verify the nodes with this CA certificate (default $OXIDE_KV_CA)',
-  '--cert FILE': 'The certificate of this client, if the nodes require one (default $OXIDE_KV_CERT)',
-  '--key FILE': 'The private key for --cert (default $OXIDE_KV_KEY)',
-};
-
 /**
- * Reads the files named by {@link CLIENT_TLS_OPTIONS} or the environment, and returns a function that reads them again.
+ * Reads the files named by the flags or the environment, and returns a function that reads them again.
  * A command may have several clients, so the function itself remembers the last usable files. The result is empty if
  * TLS is not used.
  */
 export function readClientTls(
-  args: Args,
+  flags: ClientTlsFlags,
   env: NodeJS.ProcessEnv,
   warn: (message: string) => void,
 ): { readonly readCertificates?: () => Certificates } {
   const files = {
-    ca: args.text('ca') ?? env['OXIDE_KV_CA'],
-    cert: args.text('cert') ?? env['OXIDE_KV_CERT'],
-    key: args.text('key') ?? env['OXIDE_KV_KEY'],
+    ca: flags.ca ?? env['OXIDE_KV_CA'],
+    cert: flags.cert ?? env['OXIDE_KV_CERT'],
+    key: flags.key ?? env['OXIDE_KV_KEY'],
   };
   const initial = readCertificates(files);
   if (Object.keys(initial).length === 0) return {};
@@ -42,15 +37,9 @@ export function readClientTls(
   return { readCertificates: () => certificates.renew(() => readPemFiles(files)) };
 }
 
-export const SERVER_TLS_OPTIONS: Options = {
-  '--cert FILE': 'Require TLS from clients, and use this server certificate; a renewed one needs no restart',
-  '--key FILE': 'The private key for --cert',
-  '--client-ca FILE': 'Require client certificates signed by this CA',
-};
-
-/** Reads the files named by {@link SERVER_TLS_OPTIONS}. */
-export function readServerTls(args: Args): { readonly tls?: Certificates } {
-  const files = { ca: args.text('client-ca'), cert: args.text('cert'), key: args.text('key') };
+/** Reads the files named by the flags of a server. */
+export function readServerTls(flags: ServerTlsFlags): { readonly tls?: Certificates } {
+  const files = { ca: flags.clientCa, cert: flags.cert, key: flags.key };
   if (files.cert !== undefined && files.key !== undefined) return { tls: readCertificates(files) };
   if (Object.keys(omitUndefined(files)).length === 0) return {};
   throw new UsageError('TLS needs --cert and --key', 'Give the certificate of the nodes and its private key');
@@ -67,9 +56,9 @@ export function warnAboutCertExpiry(tls: Certificates | undefined, err: CliOutpu
  *
  * @param caFlag the name of the CA option in that client
  */
-export function formatTlsFlags(args: Args, caFlag: '--ca' | '--cacert'): string {
-  if (!args.has('cert')) return '';
-  return args.has('client-ca') ? ` ${caFlag} CA --cert CERT --key KEY` : ` ${caFlag} CA`;
+export function formatTlsFlags(flags: ServerTlsFlags, caFlag: '--ca' | '--cacert'): string {
+  if (flags.cert === undefined) return '';
+  return flags.clientCa !== undefined ? ` ${caFlag} CA --cert CERT --key KEY` : ` ${caFlag} CA`;
 }
 
 /** Reads and checks the PEM files. An empty name means no file. */

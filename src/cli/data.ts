@@ -1,29 +1,24 @@
 /** Reads keys and values from arguments, base64 and standard input, and formats them for terminals, pipes and JSON. */
-import type { SetOptions } from '../client/api.ts';
-import { LEASE_TTL_SECONDS_MAX } from '../kv/operation.ts';
 import { decodeUtf8Lossy, decodeUtf8, toBase64, encodeUtf8 } from '../lib/bytes.ts';
 import { sanitize } from '../lib/text.ts';
 import { LIMITS } from '../net/protocol.ts';
-import type { Args } from './args.ts';
+import type { Base64Flags } from './client-options.ts';
 import type { Context } from './command.ts';
 import { UsageError } from './failure.ts';
 
-export function readKey(text: string, args: Args): Uint8Array {
-  return args.has('base64-key') ? fromBase64(text, 'KEY') : encodeUtf8(checkWellFormed(text, 'KEY'));
-}
-
-export function parseTtl(args: Args): SetOptions {
-  const ttlMs = args.durationMs('ttl');
-  if (ttlMs === undefined) return {};
-  const daysMax = Math.floor(LEASE_TTL_SECONDS_MAX / 86_400);
-  if (ttlMs >= 1 && ttlMs <= 86_400_000 * daysMax) return { ttlMs };
-  throw new UsageError(`Option --ttl is "${args.text('ttl')}", expected a time from 1ms to ${daysMax}d`);
+export function readKey(text: string, flags: Base64Flags): Uint8Array {
+  return flags.base64Key ? fromBase64(text, 'KEY') : encodeUtf8(checkWellFormed(text, 'KEY'));
 }
 
 /** Reads the value given in a command-line argument. If the argument is `-`, the value is all of standard input. */
-export async function readValue(text: string, label: string, args: Args, context: Context): Promise<Uint8Array> {
-  if (text !== '-') return args.has('base64') ? fromBase64(text, label) : encodeUtf8(checkWellFormed(text, label));
-  if (!args.has('base64')) return context.readStdin(LIMITS.requestBytesMax);
+export async function readValue(
+  text: string,
+  label: string,
+  flags: Base64Flags,
+  context: Context,
+): Promise<Uint8Array> {
+  if (text !== '-') return flags.base64 ? fromBase64(text, label) : encodeUtf8(checkWellFormed(text, label));
+  if (!flags.base64) return context.readStdin(LIMITS.requestBytesMax);
   // Base64 takes four characters for three bytes, and may contain line breaks.
   const encoded = await context.readStdin(LIMITS.requestBytesMax * 2);
   return fromBase64(decodeUtf8Lossy(encoded).replaceAll(/\s/g, ''), 'Standard input');

@@ -3,9 +3,9 @@ import { computeHeapQuota } from '../cluster/heap-quota.ts';
 import type { ClusterHandle } from '../cluster/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import { type ClusterEvent, formatEvent } from '../cluster/view.ts';
-import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import type { CliOutput } from './output.ts';
+import type { EventFlags } from './server-options.ts';
 
 type ClusterEventSource = Pick<ClusterHandle, 'onEvent'>;
 
@@ -30,11 +30,6 @@ function formatEventLine(event: ClusterEvent, startedMs: number): string {
   return `${new Date(startedMs + event.atMs).toISOString()} ${nodePrefix}${formatEvent(event)}`;
 }
 
-export const JSON_EVENT_OPTIONS: Options = {
-  '--json': 'Print one JSON line when ready; events go to standard error',
-  '--events': 'With --json, also print every event as a JSON line; "level" 1 marks role changes, new terms and crashes',
-};
-
 /** Prints one JSON line for each event, for `--events`. */
 export function printJsonEvents(source: ClusterEventSource, out: CliOutput): void {
   source.onEvent((event) => (shouldPrintEvent(event) ? out.json({ event: 'cluster', ...event }) : undefined));
@@ -46,8 +41,13 @@ export function printJsonEvents(source: ClusterEventSource, out: CliOutput): voi
  * @param startedMs the wall-clock time at which the cluster's clock was 0
  * @returns a function that stops the logging
  */
-export function printEvents(source: ClusterEventSource, startedMs: number, args: Args, context: Context): () => void {
-  const out = args.has('json') ? context.err : context.out;
+export function printEvents(
+  source: ClusterEventSource,
+  startedMs: number,
+  flags: EventFlags,
+  context: Context,
+): () => void {
+  const out = flags.json ? context.err : context.out;
   return source.onEvent((event) => {
     if (event.level <= 1 && !WARNING_KINDS.has(event.kind) && shouldPrintEvent(event)) {
       out.line(formatEventLine(event, startedMs));

@@ -1,11 +1,11 @@
 /**
  * Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered.
  */
-import { createReadStream, statSync } from 'node:fs';
+import { createReadStream, existsSync, statSync } from 'node:fs';
 import { getErrorMessage } from '../lib/errors.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
-import { CommandError } from './failure.ts';
+import { CommandError, UsageError } from './failure.ts';
 
 const STREAM_BYTES_MAX = 1_073_741_824;
 
@@ -16,5 +16,14 @@ export async function readIfStream(path: string, action: string, context: Contex
     return statSync(path).isFile() ? undefined : await readAll(createReadStream(path), STREAM_BYTES_MAX);
   } catch (error) {
     throw new CommandError('bad_request', `Cannot ${action}: ${getErrorMessage(error)}`, { cause: error });
+  }
+}
+
+/**
+ * Throws a {@link UsageError} if `path` is a directory. The system's error would come late, and often without the path.
+ */
+export function rejectDirectory(path: string, hint = ''): void {
+  if (path !== '-' && existsSync(path) && statSync(path).isDirectory()) {
+    throw new UsageError(`"${path}" is a directory, not a file`, hint);
   }
 }

@@ -1,27 +1,28 @@
 /** Warns about secrets and private keys that other users of the machine can access. */
 import { statSync } from 'node:fs';
-import type { Args, Options } from './args.ts';
-import { CLIENT_TLS_OPTIONS } from './certificates.ts';
+import type { CommandUnknownOpts } from '@commander-js/extra-typings';
 import type { Context } from './command.ts';
+import { CLIENT_KEY_OPTION, SECRET_OPTION, SERVER_KEY_OPTION } from './security-options.ts';
 
 /** The read and write permission bits for the group and for other users. */
 const SHARED_MODE_BITS = 0o066;
 
 /**
- * Warns if other users can access the file named by `--secret`, `--key` or `$OXIDE_KV_KEY`. `options` are the options
- * that the command declares; a file is checked only if the command would read it.
+ * Warns if other users can access the file named by `--secret`, `--key` or `$OXIDE_KV_KEY`. A file is checked only if
+ * `command` would read it.
  */
-export function warnAboutExposedSecrets(options: Options, args: Args, { env, err }: Context): void {
+export function warnAboutExposedSecrets(command: CommandUnknownOpts, { env, err }: Context): void {
   // Windows uses access control lists, so the mode of a file has no meaning there.
   if (process.platform === 'win32') return;
-  const isClient = Object.keys(CLIENT_TLS_OPTIONS).every((name) => name in options);
-  const files = {
-    secret: '--secret FILE' in options ? args.text('secret') : undefined,
-    'private key':
-      '--key FILE' in options ? (args.text('key') ?? (isClient ? env['OXIDE_KV_KEY'] : undefined)) : undefined,
-  };
-  for (const [label, path] of Object.entries(files)) {
-    if (path !== undefined && isAccessibleToOthers(path)) {
+  const files = [
+    { option: SECRET_OPTION, label: 'secret' },
+    { option: SERVER_KEY_OPTION, label: 'private key' },
+    { option: CLIENT_KEY_OPTION, label: 'private key', defaultPath: env['OXIDE_KV_KEY'] },
+  ];
+  for (const { option, label, defaultPath } of files) {
+    if (!command.options.includes(option)) continue;
+    const path = command.getOptionValue(option.attributeName()) ?? defaultPath;
+    if (typeof path === 'string' && isAccessibleToOthers(path)) {
       err.line(`Warning: other users can read or change the ${label} in "${path}". Run: chmod 600 ${path}`);
     }
   }

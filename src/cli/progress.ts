@@ -2,7 +2,7 @@
  * Shows the progress of a long task on standard error, in a single line that is overwritten at each update and erased
  * at the end.
  */
-import type { Args } from './args.ts';
+import type { JsonFlags } from './client-options.ts';
 import type { Context } from './command.ts';
 import { formatBytes } from '../lib/units.ts';
 
@@ -17,9 +17,9 @@ export class ProgressLine {
   #nextUpdateMs: number;
   #isVisible = false;
 
-  constructor(context: Context, args: Args) {
+  constructor(context: Context, flags: JsonFlags) {
     this.#context = context;
-    this.#isEnabled = context.err.isTty && !args.has('json');
+    this.#isEnabled = context.err.isTty && !flags.json;
     this.#nextUpdateMs = performance.now() + UPDATE_INTERVAL_MS;
   }
 

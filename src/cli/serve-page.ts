@@ -1,20 +1,26 @@
 /** Serves the web page with the Raft essay and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
+import { Option } from '@commander-js/extra-typings';
 import { renderUnicodeCompact } from 'uqr';
 import { isLoopbackUrl } from '../demo/lessons/classroom.ts';
 import { PageServer } from '../demo/web/server/page-server.ts';
 import { parseHost } from './addresses.ts';
-import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, awaitStart } from './failure.ts';
 import { openBrowser } from './open-browser.ts';
+import { type FlagsOf, parsePort } from './options.ts';
 import { watchForStop } from './show-cluster.ts';
 
-export const PAGE_SERVER_OPTIONS: Options = {
-  '--host HOST': 'Address to listen on (default 127.0.0.1; use 0.0.0.0 to let other machines connect)',
-  '--port PORT': 'Port to listen on (default 9080, or the next free one)',
-  '--name NAME':
+export const PAGE_SERVER_OPTIONS = [
+  new Option('--host <HOST>', 'Address to listen on; use 0.0.0.0 to let other machines connect').default<string>(
+    '127.0.0.1',
+  ),
+  new Option('--port <PORT>', 'Port to listen on (default: 9080, or the next free one)').argParser(parsePort),
+  new Option(
+    '--name <NAME>',
     'The host name at which students reach the page, or the whole URL of a proxy, such as https://hub.example.edu/raft/',
-};
+  ),
+  new Option('--json', 'Print the links as JSON, and do not open a browser'),
+] as const;
 
 /**
  * Serves the page until the user stops the program.
@@ -22,11 +28,14 @@ export const PAGE_SERVER_OPTIONS: Options = {
  * @param fragment a URL fragment that makes the page open a teacher's own level instead of the start page
  * @returns the exit code
  */
-export async function servePage(args: Args, context: Context, fragment?: string): Promise<number> {
+export async function servePage(
+  flags: FlagsOf<typeof PAGE_SERVER_OPTIONS>,
+  context: Context,
+  fragment?: string,
+): Promise<number> {
   const { out } = context;
-  const host = parseHost(args.text('host') ?? '127.0.0.1', 'Option --host');
-  const port = args.integer('port', { min: 0, max: 65_535 }, undefined);
-  const nameOption = args.text('name');
+  const host = parseHost(flags.host, 'Option --host');
+  const { port, name: nameOption } = flags;
   const isUrl = nameOption !== undefined && /^https?:\/\/[^#]+$/.test(nameOption) && URL.canParse(nameOption);
   const name = nameOption === undefined || isUrl ? nameOption : parseHost(nameOption, 'Option --name');
 
@@ -40,7 +49,7 @@ export async function servePage(args: Args, context: Context, fragment?: string)
     const teacherLink = urls[0] + teacherFragment;
     const isForClassroom = !isLoopbackUrl(studentUrl);
 
-    if (args.has('json')) {
+    if (flags.json) {
       out.json({ link, teacherLink });
     } else {
       if (out.isTty && isForClassroom) out.write(drawQrCode(studentUrl));

@@ -1,20 +1,22 @@
 /** Saves a backup of a running cluster to a file, and restores it into the data directories of a new cluster. */
 import { realpathSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { Option } from '@commander-js/extra-typings';
 import { ClusterMetadata } from '../cluster/cluster-metadata.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
+import { type ClientFlags, JSON_OPTION } from './client-options.ts';
 import type { ReadProgress } from './offline/report.ts';
 import { BackupRestorer } from './offline/restore.ts';
-import type { Args } from './args.ts';
 import type { Context, StopSignal } from './command.ts';
-import { parseClusterName, parseEngine } from './engine-option.ts';
-import { CommandError, EXIT, UsageError } from './failure.ts';
+import { CommandError, EXIT } from './failure.ts';
 import { readIfStream } from './input-file.ts';
+import { type FlagsOf, parseNodeCount } from './options.ts';
 import { resolveLinks, openOutput } from './output-file.ts';
 import { ProgressLine, formatProgressBar } from './progress.ts';
 import { checkRestoreDirectory, fillRestoreDirectory } from './restore-directory.ts';
-import { parseSingleCluster, readConnectOptions, parseTimeoutMs, withCluster } from './store.ts';
+import { ENGINES, parseClusterName } from './server-options.ts';
+import { parseSingleCluster, readConnectOptions, withCluster } from './store.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const DEFAULT_NODE_COUNT = 3;
@@ -30,14 +32,13 @@ const YIELD_INTERVAL_MS = 50;
 const CLOCK_SKEW_MS_MAX = 3_600_000;
 
 /** Runs `snapshot save FILE`. An interrupted command leaves no file. */
-export async function saveBackup(args: Args, context: Context): Promise<number> {
-  const path = args.positional(1);
-  const endpoints = parseSingleCluster(args, context.env);
+export async function saveBackup(path: string, flags: ClientFlags, context: Context): Promise<number> {
+  const endpoints = parseSingleCluster(flags, context.env);
   const { downloadBackup } = await import('./download-backup.ts');
   const abortController = new AbortController();
   const options = {
-    ...readConnectOptions(args, context),
-    timeoutMs: parseTimeoutMs(args),
+    ...readConnectOptions(flags, context),
+    timeoutMs: flags.timeout,
     signal: abortController.signal,
     onWarning: (text: string) => context.err.line(`Warning: ${text}`),
   };
@@ -45,12 +46,12 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
   void signal.stopped.then(() => abortController.abort());
 
   const file = openOutput(path, context, signal);
-  const progress = new ProgressLine(context, args);
+  const progress = new ProgressLine(context, flags);
   let bytes = 0;
   try {
     // The download does not use the client that `withCluster` opens. That client checks that the endpoints belong to
     // one cluster, finds a node that knows the leader, and reports why a connection fails or is slow.
-    await withCluster(args, context, async (client) => {
+    await withCluster(flags, context, async (client) => {
       const sources = new Set([client.getEndpoint() ?? [], endpoints].flat());
       for await (const part of downloadBackup([...sources], options)) {
         await file.write(part.bytes);
@@ -63,7 +64,7 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
     await file.commit();
 
     progress.clear();
-    if (args.has('json')) file.messageOutput.json({ ok: true, file: path, bytes });
+    if (flags.json) file.messageOutput.json({ ok: true, file: path, bytes });
     else file.messageOutput.line(`Saved a backup (${formatBytes(bytes)})${path === '-' ? '' : ` to ${path}`}`);
     return EXIT.ok;
   } catch (error) {
@@ -77,24 +78,31 @@ export async function saveBackup(args: Args, context: Context): Promise<number> 
   }
 }
 
+export const RESTORE_OPTIONS = [
+  new Option('-d, --data <DIR>', 'The directory to create').makeOptionMandatory(),
+  new Option('-n, --nodes <N>', 'Number of nodes, 1 to 9')
+    .argParser(parseNodeCount)
+    .default<number>(DEFAULT_NODE_COUNT),
+  new Option('--engine <ENGINE>', 'The storage engine').choices(ENGINES).default('memory'),
+  new Option('--cluster <NAME>', 'Name of the new cluster (default: random)').argParser(parseClusterName),
+  JSON_OPTION,
+] as const;
+
 /** Runs `snapshot restore FILE --data DIR`. */
-export async function restoreBackup(args: Args, context: Context): Promise<number> {
-  const dataOption = args.text('data');
-  if (dataOption === undefined) {
-    throw new UsageError('"snapshot restore" needs --data DIR', 'DIR is the directory to create');
-  }
-  const directory = resolveLinks(resolve(dataOption));
-  const nodes = args.integer('nodes', { min: 1, max: 9 }, DEFAULT_NODE_COUNT);
-  const { engine = 'memory' } = parseEngine(args);
-  const name = parseClusterName(args);
+export async function restoreBackup(
+  path: string,
+  flags: FlagsOf<typeof RESTORE_OPTIONS>,
+  context: Context,
+): Promise<number> {
+  const { nodes, engine, cluster: name } = flags;
+  const directory = resolveLinks(resolve(flags.data));
   checkRestoreDirectory(directory);
 
-  const path = args.positional(1);
   const pipedBytes = await readIfStream(path, 'restore', context);
   if (pipedBytes === undefined) checkClock(path);
   const restorer = new BackupRestorer(pipedBytes === undefined ? realpathSync(path) : path, undefined, pipedBytes);
   const signal = context.watchSignals();
-  const progress = new ProgressLine(context, args);
+  const progress = new ProgressLine(context, flags);
   let doneBytes = 0;
   const showProgress = ({ bytes: stepBytes, file }: ReadProgress): void => {
     doneBytes += stepBytes;
@@ -124,7 +132,7 @@ export async function restoreBackup(args: Args, context: Context): Promise<numbe
     });
 
     progress.clear();
-    if (args.has('json')) {
+    if (flags.json) {
       context.out.json({ ok: true, data: directory, cluster: clusterName, nodes, engine, ...summary });
     } else {
       printRestoreSummary(context, { directory, cluster: clusterName, nodes, engine, ...summary });

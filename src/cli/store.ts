@@ -3,11 +3,11 @@ import type { ConnectOptions, InternalConnectOptions, RemoteCluster, RemoteShard
 import { type StatusDocument, parseStatusMembers } from '../client/status-document.ts';
 import { assert } from '../lib/assert.ts';
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
-import { sanitize } from '../lib/text.ts';
+import { sanitize, splitList } from '../lib/text.ts';
 import { ETCD_PREFIX, formatAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
 import { parseAddress } from './addresses.ts';
-import { type Args, splitList } from './args.ts';
 import { readClientTls } from './certificates.ts';
+import type { ClientFlags, EndpointFlags } from './client-options.ts';
 import type { Context } from './command.ts';
 import { CommandError, EXIT, UsageError, explainError } from './failure.ts';
 import { startWaitReporter } from './waiting.ts';
@@ -42,23 +42,23 @@ const NOT_SERVED_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
 type Clusters = readonly (readonly string[])[];
 
 /** Parses the endpoints from `--endpoint` or OXIDE_KV_ENDPOINT, or returns the default. `+` separates clusters. */
-export function parseClusters(args: Args, env: Context['env']): Clusters {
-  if (usesDefaultEndpoint(args, env)) return [[DEFAULT_ENDPOINT]];
-  const label = args.has('endpoint') ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
-  const endpointTexts = args.has('endpoint') ? args.list('endpoint') : splitList([env['OXIDE_KV_ENDPOINT'] ?? '']);
+export function parseClusters(flags: EndpointFlags, env: Context['env']): Clusters {
+  if (usesDefaultEndpoint(flags, env)) return [[DEFAULT_ENDPOINT]];
+  const label = flags.endpoint !== undefined ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
+  const endpointTexts = flags.endpoint ?? splitList(env['OXIDE_KV_ENDPOINT'] ?? '');
   return endpointTexts
     .join(',')
     .split('+')
     .map((cluster) => {
-      const endpoints = splitList([cluster]).map(splitEndpoint);
+      const endpoints = splitList(cluster).map(splitEndpoint);
       if (endpoints.length === 0) throw new UsageError(`${label} is empty, expected HOST:PORT`);
       const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
       return [...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddress(address, label))))];
     });
 }
 
-function usesDefaultEndpoint(args: Args, env: Context['env']): boolean {
-  return !args.has('endpoint') && splitList([env['OXIDE_KV_ENDPOINT'] ?? '']).length === 0;
+function usesDefaultEndpoint(flags: EndpointFlags, env: Context['env']): boolean {
+  return flags.endpoint === undefined && splitList(env['OXIDE_KV_ENDPOINT'] ?? '').length === 0;
 }
 
 /**
@@ -66,13 +66,13 @@ function usesDefaultEndpoint(args: Args, env: Context['env']): boolean {
  * store, unless `isPinned` is set. The next ports may belong to any program, so they get nothing but a request for
  * their status.
  */
-export async function findClusters(args: Args, context: Context, isPinned = false): Promise<Clusters> {
-  const clusters = parseClusters(args, context.env);
-  if (isPinned || !usesDefaultEndpoint(args, context.env)) return clusters;
+export async function findClusters(flags: ClientFlags, context: Context, isPinned = false): Promise<Clusters> {
+  const clusters = parseClusters(flags, context.env);
+  if (isPinned || !usesDefaultEndpoint(flags, context.env)) return clusters;
 
-  const options = readConnectOptions(args, context);
+  const options = readConnectOptions(flags, context);
   const fetchStatus = (endpoint: string, timeoutMs: number): Promise<StatusDocument> =>
-    withNode(endpoint, { ...options, timeoutMs: Math.min(timeoutMs, parseTimeoutMs(args)) }, (node) => node.status());
+    withNode(endpoint, { ...options, timeoutMs: Math.min(timeoutMs, flags.timeout) }, (node) => node.status());
   try {
     await fetchStatus(DEFAULT_ENDPOINT, DEFAULT_ENDPOINT_TIMEOUT_MS);
     return clusters;
@@ -93,42 +93,36 @@ export async function findClusters(args: Args, context: Context, isPinned = fals
 }
 
 /** Parses the endpoints of a command that needs a single cluster. */
-export function parseSingleCluster(args: Args, env: Context['env']): readonly string[] {
-  const [cluster = [], ...otherClusters] = parseClusters(args, env);
+export function parseSingleCluster(flags: EndpointFlags, env: Context['env']): readonly string[] {
+  const [cluster = [], ...otherClusters] = parseClusters(flags, env);
   if (otherClusters.length === 0) return cluster;
   const hint = `Choose one, for example with -e ${cluster.join(',')}`;
   throw new UsageError(`This command needs a single cluster, but there are ${otherClusters.length + 1}`, hint);
 }
 
-export function parseTimeoutMs(args: Args): number {
-  return args.integer('timeout', { min: 1, max: 3_600_000 }, 10_000);
-}
-
-export function readConnectOptions(
-  args: Args,
-  { env, err }: Context,
-  timeoutMs: number = parseTimeoutMs(args),
-): InternalConnectOptions {
+export function readConnectOptions(flags: ClientFlags, { env, err }: Context): InternalConnectOptions {
   const warn = (message: string): void => err.line(`Warning: ${message}`);
-  return { timeoutMs, warn, ...readClientTls(args, env, warn), ...parseCredentials(args, env) };
+  return { timeoutMs: flags.timeout, warn, ...readClientTls(flags, env, warn), ...parseCredentials(flags, env) };
 }
 
-function parseCredentials(args: Args, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
-  const text = args.text('user') ?? env['OXIDE_KV_USER'] ?? '';
+function parseCredentials(flags: ClientFlags, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
+  const text = flags.user ?? env['OXIDE_KV_USER'] ?? '';
   if (text === '') return {};
   const [, user = '', password] = /^([^:]*):(.*)$/s.exec(text) ?? [];
   if (password !== undefined) return { user, password };
-  throw new UsageError(`${args.has('user') ? 'Option --user' : 'OXIDE_KV_USER'} is not of the form NAME:PASSWORD`);
+  throw new UsageError(
+    `${flags.user !== undefined ? 'Option --user' : 'OXIDE_KV_USER'} is not of the form NAME:PASSWORD`,
+  );
 }
 
 /** Runs `use` with a client that is connected to the command's endpoints, and closes the client afterwards. */
 export async function withStore<T>(
-  args: Args,
+  flags: ClientFlags,
   context: Context,
   use: (client: RemoteCluster | RemoteShards) => Promise<T>,
 ): Promise<T> {
-  const clusters = await findClusters(args, context);
-  const options = readConnectOptions(args, context);
+  const clusters = await findClusters(flags, context);
+  const options = readConnectOptions(flags, context);
   let client: RemoteCluster | RemoteShards | undefined;
   const findWaitReason = async (): Promise<string | undefined> => {
     const pendingChangeMessage =
@@ -150,7 +144,7 @@ export async function withStore<T>(
     // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which
     // shows the cause.
     const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
-    const endpointOption = args.has('endpoint') ? ` -e ${endpoints}` : '';
+    const endpointOption = flags.endpoint !== undefined ? ` -e ${endpoints}` : '';
     const hint = `For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
     const message = `${explainError(error).message}. ${hint}`;
     throw new CommandError(error.code, message, { cause: error, exitCode });
@@ -196,12 +190,12 @@ export function convertConnectError(error: unknown): CommandError | undefined {
 
 /** Works like {@link withStore}, for a command that needs a single cluster. */
 export async function withCluster<T>(
-  args: Args,
+  flags: ClientFlags,
   context: Context,
   use: (client: RemoteCluster) => Promise<T>,
 ): Promise<T> {
-  parseSingleCluster(args, context.env);
-  return await withStore(args, context, (client) => use(assertSingleCluster(client)));
+  parseSingleCluster(flags, context.env);
+  return await withStore(flags, context, (client) => use(assertSingleCluster(client)));
 }
 
 /** Runs `use` with a client that stays with one node. Rejects if the node does not respond. */

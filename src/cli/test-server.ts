@@ -5,7 +5,6 @@
 import { networkInterfaces } from 'node:os';
 import { type Address, isWildcardHost } from '../net/address.ts';
 import type { TestServer, TestServerOptions } from '../sim/script/test-server.ts';
-import type { Args, Options } from './args.ts';
 import type { Context } from './command.ts';
 import { EXIT, UsageError, awaitStart } from './failure.ts';
 
@@ -13,15 +12,14 @@ import { EXIT, UsageError, awaitStart } from './failure.ts';
  * The setting is also available as an environment variable, because test frameworks often do not let the user add
  * flags.
  */
-export const TIME_OPTION: Options = {
-  '--time running|stopped':
-    'Whether the virtual clock of the test server runs from the start, or advances only on command (default $OXIDE_TIME or running)',
-};
+export const TIME_DESCRIPTION =
+  'With running, the virtual clock of the test server runs from the start; with stopped, it advances only on command (default: $OXIDE_TIME or running)';
 
-export function isTimeStopped(args: Args, env: Context['env']): boolean {
-  const time = args.text('time') ?? (env['OXIDE_TIME'] || 'running');
+/** @param option the value of `--time` */
+export function isTimeStopped(option: string | undefined, env: Context['env']): boolean {
+  const time = option ?? (env['OXIDE_TIME'] || 'running');
   if (time === 'running' || time === 'stopped') return time === 'stopped';
-  const source = args.has('time') ? 'Option --time' : 'OXIDE_TIME';
+  const source = option === undefined ? 'OXIDE_TIME' : 'Option --time';
   throw new UsageError(`${source} is "${time}", expected running or stopped`);
 }
 

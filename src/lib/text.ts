@@ -31,3 +31,11 @@ export function sanitize(text: string): string {
 export function replaceUnsafe(text: string, replacer: (character: string) => string): string {
   return text.replace(UNSAFE_CHARACTER, replacer);
 }
+
+/** Splits a text at commas, trims the parts, and drops empty ones. */
+export function splitList(text: string): readonly string[] {
+  return text
+    .split(',')
+    .map((part) => part.trim())
+    .filter((part) => part !== '');
+}

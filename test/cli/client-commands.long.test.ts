@@ -127,7 +127,7 @@ test('set --ttl gives the key a time to live', async () => {
     ]) {
       expect(await runCommand([...argv, '--ttl', ttl])).toMatchObject({
         code: 64,
-        err: `oxide-kv: Option --ttl is "${ttl}", expected a time from 1ms to 104166d\n`,
+        err: `oxide-kv: Option '--ttl <TIME>' argument '${ttl}' is invalid. Expected a time from 1ms to 104166d\n`,
       });
     }
   }
@@ -471,11 +471,11 @@ describe('member', () => {
   test.each([
     [['member'], 'needs ACTION'],
     [['member', 'grow'], 'There is no action "grow"'],
-    [['member', 'add'], '"member add" needs ID'],
-    [['member', 'add', '4'], '"member add" needs ADDR'],
+    [['member', 'add'], "Missing required argument 'ID'"],
+    [['member', 'add', '4'], "Missing required argument 'ADDR'"],
     [['member', 'add', '0', 'a:1'], '"0" is not a node id'],
     [['member', 'add', '4', 'a'], 'ADDR is "a", expected HOST:PORT'],
-    [['member', 'list', '4'], 'Unexpected argument "4"'],
+    [['member', 'list', '4'], "Too many arguments for 'list'"],
   ])('%j is a usage error', async (argv, message) => {
     const { code, err } = await runCommand(argv);
     expect(code).toBe(64);

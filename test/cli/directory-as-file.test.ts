@@ -4,19 +4,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { run as runEtcd } from '../../src/cli/etcd/main.ts';
-import { CLI_COMMANDS } from '../../src/cli/main.ts';
 import { createFakeContext, runInProcess } from './fake-context.ts';
+import { DEFINED_COMMANDS } from './parse.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-directory-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 
 const MESSAGE = `"${directory}" is a directory, not a file`;
-const commands = await Promise.all(CLI_COMMANDS.map(async ([, , load]) => (await load()).command));
-const OPTION_LINES = commands.flatMap(({ name, positionals, options }) =>
-  Object.keys(options)
-    .filter((option) => option.endsWith(' FILE'))
-    .map((option) => [name, ...positionals.filter((each) => !each.startsWith('[')).map(() => 'x'), option].join(' ')),
-);
+const OPTION_LINES = DEFINED_COMMANDS.flatMap(([name, { registeredArguments, options }]) => {
+  const requiredValues = registeredArguments.filter(({ required }) => required).map(() => 'x');
+  const fileOptions = options.filter(({ flags }) => flags.endsWith(' <FILE>'));
+  return fileOptions.map(({ long }) => [name, ...requiredValues, long, 'FILE'].join(' '));
+});
 const ARGUMENT_LINES = [
   'check FILE',
   'export FILE',
@@ -37,10 +36,10 @@ function toArgv(line: string): readonly string[] {
 }
 
 test('the tables cover every command that takes a file', () => {
-  const names = commands
-    .filter(({ positionals }) => /FILE|HISTORY|TEXT/.test(positionals.join()))
-    .map(({ name }) => name);
-  expect(new Set(ARGUMENT_LINES.map((line) => line.split(' ')[0]))).toEqual(new Set(names));
+  const names = DEFINED_COMMANDS.filter(([, { registeredArguments }]) =>
+    registeredArguments.some((argument) => /FILE|HISTORY|TEXT/.test(argument.name())),
+  ).map(([name]) => name);
+  expect(new Set(ARGUMENT_LINES.map((line) => line.split(' FILE')[0]))).toEqual(new Set(names));
   expect(OPTION_LINES).toEqual(expect.arrayContaining(['sim --results FILE', 'get x --ca FILE']));
 });
 

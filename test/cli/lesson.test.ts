@@ -10,7 +10,7 @@ import { runInProcess } from './fake-context.ts';
 test.each([
   [['lesson', 'check', '-'], 'Cannot read the level: -, line 5: There is no condition "leadr n2": did you mean'],
   [['lesson', 'check', 'no-such-file'], 'Cannot read the level: ENOENT'],
-  [['lesson', 'check'], '"lesson" needs FILE'],
+  [['lesson', 'check'], "Missing required argument 'FILE'"],
 ])('%j says what is wrong, and exits with 64', async (argv, message) => {
   const { code, err } = await runInProcess(argv, { stdin: LEVEL.replace('goal: leader', 'goal: leadr') });
   expect(err).toContain(message);

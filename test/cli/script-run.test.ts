@@ -37,7 +37,7 @@ test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n
 
 test.each([
   ['crash n1\ncrahs n2', [], /-, line 2: There is no command "crahs": did you mean "crash"\?/],
-  ['crash n1', ['--client-port', '9001'], /--script cannot be combined with --client-port/],
+  ['crash n1', ['--client-port', '9001'], /'--script <FILE>' cannot be used with option '--client-port/],
 ])('usage errors exit with 64 before anything runs: %j %j', async (script, options, message) => {
   const { code, out, err } = await runScript(script, ...options);
   expect(code).toBe(64);

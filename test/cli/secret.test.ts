@@ -6,10 +6,9 @@ import protobuf from 'protobufjs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
 import { encodeBatch } from '../../src/net/peer-messages.ts';
-import { readArgs } from '../../src/cli/args.ts';
-import { command as node, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import { createNumberedEnvelope } from '../conformance/transport.ts';
 import { runInProcess } from './fake-context.ts';
+import { parseNodeWords } from './parse.ts';
 
 let directory = '';
 const resolvePath = (name: string): string => join(directory, name);
@@ -18,7 +17,7 @@ const resolvePath = (name: string): string => join(directory, name);
  * Returns the peer listen address, the advertised client address and the client listen address of a node with a secret.
  */
 function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
-  const options = parseNodeOptions(readArgs(node, ['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]));
+  const options = parseNodeWords(['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]);
   return [options.listen, options.clientAddr, options.clientListen];
 }
 

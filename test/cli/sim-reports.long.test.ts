@@ -88,13 +88,13 @@ describe('sim', () => {
   });
 
   test.each([
-    [['--profile', 'ful'], 'There is no profile "ful"'],
+    [['--profile', 'ful'], "argument 'ful' is invalid. Allowed choices are core, log"],
     [['--broken', 'forgets-its-votes'], 'Did you mean forgets-its-vote?'],
     [['--seeds', '5..1'], '"5..1" is not a list'],
     [['--trace'], 'Option --trace needs --seed N'],
     [['--seeds', '1..9', '--omit', '3'], 'Option --omit needs --seed N'],
     [['--seed', '1', '--omit', 'x'], '"x" is not a list of numbers'],
-    [['--jobs', '0'], 'Option --jobs is "0"'],
+    [['--jobs', '0'], "Option '--jobs <N>' argument '0' is invalid"],
   ])('%j is a usage error', async (argv, message) => {
     const { code, err } = await runSim(...argv);
     expect(code).toBe(64);

@@ -36,7 +36,7 @@ describe('oxide-kv snapshot', () => {
     const rejectedResult = await runCommand([...argv, join(folder, 'misnamed'), '--cluster', '1=a,2=b']);
     expect(rejectedResult).toMatchObject({
       code: 64,
-      err: expect.stringContaining('Option --cluster is "1=a,2=b"'),
+      err: expect.stringContaining("Option '--cluster <NAME>' argument '1=a,2=b' is invalid"),
     });
   });
 

@@ -6,11 +6,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
-import { readArgs } from '../../src/cli/args.ts';
-import { command as nodeCommand, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { CA_CERT, OTHER_HOST_CERT, EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 import { CliProcess, runCli } from './processes.ts';
+import { parseNodeWords } from './parse.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
 const resolvePath = (name: string): string => join(folder, name);
@@ -134,7 +133,7 @@ test.each([
 test('--client-ca allows a non-loopback client address, but not a non-loopback peer address', () => {
   const tls = ['--cert', resolvePath('node.pem'), '--key', resolvePath('node.key')];
   const parseOptions = (addr: string, ...args: readonly string[]): StandaloneNodeOptions =>
-    parseNodeOptions(readArgs(nodeCommand, ['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...args]));
+    parseNodeWords(['--addr', addr, '--client-addr', '10.0.0.1:9001', ...tls, ...args]);
   expect(() => parseOptions('127.0.0.1:8001')).toThrow('Refused to listen on 10.0.0.1');
   const { tls: tlsOptions } = parseOptions('127.0.0.1:8001', '--client-ca', resolvePath('ca.pem'));
   expect(tlsOptions).toEqual({ ...NODE_CERT, ca: CA_CERT });

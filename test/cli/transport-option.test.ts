@@ -5,9 +5,9 @@ import { run } from '../../src/cli/main.ts';
 import { createFakeContext } from './fake-context.ts';
 
 test.each([
-  ['serve --transport udp', 'Option --transport is "udp", expected channel or tcp'],
-  ['demo --transport udp', 'Option --transport is "udp", expected channel or tcp'],
-  ['serve --test --transport tcp', 'Option --transport does nothing with --test'],
+  ['serve --transport udp', "argument 'udp' is invalid. Allowed choices are channel, tcp"],
+  ['demo --transport udp', "argument 'udp' is invalid. Allowed choices are channel, tcp"],
+  ['serve --test --transport tcp', "Option '--test' cannot be used with option '--transport <KIND>'"],
 ])('%s is a usage error', async (line, message) => {
   const context = createFakeContext({});
   expect(await run(line.split(' '), context)).toBe(EXIT.usage);

@@ -1,7 +1,10 @@
 /** `oxide-kv check`: checks whether a recorded history is linearizable, and explains a violation. */
 import { createReadStream } from 'node:fs';
+import type { Command } from '@commander-js/extra-typings';
 import { unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
+import { formatTable, formatCount } from '../../lib/units.ts';
+import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
 import type { ExplanationLine } from '../../sim/linearizability/explanation.ts';
 import {
   formatOperation,
@@ -10,12 +13,12 @@ import {
   HistoryReader,
   type Operation,
 } from '../../sim/linearizability/history.ts';
-import { checkHistory, SEARCH_STEPS_MAX, type CheckResult } from '../../sim/linearizability/check.ts';
-import { rejectDirectory } from '../args.ts';
-import type { CliCommand, Context } from '../command.ts';
+import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { rejectDirectory } from '../input-file.ts';
+import { type DeclaredFlags, createIntegerParser } from '../options.ts';
 import { ProgressLine } from '../progress.ts';
-import { formatTable, formatCount } from '../../lib/units.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;
@@ -24,42 +27,56 @@ const EXIT_CODES = { linearizable: EXIT.ok, violation: EXIT.failed, undecided: 3
 const EXPLANATION_LINES_MAX = 40;
 const KEYS_SHOWN_MAX = 8;
 
-export const command: CliCommand = {
-  name: 'check',
-  positionals: ['HISTORY'],
-  description: [
-    'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
-    'Each line is one operation: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with "ops", a list of such operations that take effect atomically). An absent key has the value null. A delete may have "existed". Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (it may take effect at any time after its start, or never).',
-    'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget.',
-  ],
-  options: {
-    '--budget-ms N': `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
-    '--json': 'Print one JSON document',
-  },
-  examples: {
-    'oxide-kv check history.jsonl': 'Explain a violation, if there is one',
-    'oxide-kv check history.jsonl --json | jq .reason': 'Read the result in a script',
-    'oxide-kv check - --budget-ms 60000 < history.jsonl': 'Check standard input, and give up after a minute',
-  },
-  async run(args, context) {
-    const budgetMs = args.integer('budget-ms', { min: 1, max: 86_400_000 }, undefined);
-    const progress = new ProgressLine(context, args);
-    const history = await readHistory(args.positional(0), context, progress).catch((error: unknown) => {
-      progress.clear();
-      throw convertReadError(error);
-    });
-    const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
-    const result = checkHistory(history, {
-      stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
-      shouldStop: () => performance.now() > deadlineMs,
-      onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
-    });
-    progress.clear();
-    if (args.has('json')) context.out.json(convertResultToJson(result, history));
-    else for (const line of formatResult(result, history)) context.out.line(line);
-    return EXIT_CODES[result.kind];
-  },
+const DESCRIPTION = joinParagraphs([
+  'Checks whether a history is linearizable: whether every operation can have taken effect at one moment between its start and its end. HISTORY is a file of JSON lines, or "-" for standard input.',
+  'Each line is one operation: {"process":1,"op":"set","key":"k","value":"v","start":"10","end":"25","outcome":"ok"}. The op is get, set, delete, cas (with "expected" and "swapped") or txn (with "ops", a list of such operations that take effect atomically). An absent key has the value null. A delete may have "existed". Times are nanoseconds as strings. The outcome is ok, fail (certainly without effect) or unknown (it may take effect at any time after its start, or never).',
+  'Exit codes: 0 linearizable, 1 not linearizable, 2 the file cannot be read, 3 undecided within the budget.',
+]);
+
+const EXAMPLES = {
+  'oxide-kv check history.jsonl': 'Explain a violation, if there is one',
+  'oxide-kv check history.jsonl --json | jq .reason': 'Read the result in a script',
+  'oxide-kv check - --budget-ms 60000 < history.jsonl': 'Check standard input, and give up after a minute',
 };
+
+function declareSyntax(command: Command) {
+  return command
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .argument('<HISTORY>')
+    .option(
+      '--budget-ms <N>',
+      `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
+      createIntegerParser(1, 86_400_000),
+    )
+    .option('--json', 'Print one JSON document');
+}
+type CheckFlags = DeclaredFlags<typeof declareSyntax>;
+
+export function defineCommand(command: Command, context: CommandContext): void {
+  declareSyntax(command).action(async (path, flags) => {
+    context.exitCode = await runCheck(path, flags, context);
+  });
+}
+
+async function runCheck(path: string, flags: CheckFlags, context: Context): Promise<number> {
+  const { budgetMs } = flags;
+  const progress = new ProgressLine(context, flags);
+  const history = await readHistory(path, context, progress).catch((error: unknown) => {
+    progress.clear();
+    throw convertReadError(error);
+  });
+  const deadlineMs = budgetMs === undefined ? Infinity : performance.now() + budgetMs;
+  const result = checkHistory(history, {
+    stepsMax: budgetMs === undefined ? SEARCH_STEPS_MAX : Number.MAX_SAFE_INTEGER,
+    shouldStop: () => performance.now() > deadlineMs,
+    onProgress: (checkedCount) => progress.show(`Checked ${checkedCount} of ${history.length} operations`),
+  });
+  progress.clear();
+  if (flags.json) context.out.json(convertResultToJson(result, history));
+  else for (const line of formatResult(result, history)) context.out.line(line);
+  return EXIT_CODES[result.kind];
+}
 
 async function readHistory(path: string, context: Context, progress: ProgressLine): Promise<readonly Operation[]> {
   const reader = new HistoryReader();

@@ -1,17 +1,19 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
+import type { Command } from '@commander-js/extra-typings';
 import { rejectOtherFormat } from '../../cluster/cluster-metadata.ts';
 import { type LockHolder, findLockHolder } from '../../cluster/directory-lock.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
-import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
-import type { NodeReport } from '../offline/report.ts';
-import { openKeyValues } from '../offline/key-values.ts';
-import type { Args } from '../args.ts';
-import type { CliCommand, Context } from '../command.ts';
+import type { CommandContext, Context } from '../command.ts';
 import { createJsonField, readKey } from '../data.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
 import { convertInspectionToJson, formatInspection } from '../inspect-text.ts';
+import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
+import { openKeyValues } from '../offline/key-values.ts';
+import type { NodeReport } from '../offline/report.ts';
+import type { DeclaredFlags } from '../options.ts';
 import { ProgressLine, formatProgressBar } from '../progress.ts';
 
 /** The exit code for a path that is not a data directory. */
@@ -22,56 +24,68 @@ const EXIT_NOT_DATA_DIRECTORY = 2;
  */
 const ATTEMPTS_MAX = 3;
 
-export const command: CliCommand = {
-  name: 'inspect',
-  positionals: ['DIR'],
-  description: [
-    'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
-    'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
-    'If the log is damaged, --keys prints the state before the damage, and the exit code is 1.',
-    'Exit codes: 0 valid, 1 damaged or in another format, 2 not a data directory.',
-  ],
-  options: {
-    '--verify': 'Read every byte',
-    '--keys PREFIX':
-      'Instead of the report, print the keys that begin with PREFIX and their newest values as JSON lines; DIR must belong to one node',
-    '--json': 'Print one JSON document',
-  },
-  examples: {
-    'oxide-kv inspect oxide-kv-data': 'The nodes of `oxide-kv serve`',
-    'oxide-kv inspect oxide-kv-data/node-1 --keys user/': 'The keys of all users',
-    'oxide-kv inspect oxide-kv-data/node-1 --verify': 'Verify all checksums',
-    'oxide-kv inspect /backup/node-1 --verify --json | jq .valid': 'Read the result in a script',
-  },
-  async run(args, context) {
-    const path = args.positional(0).replace(/(?<=.)\/+$/, '');
-    const stats = statSync(path, { throwIfNoEntry: false });
-    const paths = stats?.isDirectory() === true ? listNodeDirectories(path) : [];
-    if (paths.length === 0) {
-      const reason =
-        stats === undefined
-          ? 'it does not exist'
-          : 'it has neither a node.json nor a cluster.json, so it is not a data directory';
-      throw new CommandError('bad_request', `Cannot inspect "${path}": ${reason}`, {
-        exitCode: EXIT_NOT_DATA_DIRECTORY,
-      });
-    }
-    rejectOtherFormat(new NodeFileSystem(), path);
-    if (args.has('keys')) return printKeys(paths, args, context);
+const DESCRIPTION = joinParagraphs([
+  'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
+  'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
+  'If the log is damaged, --keys prints the state before the damage, and the exit code is 1.',
+  'Exit codes: 0 valid, 1 damaged or in another format, 2 not a data directory.',
+]);
 
-    const inspections: Inspection[] = [];
-    for (const each of paths) inspections.push(await inspectAndPrint(each, args, context));
-
-    const isValid = inspections.every(({ report }) => report.findings.length === 0);
-    if (args.has('json')) {
-      const nodes = inspections.map(({ report, lockHolder }) => convertInspectionToJson(report, lockHolder));
-      context.out.json({ valid: isValid, nodes });
-    }
-    return isValid ? EXIT.ok : EXIT.failed;
-  },
+const EXAMPLES = {
+  'oxide-kv inspect oxide-kv-data': 'The nodes of `oxide-kv serve`',
+  'oxide-kv inspect oxide-kv-data/node-1 --keys user/': 'The keys of all users',
+  'oxide-kv inspect oxide-kv-data/node-1 --verify': 'Verify all checksums',
+  'oxide-kv inspect /backup/node-1 --verify --json | jq .valid': 'Read the result in a script',
 };
 
-function printKeys(paths: readonly string[], args: Args, { out, err }: Context): number {
+function declareSyntax(command: Command) {
+  return command
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .argument('<DIR>')
+    .option('--verify', 'Read every byte')
+    .option(
+      '--keys <PREFIX>',
+      'Instead of the report, print the keys that begin with PREFIX and their newest values as JSON lines; DIR must belong to one node',
+    )
+    .option('--json', 'Print one JSON document');
+}
+type InspectFlags = DeclaredFlags<typeof declareSyntax>;
+
+export function defineCommand(command: Command, context: CommandContext): void {
+  declareSyntax(command).action(async (directory, flags) => {
+    context.exitCode = await runInspect(directory, flags, context);
+  });
+}
+
+async function runInspect(directory: string, flags: InspectFlags, context: Context): Promise<number> {
+  const path = directory.replace(/(?<=.)\/+$/, '');
+  const stats = statSync(path, { throwIfNoEntry: false });
+  const paths = stats?.isDirectory() === true ? listNodeDirectories(path) : [];
+  if (paths.length === 0) {
+    const reason =
+      stats === undefined
+        ? 'it does not exist'
+        : 'it has neither a node.json nor a cluster.json, so it is not a data directory';
+    throw new CommandError('bad_request', `Cannot inspect "${path}": ${reason}`, {
+      exitCode: EXIT_NOT_DATA_DIRECTORY,
+    });
+  }
+  rejectOtherFormat(new NodeFileSystem(), path);
+  if (flags.keys !== undefined) return printKeys(paths, flags, context);
+
+  const inspections: Inspection[] = [];
+  for (const each of paths) inspections.push(await inspectAndPrint(each, flags, context));
+
+  const isValid = inspections.every(({ report }) => report.findings.length === 0);
+  if (flags.json) {
+    const nodes = inspections.map(({ report, lockHolder }) => convertInspectionToJson(report, lockHolder));
+    context.out.json({ valid: isValid, nodes });
+  }
+  return isValid ? EXIT.ok : EXIT.failed;
+}
+
+function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: Context): number {
   const [path, ...others] = paths;
   if (path === undefined || others.length > 0) {
     throw new UsageError(
@@ -79,12 +93,12 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
       'Name its directory, such as oxide-kv-data/node-1',
     );
   }
-  const { identity } = readReport(path, args, undefined);
+  const { identity } = readReport(path, flags, undefined);
   if (identity === undefined) {
     throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
   }
 
-  const prefix = toLatin1(readKey(args.text('keys') ?? '', args));
+  const prefix = toLatin1(readKey(flags.keys ?? '', {}));
   const store = openKeyValues({ path, engine: identity.engine, prefix });
   try {
     for (const keyValue of store.keyValues) {
@@ -98,7 +112,7 @@ function printKeys(paths: readonly string[], args: Args, { out, err }: Context):
 
     const { index, commitIndex, revision } = store;
     const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
-    if (!args.has('json')) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
+    if (!flags.json) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
     if (store.damage === undefined) return EXIT.ok;
     err.line(`Later writes are missing because the log is damaged: ${store.damage}`);
     return EXIT.failed;
@@ -113,24 +127,24 @@ interface Inspection {
 }
 
 /** Inspects one directory, and prints the report unless `--json` is given. */
-async function inspectAndPrint(path: string, args: Args, context: Context): Promise<Inspection> {
-  const progress = new ProgressLine(context, args);
-  let report = readReport(path, args, progress);
+async function inspectAndPrint(path: string, flags: InspectFlags, context: Context): Promise<Inspection> {
+  const progress = new ProgressLine(context, flags);
+  let report = readReport(path, flags, progress);
   let lockHolder = await findLockHolder(path);
   for (let attempt = 1; attempt < ATTEMPTS_MAX && lockHolder !== undefined; attempt++) {
     if (report.findings.length === 0) break;
-    report = readReport(path, args, progress);
+    report = readReport(path, flags, progress);
     lockHolder = await findLockHolder(path);
   }
   progress.clear();
-  if (!args.has('json')) {
+  if (!flags.json) {
     for (const line of formatInspection(report, lockHolder)) context.out.line(line);
   }
   return { report, lockHolder };
 }
 
-function readReport(path: string, args: Args, progress: ProgressLine | undefined): NodeReport {
-  const options = { path, verify: args.has('verify') };
+function readReport(path: string, flags: InspectFlags, progress: ProgressLine | undefined): NodeReport {
+  const options = { path, verify: flags.verify === true };
   const totalBytes = estimateBytesToRead(options);
   const work = inspect(options);
   let doneBytes = 0;

@@ -1,6 +1,7 @@
 /** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the student's node once or at every save. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { Argument, type Command } from '@commander-js/extra-typings';
 import { deleteFailurePage, writeFailurePage } from '../../demo/lab/failure-page.ts';
 import { LiveSource } from '../../demo/lab/live/source.ts';
 import { type LabResult, type Stage, STAGES } from '../../demo/lab/protocol.ts';
@@ -11,95 +12,130 @@ import { createLinePrinter } from '../../demo/tui/plain.ts';
 import { withAlternateScreen } from '../../demo/tui/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
-import { type Args, checkActionArgs, rejectDirectory } from '../args.ts';
-import { type CliCommand, type Context, reportSuccess } from '../command.ts';
+import { JSON_OPTION, type JsonFlags } from '../client-options.ts';
+import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { rejectDirectory } from '../input-file.ts';
+import { type DeclaredFlags, createIntegerParser, parseFilePath } from '../options.ts';
 import { ProgressLine } from '../progress.ts';
+import { reportSuccess } from '../report-success.ts';
 import { SaveWatcher } from '../save-watcher.ts';
 import { chooseOutputMode, watchForStop } from '../show-cluster.ts';
 
 const DEFAULT_FILE = 'raft.ts';
-const SEED_RANGE = { min: 0, max: 999_999_999 };
+const SEED_MAX = 999_999_999;
 const COLUMN_RANGE = { min: 80, max: 100 };
 const SPINNER_FRAMES = '◐◓◑◒';
 const SPINNER_INTERVAL_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
+const DESCRIPTION = joinParagraphs([
+  'Without ACTION: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
+  'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
+]);
+const INIT_DESCRIPTION =
+  'Writes the skeleton of a Raft node in TypeScript to FILE, for you to complete with Figure 2 of the paper. It never replaces a file.';
+const RUN_DESCRIPTION =
+  'Starts five of your nodes for real, in worker threads, and shows them in the dashboard of "oxide-kv demo". Stage 1 is enough: crash the leader with c, and watch your election. Press w to send commands. Without a terminal, it prints events as lines. It exits with 1 if it saw a violation or an error in your code.';
+
+const INIT_EXAMPLES = { 'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}` };
+const RUN_EXAMPLES = { 'oxide-kv lab run': `Run five nodes of ${DEFAULT_FILE} in the dashboard` };
+const EXAMPLES = {
+  ...INIT_EXAMPLES,
+  'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
+  ...RUN_EXAMPLES,
+  'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
+  'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
+};
+
+const FILE_ARGUMENT = new Argument('[FILE]', 'The file of your node')
+  .argParser(parseNodeFilePath)
+  .default<string>(DEFAULT_FILE);
+
+function declareSyntax(command: Command) {
+  return command
+    .usage('[ACTION] [options] [FILE]')
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .addArgument(FILE_ARGUMENT)
+    .option('--once', 'Check once and exit, also in a terminal')
+    .option('--seed <N>', 'Seed of the simulated runs', createIntegerParser(0, SEED_MAX), 1)
+    .option('--json', 'Check once, and print the result as JSON');
+}
+type LabFlags = DeclaredFlags<typeof declareSyntax>;
+
+export function defineCommand(command: Command, context: CommandContext): void {
+  declareSyntax(command).action(async (path, flags) => {
+    rejectMissingFile(path);
+    context.exitCode = await runChecks(path, flags, context);
+  });
+
+  command
+    .command('init')
+    .summary('Write the skeleton of a node')
+    .description(INIT_DESCRIPTION)
+    .addHelpText('after', formatExamples(INIT_EXAMPLES))
+    .addArgument(FILE_ARGUMENT)
+    .addOption(JSON_OPTION)
+    .action((path, flags) => writeSkeleton(path, flags, context));
+
+  command
+    .command('run')
+    .summary('Run five of your nodes in the dashboard')
+    .description(RUN_DESCRIPTION)
+    .addHelpText('after', formatExamples(RUN_EXAMPLES))
+    .addArgument(FILE_ARGUMENT)
+    .action(async (path) => {
+      rejectMissingFile(path);
+      context.exitCode = await runLive(path, context);
+    });
+}
+
+function parseNodeFilePath(path: string): string {
+  rejectDirectory(path, getFileHint(path));
+  return parseFilePath(path);
+}
+
 function getFileHint(directory: string): string {
   return `Give the file of your node, such as ${join(directory, DEFAULT_FILE)}`;
+}
+
+/** Commander does not parse the default of an argument, so `path` may still be a directory. */
+function rejectMissingFile(path: string): void {
+  if (!existsSync(path)) {
+    throw new UsageError(`There is no file "${path}"`, 'Give the file of your node, or begin with: oxide-kv lab init');
+  }
+  rejectDirectory(path, getFileHint(path));
 }
 
 /**
  * A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was
  * interrupted.
  */
-export const command: CliCommand = {
-  name: 'lab',
-  positionals: ['[init|run]', '[FILE]'],
-  description: [
-    `init [FILE]: writes the skeleton of a Raft node in TypeScript to FILE (default ${DEFAULT_FILE}), for you to complete with Figure 2 of the paper. It never replaces a file.`,
-    '[FILE]: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
-    'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
-    'run [FILE]: starts five of your nodes for real, in worker threads, and shows them in the dashboard of "oxide-kv demo". Stage 1 is enough: crash the leader with c, and watch your election. Press w to send commands. Without a terminal, it prints events as lines. It exits with 1 if it saw a violation or an error in your code.',
-  ],
-  options: {
-    '--once': 'Check once and exit, also in a terminal',
-    '--seed N': 'Seed of the simulated runs (default 1)',
-    '--json': 'Check once, and print the result as JSON',
-  },
-  examples: {
-    'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}`,
-    'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
-    'oxide-kv lab run': `Run five nodes of ${DEFAULT_FILE} in the dashboard`,
-    'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
-    'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
-  },
-  getFileHint,
-  async run(args, context) {
-    if (args.positional(0) === 'init') return writeSkeleton(args, context);
-    const isLive = args.positional(0) === 'run';
-    if (isLive) {
-      checkActionArgs(args, 'lab run', 2, ['once', 'seed', 'json']);
-    } else if (args.positionals.length > 1) {
-      throw new UsageError(`There is no action "${args.positional(0)}"`, 'Use init or run, or give one FILE');
+async function runChecks(path: string, flags: LabFlags, context: Context): Promise<number> {
+  const stopController = new AbortController();
+  const { stopped, release } = watchForStop(context);
+  void stopped.then(() => stopController.abort());
+  try {
+    const checkOptions = { path, flags, context };
+    if (context.out.isTty && !flags.once && !flags.json) {
+      await checkAtEverySave(checkOptions, stopController.signal);
+      return EXIT.ok;
     }
 
-    const path = args.positionals[isLive ? 1 : 0] ?? DEFAULT_FILE;
-    const seed = args.integer('seed', SEED_RANGE, 1);
-    if (!existsSync(path)) {
-      throw new UsageError(
-        `There is no file "${path}"`,
-        'Give the file of your node, or begin with: oxide-kv lab init',
-      );
+    const result = await checkAndPrint(checkOptions, stopController.signal);
+    if (result === undefined) {
+      throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
     }
-    rejectDirectory(path, getFileHint(path));
-    if (isLive) return await runLive(path, args, context);
+    return result.outcome.kind === 'passed' ? EXIT.ok : EXIT.failed;
+  } finally {
+    stopController.abort();
+    release();
+  }
+}
 
-    const stopController = new AbortController();
-    const { stopped, release } = watchForStop(context);
-    void stopped.then(() => stopController.abort());
-    try {
-      const checkOptions = { path, seed, args, context };
-      if (context.out.isTty && !args.has('once') && !args.has('json')) {
-        await checkAtEverySave(checkOptions, stopController.signal);
-        return EXIT.ok;
-      }
-
-      const result = await checkAndPrint(checkOptions, stopController.signal);
-      if (result === undefined) {
-        throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
-      }
-      return result.outcome.kind === 'passed' ? EXIT.ok : EXIT.failed;
-    } finally {
-      stopController.abort();
-      release();
-    }
-  },
-};
-
-function writeSkeleton(args: Args, context: Context): number {
-  checkActionArgs(args, 'lab init', 2, ['once', 'seed']);
-  const file = args.positionals[1] ?? DEFAULT_FILE;
+function writeSkeleton(file: string, flags: JsonFlags, context: Context): void {
   const checkCommand = formatLabCommand('lab', file);
   try {
     writeFileSync(file, SKELETON, { flag: 'wx' });
@@ -110,13 +146,13 @@ function writeSkeleton(args: Args, context: Context): number {
         : `Cannot write "${file}": ${getErrorMessage(error)}`;
     throw new CommandError('storage_failed', message, { cause: error });
   }
-  return reportSuccess(args, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
+  reportSuccess(flags, context, { file }, `Wrote ${file}. Open it in your editor, and run: ${checkCommand}`);
 }
 
 /** Shows five of the student's nodes until the user quits or the code fails, and then prints what was seen. */
-async function runLive(path: string, args: Args, context: Context): Promise<number> {
+async function runLive(path: string, context: Context): Promise<number> {
   const { out, err } = context;
-  const output = chooseOutputMode(args, context);
+  const output = chooseOutputMode({}, context);
   if (output.kind === 'lines' && output.notice !== undefined) err.line(output.notice);
 
   const { stopped, release } = watchForStop(context);
@@ -172,9 +208,8 @@ function getReportOptions({ out, env }: Context): ReportOptions {
 
 interface CheckOptions {
   readonly path: string;
-  readonly seed: number;
   readonly firstStage?: Stage | undefined;
-  readonly args: Args;
+  readonly flags: LabFlags;
   readonly context: Context;
 }
 
@@ -219,11 +254,11 @@ function summarizeStages({ passed, untested, outcome }: LabResult): string {
  * check.
  */
 async function checkAndPrint(
-  { path, seed, firstStage, args, context }: CheckOptions,
+  { path, firstStage, flags, context }: CheckOptions,
   signal: AbortSignal,
 ): Promise<Awaited<ReturnType<typeof runLab>> | undefined> {
   const { out } = context;
-  const progress = new ProgressLine(context, args);
+  const progress = new ProgressLine(context, flags);
   let activity = 'Loading';
   let spinnerFrame = 0;
   const spinnerTimer = setInterval(() => {
@@ -235,11 +270,11 @@ async function checkAndPrint(
   };
 
   try {
-    const { files, ...result } = await runLab(path, { seed, firstStage, signal, onProgress });
+    const { files, ...result } = await runLab(path, { seed: flags.seed, firstStage, signal, onProgress });
     const { link, problem } = await updateFailurePage(result, path);
     progress.clear();
 
-    if (args.has('json')) {
+    if (flags.json) {
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {
       out.write(formatReport(result, getReportOptions(context)));

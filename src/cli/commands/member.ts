@@ -1,85 +1,115 @@
 /** `oxide-kv member`: shows and changes the members of the cluster. */
+import type { Command } from '@commander-js/extra-typings';
 import { type StatusDocument, getClusterName, parseStatusMembers } from '../../client/status-document.ts';
 import { getErrorCode } from '../../lib/errors.ts';
-import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
+import { formatTable } from '../../lib/units.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import { formatAddress } from '../../net/address.ts';
 import { parseNodeId, parseAddress } from '../addresses.ts';
-import { type Args, checkActionArgs } from '../args.ts';
-import { type CliCommand, type Context, CLIENT_OPTIONS, reportSuccess } from '../command.ts';
-import { CommandError, EXIT, UsageError } from '../failure.ts';
+import { CLIENT_OPTIONS, type ClientFlags } from '../client-options.ts';
+import type { CommandContext, Context } from '../command.ts';
+import { CommandError, UsageError } from '../failure.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { addOptions } from '../options.ts';
+import { reportSuccess } from '../report-success.ts';
 import { withCluster } from '../store.ts';
-import { formatTable } from '../../lib/units.ts';
 
-const ACTIONS_TEXT = 'list, add, promote or remove';
-/** The number of arguments that each action takes, counting the action's name. */
-const ARGUMENT_COUNTS: ReadonlyMap<string, number> = new Map([
-  ['list', 1],
-  ['add', 3],
-  ['promote', 2],
-  ['remove', 2],
-]);
+const CHANGE_DESCRIPTION = 'The cluster makes one change at a time; the next one waits, up to --timeout.';
+const ID_DESCRIPTION = 'The id of the node, as "oxide-kv member list" shows it';
+
+const LIST_EXAMPLES = { 'oxide-kv member list': 'All members and their roles' };
+const ADD_EXAMPLES = { 'oxide-kv member add 4 127.0.0.1:8004': 'Add a fourth node' };
+const PROMOTE_EXAMPLES = { 'oxide-kv member promote 4': 'Make node 4 a voter, after it was added with --learner' };
+const REMOVE_EXAMPLES = { 'oxide-kv member remove 2': 'Remove node 2' };
 
 /** Exits with 1 if the change was rejected. */
-export const command: CliCommand = {
-  name: 'member',
-  positionals: ['ACTION', '[ID]', '[ADDR]'],
-  description: [
-    'Shows or changes the members of the cluster. ACTION is list, add ID ADDR, promote ID or remove ID.',
-    'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start the node with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it. ADDR is its peer address.',
-    'The cluster makes one change at a time; the next one waits, up to --timeout. The leader can be removed, too: it leads until the change is committed, and another node takes over.',
-  ],
-  options: {
-    '--learner': 'With add: the node stays a learner',
-    ...CLIENT_OPTIONS,
-  },
-  examples: {
-    'oxide-kv member list': 'All members and their roles',
-    'oxide-kv member add 4 127.0.0.1:8004': 'Add a fourth node',
-    'oxide-kv member remove 2': 'Remove node 2',
-  },
-  async run(args, context) {
-    const action = args.positional(0);
-    const argumentCount = ARGUMENT_COUNTS.get(action);
-    if (argumentCount === undefined) throw new UsageError(`There is no action "${action}"`, `Use ${ACTIONS_TEXT}`);
-    checkActionArgs(args, `member ${action}`, argumentCount, action === 'add' ? [] : ['learner']);
+export function defineCommand(command: Command, context: CommandContext): void {
+  defineList(command.command('list'), context);
+  defineAdd(command.command('add'), context);
+  definePromote(command.command('promote'), context);
+  defineRemove(command.command('remove'), context);
 
-    switch (action) {
-      case 'list':
-        return await listMembers(args, context);
-      case 'add': {
-        const id = parseNodeId(args.positional(1), 'member add');
-        if (args.positional(2) === '') {
-          throw new UsageError('"member add" needs ADDR', 'For example: oxide-kv member add 4 127.0.0.1:8004');
+  command
+    .usage('<ACTION> [options]')
+    .description(`Shows or changes the members of the cluster. ${CHANGE_DESCRIPTION}`)
+    .addHelpText(
+      'after',
+      formatExamples({ ...LIST_EXAMPLES, ...ADD_EXAMPLES, ...PROMOTE_EXAMPLES, ...REMOVE_EXAMPLES }),
+    )
+    // Without an action no option is known, but the missing action is the error to report.
+    .allowUnknownOption()
+    .allowExcessArguments()
+    .action(() => {
+      throw new UsageError('Command "member" needs ACTION', 'Use list, add, promote or remove');
+    });
+}
+
+function defineList(command: Command, context: Context): void {
+  addOptions(command, CLIENT_OPTIONS)
+    .summary('Show the members')
+    .description('Shows the members of the cluster, with their roles and addresses.')
+    .addHelpText('after', formatExamples(LIST_EXAMPLES))
+    .action((flags) => listMembers(flags, context));
+}
+
+function defineAdd(command: Command, context: Context): void {
+  addOptions(command, CLIENT_OPTIONS)
+    .summary('Add a node')
+    .description(
+      joinParagraphs([
+        'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start the node with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it.',
+        CHANGE_DESCRIPTION,
+      ]),
+    )
+    .addHelpText('after', formatExamples(ADD_EXAMPLES))
+    .argument('<ID>', 'The id of the new node', parseNodeId)
+    .argument('<ADDR>', 'Its peer address, as HOST:PORT', (text) => formatAddress(parseAddress(text, 'ADDR')))
+    .option('--learner', 'The node stays a learner')
+    .action(async (id, addr, flags) => {
+      const learner = flags.learner === true;
+      const index = await withCluster(flags, context, async (client) => {
+        try {
+          return await client.addNode(id, addr, { learner });
+        } catch (error) {
+          if (getErrorCode(error) !== 'already_member') throw error;
+          throw createAlreadyMemberError(await client.status(), id, addr);
         }
-        const addr = formatAddress(parseAddress(args.positional(2), 'ADDR'));
-        const learner = args.has('learner');
+      });
 
-        const index = await withCluster(args, context, async (client) => {
-          try {
-            return await client.addNode(id, addr, { learner });
-          } catch (error) {
-            if (getErrorCode(error) !== 'already_member') throw error;
-            throw createAlreadyMemberError(await client.status(), id, addr);
-          }
-        });
+      const roleText = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
+      reportSuccess(flags, context, { index }, `Node ${id} is a member ${roleText}`);
+    });
+}
 
-        const roleText = learner ? 'as a learner' : 'and becomes a voter once it has caught up';
-        return reportSuccess(args, context, { index }, `Node ${id} is a member ${roleText}`);
-      }
-      case 'promote': {
-        const id = parseNodeId(args.positional(1), 'member promote');
-        const index = await withCluster(args, context, (client) => client.promoteNode(id));
-        return reportSuccess(args, context, { index }, `Node ${id} is a voter`);
-      }
-      default: {
-        const id = parseNodeId(args.positional(1), 'member remove');
-        const index = await withCluster(args, context, (client) => client.removeNode(id));
-        return reportSuccess(args, context, { index }, `Node ${id} is no longer a member; its process can be stopped`);
-      }
-    }
-  },
-};
+function definePromote(command: Command, context: Context): void {
+  addOptions(command, CLIENT_OPTIONS)
+    .summary('Make a learner a voter')
+    .description(`Makes a learner a voter. ${CHANGE_DESCRIPTION}`)
+    .addHelpText('after', formatExamples(PROMOTE_EXAMPLES))
+    .argument('<ID>', ID_DESCRIPTION, parseNodeId)
+    .action(async (id, flags) => {
+      const index = await withCluster(flags, context, (client) => client.promoteNode(id));
+      reportSuccess(flags, context, { index }, `Node ${id} is a voter`);
+    });
+}
+
+function defineRemove(command: Command, context: Context): void {
+  addOptions(command, CLIENT_OPTIONS)
+    .summary('Remove a node')
+    .description(
+      joinParagraphs([
+        'Removes a node. The leader can be removed, too: it leads until the change is committed, and another node takes over.',
+        CHANGE_DESCRIPTION,
+      ]),
+    )
+    .addHelpText('after', formatExamples(REMOVE_EXAMPLES))
+    .argument('<ID>', ID_DESCRIPTION, parseNodeId)
+    .action(async (id, flags) => {
+      const index = await withCluster(flags, context, (client) => client.removeNode(id));
+      reportSuccess(flags, context, { index }, `Node ${id} is no longer a member; its process can be stopped`);
+    });
+}
 
 /** `addr` is the address given on the command line, which may differ from the member's current address. */
 function createAlreadyMemberError(status: StatusDocument, id: number, addr: string): CommandError {
@@ -89,17 +119,17 @@ function createAlreadyMemberError(status: StatusDocument, id: number, addr: stri
   return new CommandError('already_member', `Node ${id} is a member already${addressText}. ${hint}`);
 }
 
-async function listMembers(args: Args, context: Context): Promise<number> {
-  const status = await withCluster(args, context, (client) => client.status());
+async function listMembers(flags: ClientFlags, context: Context): Promise<void> {
+  const status = await withCluster(flags, context, (client) => client.status());
   if (!Array.isArray(status['members'])) {
     throw new CommandError('unknown', 'Cannot read the response: it has no members');
   }
 
   const members = parseStatusMembers(status);
   const leader = Number(getValueAtPath(status, 'leader', 'id') ?? 0);
-  if (args.has('json')) {
+  if (flags.json) {
     context.out.json({ cluster: getClusterName(status), leader, members });
-    return EXIT.ok;
+    return;
   }
 
   const rows = [
@@ -114,5 +144,4 @@ async function listMembers(args: Args, context: Context): Promise<number> {
   ];
   for (const line of formatTable(rows.map((row) => row.map(sanitize)))) context.out.line(line);
   context.out.line(sanitize(`Cluster ${getClusterName(status)}`));
-  return EXIT.ok;
 }

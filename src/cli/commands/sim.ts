@@ -1,21 +1,23 @@
 /** `oxide-kv sim`: runs clusters in virtual time with injected faults, and checks all invariants. */
+import { appendFileSync } from 'node:fs';
 import { availableParallelism, cpus, platform } from 'node:os';
+import { Option, type Command } from '@commander-js/extra-typings';
+import { openPool } from '../../cluster/thread-pool.ts';
 import { at } from '../../lib/assert.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import { findNearestWord } from '../../lib/nearest.ts';
 import { formatCount } from '../../lib/units.ts';
-import { MUTANTS } from '../../sim/mutants/index.ts';
-import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
-import { openPool } from '../../cluster/thread-pool.ts';
 import { PROFILES, type RunOptions } from '../../sim/fuzz/report.ts';
+import { type Batch, RERUN_EVERY, shrinkFailure, simulate } from '../../sim/fuzz/run-seeds.ts';
 import { SEEDS_MAX, countSeeds, splitIntoBatches, parseSeeds } from '../../sim/fuzz/seeds.ts';
 import { EMPTY_TOTALS, type SeedFailure, type Totals, addTotals, createTotals } from '../../sim/fuzz/totals.ts';
-import type { Args } from '../args.ts';
-import type { CliCommand, Context } from '../command.ts';
+import { MUTANTS } from '../../sim/mutants/index.ts';
+import type { CommandContext, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
-import { ProgressLine } from '../progress.ts';
-import { findNearestWord } from '../../lib/nearest.ts';
 import { describeFailure, describeTotals, convertTotalsToJson, formatProgress, type FuzzRun } from '../fuzz-report.ts';
-import { appendFileSync } from 'node:fs';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { type DeclaredFlags, collectList, createIntegerParser, parseFilePath } from '../options.ts';
+import { ProgressLine } from '../progress.ts';
 
 /** The maximum number of runs that are spent on shrinking a failure. */
 const SHRINK_RUNS_MAX = 300;
@@ -36,58 +38,71 @@ const SEEDS_PER_BATCH = {
   steady: 5,
 } as const;
 
-/** Exits with 0 if all invariants held, and with 1 if a violation was found or no seed tested anything. */
-export const command: CliCommand = {
-  name: 'sim',
-  positionals: [],
-  description: [
-    'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
-    'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness; steady runs nodes with the defaults of "oxide-kv node" on slow disks and under load, without failures, and checks that they keep their leader, their locks and their speed. A violation is reported with its seed, and with the shortest script that reproduces it. The exit code is 1 after a violation, or if no seed made enough progress to test anything.',
-  ],
-  options: {
-    '--seeds LIST': 'Seeds to run, as 1..1000 or 7,9 (default 1..1000)',
-    '--seed N': 'Run this seed only',
-    '--profile NAME': `One of ${PROFILES.join(', ')} (default core)`,
-    '--jobs N': 'Threads (default: one for each processor)',
-    '--broken NAME': 'Disable this safety rule of Raft or of a node; "list" prints all rules',
-    '--omit LIST': 'With --seed: skip the faults with these numbers, as in the "To reproduce" line of a failure',
-    '--trace': 'With --seed: print every event',
-    '--rerun-every N': `Run every Nth seed twice, and compare the runs (default ${RERUN_EVERY}, 0: none)`,
-    '--results FILE': 'Append the totals to this file as one line of JSON',
-    '--json': 'Print one JSON object at the end',
-  },
-  examples: {
-    'oxide-kv sim --seeds 1..4000': 'Test the Raft core for about a minute',
-    'oxide-kv sim --profile full --seeds 1..200': 'Complete nodes, with disks and clients',
-    'oxide-kv sim --broken forgets-its-vote': 'Disable a rule, and see whether the checks catch it',
-    'oxide-kv sim --seed 7 --trace': 'All events of one run',
-  },
-  async run(args, context) {
-    if (args.text('broken') === 'list') {
-      for (const { name, description } of MUTANTS) {
-        if (args.has('json')) context.out.json({ name, description });
-        else context.out.line(`${name.padEnd(34)} ${description}`);
-      }
-      return EXIT.ok;
-    }
-    const fuzzRun = parseFuzzRun(args);
-    const [firstRange] = fuzzRun.seeds;
-    const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
-    if (args.has('trace') && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
-    if (fuzzRun.omittedFaults.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
-    const mutant = MUTANTS.find(({ name }) => name === fuzzRun.mutantName);
-    if (mutant !== undefined && !args.has('json')) context.out.line(`Broken on purpose: ${mutant.description}`);
-    return isSingleSeed ? runSingleSeed(fuzzRun, firstRange.from, args, context) : runManySeeds(fuzzRun, args, context);
-  },
+const DESCRIPTION = joinParagraphs([
+  'Runs a cluster in virtual time for each seed, with crashes, power cuts, partitions, lost and duplicated messages, slow and failing disks, pauses and clock drift, and checks the invariants of Raft and of the store after every event. A seed gives exactly the same run on every machine.',
+  'Profiles: core (the Raft core alone, fastest), log (the same with the real log on disk), full (complete nodes); membership, disk, lease and damage run complete nodes with a focus on membership changes, disk faults, lease reads and repeated damage to logs; paper-core and paper are like core and full, but follow the Raft paper, without pre-vote, check-quorum and leader stickiness; steady runs nodes with the defaults of "oxide-kv node" on slow disks and under load, without failures, and checks that they keep their leader, their locks and their speed. A violation is reported with its seed, and with the shortest script that reproduces it. The exit code is 1 after a violation, or if no seed made enough progress to test anything.',
+]);
+
+const EXAMPLES = {
+  'oxide-kv sim --seeds 1..4000': 'Test the Raft core for about a minute',
+  'oxide-kv sim --profile full --seeds 1..200': 'Complete nodes, with disks and clients',
+  'oxide-kv sim --broken forgets-its-vote': 'Disable a rule, and see whether the checks catch it',
+  'oxide-kv sim --seed 7 --trace': 'All events of one run',
 };
 
-function parseFuzzRun(args: Args): FuzzRun {
-  const profile = PROFILES.find((name) => name === (args.text('profile') ?? 'core'));
-  if (profile === undefined) {
-    throw new UsageError(`There is no profile "${args.text('profile')}"`, `Profiles: ${PROFILES.join(', ')}`);
-  }
+function declareSyntax(command: Command) {
+  return command
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .option('--seeds <LIST>', 'Seeds to run, as 1..1000 or 7,9', '1..1000')
+    .option('--seed <N>', 'Run this seed only')
+    .addOption(new Option('--profile <NAME>', 'What to simulate').choices(PROFILES).default('core'))
+    .option('--jobs <N>', 'Threads (default: one for each processor)', createIntegerParser(1, 256))
+    .option('--broken <NAME>', 'Disable this safety rule of Raft or of a node; "list" prints all rules')
+    .option(
+      '--omit <LIST>',
+      'With --seed: skip the faults with these numbers, as in the "To reproduce" line of a failure',
+      collectList,
+    )
+    .option('--trace', 'With --seed: print every event')
+    .option(
+      '--rerun-every <N>',
+      'Run every Nth seed twice, and compare the runs; 0: none',
+      createIntegerParser(0, 1_000_000),
+      RERUN_EVERY,
+    )
+    .option('--results <FILE>', 'Append the totals to this file as one line of JSON', parseFilePath)
+    .option('--json', 'Print one JSON object at the end');
+}
+type SimFlags = DeclaredFlags<typeof declareSyntax>;
 
-  const mutantName = args.text('broken');
+export function defineCommand(command: Command, context: CommandContext): void {
+  declareSyntax(command).action(async (flags) => {
+    context.exitCode = await runSim(flags, context);
+  });
+}
+
+/** Exits with 0 if all invariants held, and with 1 if a violation was found or no seed tested anything. */
+async function runSim(flags: SimFlags, context: Context): Promise<number> {
+  if (flags.broken === 'list') {
+    for (const { name, description } of MUTANTS) {
+      if (flags.json) context.out.json({ name, description });
+      else context.out.line(`${name.padEnd(34)} ${description}`);
+    }
+    return EXIT.ok;
+  }
+  const fuzzRun = parseFuzzRun(flags);
+  const [firstRange] = fuzzRun.seeds;
+  const isSingleSeed = firstRange !== undefined && countSeeds(fuzzRun.seeds) === 1;
+  if (flags.trace && !isSingleSeed) throw new UsageError('Option --trace needs --seed N');
+  if (fuzzRun.omittedFaults.size > 0 && !isSingleSeed) throw new UsageError('Option --omit needs --seed N');
+  const mutant = MUTANTS.find(({ name }) => name === fuzzRun.mutantName);
+  if (mutant !== undefined && !flags.json) context.out.line(`Broken on purpose: ${mutant.description}`);
+  return isSingleSeed ? runSingleSeed(fuzzRun, firstRange.from, flags, context) : runManySeeds(fuzzRun, flags, context);
+}
+
+function parseFuzzRun(flags: SimFlags): FuzzRun {
+  const mutantName = flags.broken;
   const mutantNames: readonly string[] = MUTANTS.map(({ name }) => name);
   if (mutantName !== undefined && !mutantNames.includes(mutantName)) {
     const suggestion = findNearestWord(mutantName, mutantNames);
@@ -95,43 +110,43 @@ function parseFuzzRun(args: Args): FuzzRun {
     throw new UsageError(`There is no broken rule "${mutantName}"`, hint);
   }
 
-  const text = args.text('seed') ?? args.text('seeds') ?? '1..1000';
+  const text = flags.seed ?? flags.seeds;
   const seeds = parseSeeds(text);
   if (seeds === undefined) {
     throw new UsageError(`"${text}" is not a list of at most ${SEEDS_MAX} seeds`, 'Write 7, 1..1000 or 1,5,20..30');
   }
 
-  const omittedFaults = new Set(args.list('omit').map(Number));
+  const omittedFaults = new Set(flags.omit?.map(Number));
   if ([...omittedFaults].some((number) => !Number.isSafeInteger(number) || number < 0)) {
-    throw new UsageError(`"${args.text('omit')}" is not a list of numbers`);
+    throw new UsageError(`"${flags.omit?.join(',')}" is not a list of numbers`);
   }
 
   return {
-    profile,
+    profile: flags.profile,
     seeds,
     mutantName,
     omittedFaults,
-    threadCount: args.integer('jobs', { min: 1, max: 256 }, availableParallelism()),
-    rerunEvery: args.integer('rerun-every', { min: 0, max: 1_000_000 }, RERUN_EVERY),
+    threadCount: flags.jobs ?? availableParallelism(),
+    rerunEvery: flags.rerunEvery,
   };
 }
 
-function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Context): number {
+function runSingleSeed(fuzzRun: FuzzRun, seed: number, flags: SimFlags, context: Context): number {
   const { profile, mutantName, omittedFaults } = fuzzRun;
   const { out } = context;
   const options: RunOptions = {
     seed,
     ...(mutantName === undefined ? {} : { mutantName }),
     ...(omittedFaults.size === 0 ? {} : { omittedFaults }),
-    ...(args.has('trace') ? { trace: (line: string) => out.line(line) } : {}),
+    ...(flags.trace ? { trace: (line: string) => out.line(line) } : {}),
   };
 
   const startedMs = performance.now();
   const { report, failure } = simulate(profile, options);
   const seconds = (performance.now() - startedMs) / 1000;
-  recordTotals({ ...fuzzRun, threadCount: 1 }, createTotals({ report, failure }, false), seconds, args);
+  recordTotals({ ...fuzzRun, threadCount: 1 }, createTotals({ report, failure }, false), seconds, flags);
 
-  if (args.has('json')) {
+  if (flags.json) {
     out.json({ report, failure: failure ?? null });
   } else {
     const { ok, failed, unknown } = report.operations;
@@ -146,18 +161,18 @@ function runSingleSeed(fuzzRun: FuzzRun, seed: number, args: Args, context: Cont
   return failure === undefined ? checkProgress(report.isVacuous ? 0 : 1, context) : EXIT.failed;
 }
 
-async function runManySeeds(fuzzRun: FuzzRun, args: Args, context: Context): Promise<number> {
+async function runManySeeds(fuzzRun: FuzzRun, flags: SimFlags, context: Context): Promise<number> {
   const { out, err } = context;
   const startedMs = performance.now();
-  const progress = new ProgressLine(context, args);
+  const progress = new ProgressLine(context, flags);
   const { totals, isStopped } = await runBatches(fuzzRun, context, (totalsSoFar) =>
     progress.show(formatProgress(totalsSoFar, countSeeds(fuzzRun.seeds), performance.now() - startedMs)),
   );
   progress.clear();
 
   const seconds = (performance.now() - startedMs) / 1000;
-  const result = recordTotals(fuzzRun, totals, seconds, args);
-  if (args.has('json')) {
+  const result = recordTotals(fuzzRun, totals, seconds, flags);
+  if (flags.json) {
     out.json(result);
   } else {
     const statistics = describeTotals(fuzzRun.profile, totals, seconds, fuzzRun.threadCount);
@@ -257,13 +272,13 @@ function reportFailure(fuzzRun: FuzzRun, seedFailure: SeedFailure, runsMax: numb
  * Returns the settings and totals of a run as a JSON object, and appends that to the file of `--results`, if there is
  * one.
  */
-function recordTotals(fuzzRun: FuzzRun, totals: Totals, seconds: number, args: Args): object {
+function recordTotals(fuzzRun: FuzzRun, totals: Totals, seconds: number, flags: SimFlags): object {
   const { profile, threadCount: jobs, mutantName: broken = null } = fuzzRun;
-  const seeds = args.text('seed') ?? args.text('seeds') ?? '1..1000';
+  const seeds = flags.seed ?? flags.seeds;
   const result = { profile, seeds, jobs, broken, seconds, ...convertTotalsToJson(totals) };
   const machine = `${cpus()[0]?.model ?? 'unknown'} × ${cpus().length}, ${platform()}`;
   const line = { at: new Date().toISOString(), node: process.version, machine, kind: 'sim', ...result };
-  const file = args.text('results');
+  const file = flags.results;
   if (file !== undefined) appendFileSync(file, `${JSON.stringify(line)}\n`);
   return result;
 }

@@ -1,4 +1,5 @@
 /** `oxide-kv status`: queries the status of nodes, and prints it as a table. */
+import type { Command } from '@commander-js/extra-typings';
 import type { ConnectOptions } from '../../client/connect.ts';
 import {
   type StatusDocument,
@@ -8,15 +9,18 @@ import {
   parseStatusMembers,
 } from '../../client/status-document.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
-import { getValueAtPath } from '../../lib/validate.ts';
 import { sanitize } from '../../lib/text.ts';
-import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../../net/address.ts';
-import { type CliCommand, CLIENT_OPTIONS } from '../command.ts';
-import type { Args } from '../args.ts';
-import { EXIT } from '../failure.ts';
-import { findClusters, readConnectOptions, parseTimeoutMs, listUnreadyEndpoints, withNode } from '../store.ts';
-import { startWaitReporter } from '../waiting.ts';
 import { formatBytes, formatTable } from '../../lib/units.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
+import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../../net/address.ts';
+import { ENDPOINT_OPTION, JSON_OPTION, USER_OPTION, parseTimeoutMs } from '../client-options.ts';
+import type { CommandContext, Context } from '../command.ts';
+import { EXIT } from '../failure.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { type DeclaredFlags, addOptions, parseDurationMs } from '../options.ts';
+import { CLIENT_TLS_OPTIONS } from '../security-options.ts';
+import { findClusters, readConnectOptions, listUnreadyEndpoints, withNode } from '../store.ts';
+import { startWaitReporter } from '../waiting.ts';
 
 /** The maximum number of endpoints to query, including the members that other nodes report. */
 const ENDPOINTS_MAX = 64;
@@ -28,82 +32,92 @@ const HEALTH_TIMEOUT_MS = 600;
 /** Limits the wait for a node that hangs. */
 const RESPONSE_TIMEOUT_MS = 2000;
 
+const DESCRIPTION = joinParagraphs([
+  'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
+  'Below the table are the current problems that nodes report about themselves or their peers.',
+  'Exit code 1 if there is no leader, if two nodes belong to different clusters, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
+  `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
+]);
+
+const EXAMPLES = {
+  'oxide-kv status': 'The node on this machine, and the others',
+  'oxide-kv status --json': 'One JSON document for a script',
+  'oxide-kv status --wait 30s': 'Wait until this node is ready',
+  'oxide-kv status --node -e 127.0.0.1:9002': 'A health check of one node',
+};
+
+function declareSyntax(command: Command) {
+  const statusCommand = command
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .option('--wait <TIME>', 'Wait until the endpoints are ready, for at most this long, such as 30s', parseDurationMs)
+    .option('--node', 'Query only the given endpoints, and check whether they are ready')
+    .option('--timeout <MS>', `Timeout for the response of a node (default: ${RESPONSE_TIMEOUT_MS})`, parseTimeoutMs);
+  return addOptions(statusCommand, [JSON_OPTION, ENDPOINT_OPTION, ...CLIENT_TLS_OPTIONS, USER_OPTION]);
+}
+type StatusFlags = DeclaredFlags<typeof declareSyntax>;
+
+export function defineCommand(command: Command, context: CommandContext): void {
+  declareSyntax(command).action(async (flags) => {
+    context.exitCode = await runStatus(flags, context);
+  });
+}
+
 /**
  * Exits with 69 if no node responded, and with 1 if there is no leader, the nodes belong to different clusters, or the
  * state of a node is disputed. With `--node` or `--wait`, exits with 1 unless all endpoints are ready.
  */
-export const command: CliCommand = {
-  name: 'status',
-  positionals: [],
-  description: [
-    'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
-    'Below the table are the current problems that nodes report about themselves or their peers.',
-    'Exit code 1 if there is no leader, if two nodes belong to different clusters, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
-    `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
-  ],
-  options: {
-    '--wait TIME': 'Wait until the endpoints are ready, for at most this long, such as 30s',
-    '--node': 'Query only the given endpoints, and check whether they are ready',
-    ...CLIENT_OPTIONS,
-    '--timeout MS': `Timeout for the response of a node (default ${RESPONSE_TIMEOUT_MS})`,
-  },
-  examples: {
-    'oxide-kv status': 'The node on this machine, and the others',
-    'oxide-kv status --json': 'One JSON document for a script',
-    'oxide-kv status --wait 30s': 'Wait until this node is ready',
-    'oxide-kv status --node -e 127.0.0.1:9002': 'A health check of one node',
-  },
-  async run(args, context) {
-    const deadlineMs = performance.now() + (args.durationMs('wait') ?? 0);
-    const shouldCheckReadiness = isHealthCheck(args) || args.has('wait');
-    // Readiness is a property of the given node, so no other node may answer in its place.
-    const clusters = await findClusters(args, context, shouldCheckReadiness);
-    const options = readConnectOptions(args, context, chooseAttemptTimeoutMs(args));
-    const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
-      Promise.all(clusters.map((endpoints) => queryCluster(endpoints, args, options)));
-    const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
-      Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
+async function runStatus(flags: StatusFlags, context: Context): Promise<number> {
+  const deadlineMs = performance.now() + (flags.wait ?? 0);
+  const shouldCheckReadiness = isHealthCheck(flags) || flags.wait !== undefined;
+  const clientFlags = { ...flags, timeout: chooseAttemptTimeoutMs(flags) };
+  // Readiness is a property of the given node, so no other node may answer in its place.
+  const clusters = await findClusters(clientFlags, context, shouldCheckReadiness);
+  const options = readConnectOptions(clientFlags, context);
+  const queryAll = (): Promise<readonly (readonly EndpointStatus[])[]> =>
+    Promise.all(clusters.map((endpoints) => queryCluster(endpoints, flags, options)));
+  const poll = (): Promise<readonly [readonly (readonly EndpointStatus[])[], readonly string[]]> =>
+    Promise.all([queryAll(), shouldCheckReadiness ? listUnreadyEndpoints(clusters.flat(), options) : []]);
 
-    let statusesByCluster: readonly (readonly EndpointStatus[])[] = [];
-    let unreadyReasons: readonly string[] = ['Not all nodes have answered yet'];
-    const stopWaitReporter = startWaitReporter(context, async () => unreadyReasons[0]);
-    try {
+  let statusesByCluster: readonly (readonly EndpointStatus[])[] = [];
+  let unreadyReasons: readonly string[] = ['Not all nodes have answered yet'];
+  const stopWaitReporter = startWaitReporter(context, async () => unreadyReasons[0]);
+  try {
+    [statusesByCluster, unreadyReasons] = await poll();
+    while (unreadyReasons.length > 0 && performance.now() < deadlineMs) {
+      await new Promise<void>((resolve) => void setTimeout(resolve, RETRY_DELAY_MS));
       [statusesByCluster, unreadyReasons] = await poll();
-      while (unreadyReasons.length > 0 && performance.now() < deadlineMs) {
-        await new Promise<void>((resolve) => void setTimeout(resolve, RETRY_DELAY_MS));
-        [statusesByCluster, unreadyReasons] = await poll();
-      }
-    } finally {
-      stopWaitReporter();
     }
-    // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes
-    // had caught up.
-    if (args.has('wait') && unreadyReasons.length === 0) statusesByCluster = await queryAll();
+  } finally {
+    stopWaitReporter();
+  }
+  // The statuses are fetched again, because the last poll may have read them before the election, or before the nodes
+  // had caught up.
+  if (flags.wait !== undefined && unreadyReasons.length === 0) statusesByCluster = await queryAll();
 
-    const hasLeader = statusesByCluster.every((statuses) => findLeaderId(statuses) !== undefined);
-    if (args.has('json')) {
-      const [first, ...others] = statusesByCluster.map(createStatusJson);
-      context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
-    } else {
-      for (const statuses of statusesByCluster) {
-        for (const line of [...formatStatusTable(statuses), ...listClusterNames(statuses), ...listProblems(statuses)]) {
-          context.out.line(line);
-        }
-        if (findLeaderId(statuses) === undefined && !shouldCheckReadiness) {
-          context.err.line('No leader among the nodes that answered');
-        }
+  const hasLeader = statusesByCluster.every((statuses) => findLeaderId(statuses) !== undefined);
+  if (flags.json) {
+    const [first, ...others] = statusesByCluster.map(createStatusJson);
+    context.out.json(others.length === 0 ? (first ?? {}) : { shards: [first, ...others] });
+  } else {
+    for (const statuses of statusesByCluster) {
+      for (const line of [...formatStatusTable(statuses), ...listClusterNames(statuses), ...listProblems(statuses)]) {
+        context.out.line(line);
+      }
+      if (findLeaderId(statuses) === undefined && !shouldCheckReadiness) {
+        context.err.line('No leader among the nodes that answered');
       }
     }
+  }
 
-    const clusterMismatches = statusesByCluster.flatMap(listClusterMismatches);
-    for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
+  const clusterMismatches = statusesByCluster.flatMap(listClusterMismatches);
+  for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
 
-    if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
-    const isHealthy =
-      clusterMismatches.length + unreadyReasons.length === 0 && !statusesByCluster.flat().some(isDisputed);
-    return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
-  },
-};
+  if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
+  const isHealthy =
+    clusterMismatches.length + unreadyReasons.length === 0 && !statusesByCluster.flat().some(isDisputed);
+  return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
+}
 
 function createStatusJson(statuses: readonly EndpointStatus[]): object {
   const nodes = statuses.map(({ endpoint, status, errorMessage }) => ({
@@ -116,14 +130,14 @@ function createStatusJson(statuses: readonly EndpointStatus[]): object {
 /**
  * With `--node`, the command checks the health of the given endpoints only, and does not discover the other members.
  */
-function isHealthCheck(args: Args): boolean {
-  return args.has('node');
+function isHealthCheck(flags: StatusFlags): boolean {
+  return flags.node === true;
 }
 
-function chooseAttemptTimeoutMs(args: Args): number {
-  const defaultMs = isHealthCheck(args) ? HEALTH_TIMEOUT_MS : RESPONSE_TIMEOUT_MS;
-  const timeoutMs = args.has('timeout') ? parseTimeoutMs(args) : defaultMs;
-  return args.has('wait') ? Math.min(ATTEMPT_TIMEOUT_MS, timeoutMs) : timeoutMs;
+function chooseAttemptTimeoutMs(flags: StatusFlags): number {
+  const defaultMs = isHealthCheck(flags) ? HEALTH_TIMEOUT_MS : RESPONSE_TIMEOUT_MS;
+  const timeoutMs = flags.timeout ?? defaultMs;
+  return flags.wait !== undefined ? Math.min(ATTEMPT_TIMEOUT_MS, timeoutMs) : timeoutMs;
 }
 
 interface EndpointStatus {
@@ -144,7 +158,7 @@ interface EndpointStatus {
  */
 async function queryCluster(
   initialEndpoints: readonly string[],
-  args: Args,
+  flags: StatusFlags,
   options: ConnectOptions,
 ): Promise<readonly EndpointStatus[]> {
   let endpoints = initialEndpoints;
@@ -153,7 +167,7 @@ async function queryCluster(
   while (endpoints.length > 0 && queriedEndpoints.size < ENDPOINTS_MAX) {
     for (const endpoint of endpoints) queriedEndpoints.add(endpoint);
     statuses.push(...(await Promise.all(endpoints.map((endpoint) => queryEndpoint(endpoint, options)))));
-    if (isHealthCheck(args)) break;
+    if (isHealthCheck(flags)) break;
 
     // The responses may name further members, which the next round asks.
     const respondedIds = new Set(statuses.map((node) => getNumber(node, 'raft', 'id')));
@@ -164,7 +178,7 @@ async function queryCluster(
     );
     endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
   }
-  return isHealthCheck(args) ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
+  return isHealthCheck(flags) ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
 }
 
 /**

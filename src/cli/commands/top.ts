@@ -1,5 +1,6 @@
 /** `oxide-kv top`: shows a running cluster in the dashboard. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Option, type Command } from '@commander-js/extra-typings';
 import { MAYBE_ETCD_MESSAGE } from '../../client/grpc-connection.ts';
 import { RemoteSource } from '../../demo/top/source.ts';
 import type { EventLine } from '../../demo/tui/dashboard-state.ts';
@@ -7,68 +8,87 @@ import { createLinePrinter } from '../../demo/tui/plain.ts';
 import { withAlternateScreen } from '../../demo/tui/terminal.ts';
 import { makePrintable } from '../../demo/tui/text.ts';
 import { splitEndpoint } from '../../net/address.ts';
-import type { Args } from '../args.ts';
-import { CLIENT_TLS_OPTIONS, readClientTls } from '../certificates.ts';
-import type { CliCommand, Context } from '../command.ts';
+import { readClientTls } from '../certificates.ts';
+import { DEFAULT_TIMEOUT_MS } from '../client-options.ts';
+import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
-import { chooseOutputMode, watchForStop } from '../show-cluster.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { type DeclaredFlags, HEADINGS, addOptions, collectList, listNames } from '../options.ts';
+import { CLIENT_TLS_OPTIONS } from '../security-options.ts';
+import { PLAIN_OPTION, chooseOutputMode, watchForStop } from '../show-cluster.ts';
 import { findClusters, parseSingleCluster } from '../store.ts';
 
 const WAIT_STEP_MS = 100;
 const ETCD_REFUSAL = 'Command "top" shows only Oxide-KV, because an etcd does not report its log';
 
-export const command: CliCommand = {
-  name: 'top',
-  positionals: [],
-  description: [
-    'Shows a running cluster in the dashboard of `oxide-kv demo`, until you press q. It finds the other members, asks each for its status four times a second, reads the first keys from each, and writes nothing. If no node runs yet, it waits.',
-    'A node that gives no answer may be down, or only out of reach from here. A ? marks what is unknown, or was true only at the last answer. Without a terminal, the events are printed as lines. A real etcd cannot be shown.',
-  ],
-  options: {
-    '-e, --endpoint HOST:PORT':
-      'A node of the cluster. For several nodes, repeat the option or use commas (default $OXIDE_KV_ENDPOINT or the store at 127.0.0.1:9001)',
-    ...CLIENT_TLS_OPTIONS,
-    '--plain': 'Print one line for each event instead of the dashboard',
-    '--screen-reader': 'Print these lines without their times (also INK_SCREEN_READER=true)',
-  },
-  examples: {
-    'oxide-kv top': 'The store on this machine',
-    'oxide-kv top -e 10.0.0.1:9001': 'The cluster of that node',
-    'oxide-kv top --plain': 'A line for each change of a role, a term or a member',
-  },
-  async run(args, context) {
-    const endpoints = parseSingleCluster(args, context.env);
-    const etcdEndpoint = endpoints.find((endpoint) => splitEndpoint(endpoint).isEtcd);
-    if (etcdEndpoint !== undefined) throw new UsageError(ETCD_REFUSAL, `Use: oxide-kv status -e ${etcdEndpoint}`);
+const DESCRIPTION = joinParagraphs([
+  'Shows a running cluster in the dashboard of `oxide-kv demo`, until you press q. It finds the other members, asks each for its status four times a second, reads the first keys from each, and writes nothing. If no node runs yet, it waits.',
+  'A node that gives no answer may be down, or only out of reach from here. A ? marks what is unknown, or was true only at the last answer. Without a terminal, the events are printed as lines. A real etcd cannot be shown.',
+]);
 
-    const output = chooseOutputMode(args, context);
-    const hasDashboard = output.kind === 'dashboard';
-    if (output.kind === 'lines' && output.notice !== undefined) context.err.line(output.notice);
-    const printLine = createLinePrinter(context.out);
-    const printEvent = (event: EventLine): void => printLine(formatEventLine(event, output.kind !== 'screenReader'));
-
-    // A warning on standard error would tear the dashboard.
-    const warn = (message: string): void =>
-      hasDashboard ? addWarning(source, message) : context.err.line(`Warning: ${message}`);
-    const { readCertificates } = readClientTls(args, context.env, warn);
-    const source = new RemoteSource({ readCertificates, onEvent: hasDashboard ? undefined : printEvent });
-    const { stopped, release } = watchForStop(context);
-    try {
-      source.addEndpoints(endpoints);
-      const hasMembers = await waitForMembers(source, stopped, args, context);
-      if (hasMembers && hasDashboard) {
-        const { runDashboard } = await import('../../demo/tui/dashboard.tsx');
-        await withAlternateScreen('', () => runDashboard({ source, stopped, hasLoad: false }));
-      } else {
-        await stopped;
-      }
-      return EXIT.ok;
-    } finally {
-      source.close();
-      release();
-    }
-  },
+const EXAMPLES = {
+  'oxide-kv top': 'The store on this machine',
+  'oxide-kv top -e 10.0.0.1:9001': 'The cluster of that node',
+  'oxide-kv top --plain': 'A line for each change of a role, a term or a member',
 };
+
+function declareSyntax(command: Command) {
+  const topCommand = command
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .option(
+      '-e, --endpoint <HOST:PORT>',
+      'A node of the cluster. For several nodes, repeat the option or use commas (default: $OXIDE_KV_ENDPOINT or the store at 127.0.0.1:9001)',
+      collectList,
+    )
+    .addOption(PLAIN_OPTION)
+    .addOption(
+      new Option('--screen-reader', 'Print these lines without their times (also INK_SCREEN_READER=true)')
+        .conflicts(listNames([PLAIN_OPTION]))
+        .helpGroup(HEADINGS.output),
+    );
+  return addOptions(topCommand, CLIENT_TLS_OPTIONS);
+}
+type TopFlags = DeclaredFlags<typeof declareSyntax>;
+
+export function defineCommand(command: Command, context: CommandContext): void {
+  declareSyntax(command).action(async (flags) => {
+    context.exitCode = await runTop(flags, context);
+  });
+}
+
+async function runTop(flags: TopFlags, context: Context): Promise<number> {
+  const endpoints = parseSingleCluster(flags, context.env);
+  const etcdEndpoint = endpoints.find((endpoint) => splitEndpoint(endpoint).isEtcd);
+  if (etcdEndpoint !== undefined) throw new UsageError(ETCD_REFUSAL, `Use: oxide-kv status -e ${etcdEndpoint}`);
+
+  const output = chooseOutputMode(flags, context);
+  const hasDashboard = output.kind === 'dashboard';
+  if (output.kind === 'lines' && output.notice !== undefined) context.err.line(output.notice);
+  const printLine = createLinePrinter(context.out);
+  const printEvent = (event: EventLine): void => printLine(formatEventLine(event, output.kind !== 'screenReader'));
+
+  // A warning on standard error would tear the dashboard.
+  const warn = (message: string): void =>
+    hasDashboard ? addWarning(source, message) : context.err.line(`Warning: ${message}`);
+  const { readCertificates } = readClientTls(flags, context.env, warn);
+  const source = new RemoteSource({ readCertificates, onEvent: hasDashboard ? undefined : printEvent });
+  const { stopped, release } = watchForStop(context);
+  try {
+    source.addEndpoints(endpoints);
+    const hasMembers = await waitForMembers(source, stopped, flags, context);
+    if (hasMembers && hasDashboard) {
+      const { runDashboard } = await import('../../demo/tui/dashboard.tsx');
+      await withAlternateScreen('', () => runDashboard({ source, stopped, hasLoad: false }));
+    } else {
+      await stopped;
+    }
+    return EXIT.ok;
+  } finally {
+    source.close();
+    release();
+  }
+}
 
 function addWarning(source: RemoteSource, text: string): void {
   source.timeline.addEvent({ atMs: source.read().atMs, node: 0, text, tone: 'warning' });
@@ -89,7 +109,7 @@ function formatEventLine({ atMs, node, text }: EventLine, hasTime: boolean): str
 async function waitForMembers(
   source: RemoteSource,
   stopped: Promise<void>,
-  args: Args,
+  flags: TopFlags,
   context: Context,
 ): Promise<boolean> {
   const stop = new AbortController();
@@ -110,7 +130,7 @@ async function waitForMembers(
     }
 
     // The default store may come up without its first node.
-    const [endpoints = []] = await findClusters(args, context);
+    const [endpoints = []] = await findClusters({ ...flags, timeout: DEFAULT_TIMEOUT_MS }, context);
     source.addEndpoints(endpoints);
   }
 }

@@ -1,45 +1,53 @@
 /** `oxide-kv two-phase`: explains two-phase commit, step by step, on two real clusters. */
+import type { Command } from '@commander-js/extra-typings';
 import type { KeyValue } from '../../client/api.ts';
 import { SYSTEM_CLOCK } from '../../client/clock.ts';
 import { parseLock } from '../../client/sharding/key-locks.ts';
 import { checkStoreClients } from '../../client/sharding/sharded.ts';
+import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import type { TransactionAttempt, StoreConnection } from '../../client/transaction.ts';
-import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
 import { wrap } from '../../demo/tui/text.ts';
 import { at } from '../../lib/assert.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
-import type { CliCommand, Context } from '../command.ts';
+import type { CommandContext, Context } from '../command.ts';
 import { EXIT, awaitStart } from '../failure.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
 
 /** How long the last step waits for a read that is blocked. */
 const BLOCKED_READ_MS = 2000;
 const COLUMN_WIDTH = 42;
 const TEXT_WIDTH = 80;
 
-export const command: CliCommand = {
-  name: 'two-phase',
-  positionals: [],
-  description: [
-    'Ann and Bob have accounts on two independent clusters. Coordinators transfer money between the accounts and crash halfway, and other clients recover the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, which blocks while the machine with the decision is down.',
-    'Press Enter for the next step. Without a terminal, all steps are printed at once. The clusters are real, and are deleted at the end. The client that `sharded()` returns uses the same implementation of the protocol.',
-  ],
-  options: {},
-  examples: { 'oxide-kv two-phase': 'Step by step', 'oxide-kv two-phase > story.txt': 'Save all steps to a file' },
-  async run(_args, context) {
-    const signal = context.watchSignals();
-    const { Cluster: Clusters } = await import('../../cluster/cluster.ts');
-    const clusters = await awaitStart(Promise.all(['A', 'B'].map(() => Clusters.start({ nodes: 1 }))));
-    try {
-      const presentation = new Presentation(clusters, context).run().then(() => EXIT.ok);
-      return await Promise.race([presentation, signal.stopped.then(() => EXIT.interrupted)]);
-    } finally {
-      await Promise.all(clusters.map((cluster) => cluster.stop()));
-      signal.release();
-    }
-  },
-};
+const DESCRIPTION = joinParagraphs([
+  'Ann and Bob have accounts on two independent clusters. Coordinators transfer money between the accounts and crash halfway, and other clients recover the decision. After each step you see all keys of both clusters. The last step shows the textbook protocol, which blocks while the machine with the decision is down.',
+  'Press Enter for the next step. Without a terminal, all steps are printed at once. The clusters are real, and are deleted at the end. The client that `sharded()` returns uses the same implementation of the protocol.',
+]);
+
+const EXAMPLES = { 'oxide-kv two-phase': 'Step by step', 'oxide-kv two-phase > story.txt': 'Save all steps to a file' };
+
+export function defineCommand(command: Command, context: CommandContext): void {
+  command
+    .description(DESCRIPTION)
+    .addHelpText('after', formatExamples(EXAMPLES))
+    .action(async () => {
+      context.exitCode = await runPresentation(context);
+    });
+}
+
+async function runPresentation(context: Context): Promise<number> {
+  const signal = context.watchSignals();
+  const { Cluster: Clusters } = await import('../../cluster/cluster.ts');
+  const clusters = await awaitStart(Promise.all(['A', 'B'].map(() => Clusters.start({ nodes: 1 }))));
+  try {
+    const presentation = new Presentation(clusters, context).run().then(() => EXIT.ok);
+    return await Promise.race([presentation, signal.stopped.then(() => EXIT.interrupted)]);
+  } finally {
+    await Promise.all(clusters.map((cluster) => cluster.stop()));
+    signal.release();
+  }
+}
 
 class Presentation {
   readonly #clusters: readonly Cluster[];

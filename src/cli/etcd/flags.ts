@@ -3,27 +3,28 @@
  * variables.
  */
 import { findNearestWord } from '../../lib/nearest.ts';
-import { Args, type Options } from '../args.ts';
 import type { Context } from '../command.ts';
 import { CommandError, UsageError } from '../failure.ts';
-import { TIME_OPTION } from '../test-server.ts';
+import { TIME_DESCRIPTION } from '../test-server.ts';
+import { FlagValues } from './flag-values.ts';
 
 /** The flags that take effect, as the help shows them. */
-export const HONOURED_FLAGS: Options = {
-  '--listen-client-urls URLS':
+export const HONOURED_FLAGS = {
+  '--listen-client-urls <URLS>':
     'Where to serve clients: http://HOST:PORT, https://HOST:PORT or unix://PATH, separated by commas. Port 0 is any free port (default http://localhost:2379)',
-  '--listen-client-http-urls URLS': 'More client URLs, as for --listen-client-urls',
-  '--advertise-client-urls URLS': 'The client URLs in the member list (default: the URL that the client connected to)',
-  '--listen-metrics-urls URLS': 'Where to serve only /health, /livez, /readyz and /metrics',
-  '--name NAME': 'The name in the member list (default "default")',
-  '--cert-file FILE': 'The server certificate for https URLs',
-  '--key-file FILE': 'The private key for --cert-file',
-  '--trusted-ca-file FILE': 'Require client certificates signed by this CA',
+  '--listen-client-http-urls <URLS>': 'More client URLs, as for --listen-client-urls',
+  '--advertise-client-urls <URLS>':
+    'The client URLs in the member list (default: the URL that the client connected to)',
+  '--listen-metrics-urls <URLS>': 'Where to serve only /health, /livez, /readyz and /metrics',
+  '--name <NAME>': 'The name in the member list (default "default")',
+  '--cert-file <FILE>': 'The server certificate for https URLs',
+  '--key-file <FILE>': 'The private key for --cert-file',
+  '--trusted-ca-file <FILE>': 'Require client certificates signed by this CA',
   '--client-cert-auth': 'Require client certificates; needs --trusted-ca-file',
   '--auto-tls': 'Generate a self-signed server certificate',
-  '--watch-progress-notify-interval TIME': 'How often idle watches get a progress notification (default 10m)',
-  '--log-outputs TARGETS': 'Where to log: stderr, stdout or files (default stderr)',
-  ...TIME_OPTION,
+  '--watch-progress-notify-interval <TIME>': 'How often idle watches get a progress notification (default 10m)',
+  '--log-outputs <TARGETS>': 'Where to log: stderr, stdout or files (default stderr)',
+  '--time <MODE>': TIME_DESCRIPTION,
   '--version': "Print the version in etcd's format",
 };
 
@@ -70,12 +71,27 @@ const BOOLEAN_FLAGS = new Set([
 const IGNORED_FLAGS = splitWords(IGNORED_BOOLEAN_FLAGS + IGNORED_VALUE_FLAGS);
 const KNOWN_FLAGS = [...honouredFlagWords.map(([name = '']) => name), ...IGNORED_FLAGS];
 
+type NameOf<Syntax> = Syntax extends `--${infer Name} ${string}`
+  ? Name
+  : Syntax extends `--${infer Name}`
+    ? Name
+    : never;
+type WordsOf<Text, Words = never> = Text extends `${infer Word} ${infer Rest}`
+  ? WordsOf<Rest, Words | (Word extends `${infer Name}\n` ? Name : Word)>
+  : Words | Text;
+/** The names are taken from the lists above, so that a misspelled one is a compile error. */
+export type FlagName =
+  | 'help'
+  | NameOf<keyof typeof HONOURED_FLAGS>
+  | WordsOf<typeof IGNORED_BOOLEAN_FLAGS | typeof IGNORED_VALUE_FLAGS>;
+export type EtcdArgs = FlagValues<FlagName>;
+
 /** Go's flag package exits with this code. */
 const EXIT_BAD_FLAG = 2;
 
 /** A parsed etcd command line. `args` omits boolean flags that are false, and flags whose value is empty. */
 export interface EtcdFlags {
-  readonly args: Args;
+  readonly args: EtcdArgs;
   /** The flags that were given but have no effect. */
   readonly ignoredFlags: readonly string[];
   /** The `ETCD_*` variables that do not correspond to any flag. */
@@ -113,7 +129,7 @@ export function parseFlags(argv: readonly string[], env: Context['env']): EtcdFl
 
   const activeFlags = [...values].filter(([name, value]) => value !== (BOOLEAN_FLAGS.has(name) ? 'false' : ''));
   return {
-    args: new Args([], new Map(activeFlags.map(([name, value]) => [name, [value]]))),
+    args: new FlagValues(new Map(activeFlags)),
     ignoredFlags: [...values.keys()].filter((name) => IGNORED_FLAGS.includes(name)).map((name) => `--${name}`),
     unknownVariables,
   };

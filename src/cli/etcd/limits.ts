@@ -5,8 +5,8 @@
  */
 import { TXN_OPERATIONS_MAX } from '../../kv/operation.ts';
 import { LIMITS } from '../../net/protocol.ts';
-import type { Args } from '../args.ts';
 import { UsageError } from '../failure.ts';
+import type { EtcdArgs, FlagName } from './flags.ts';
 
 /** A test that sets a smaller quota than this presumably intends to exceed it, so such a quota is rejected. */
 const QUOTA_BYTES_MIN = 64 * 1024 * 1024;
@@ -18,9 +18,9 @@ const CLIENT_CERT_REASON = 'client certificates are checked only against --trust
  *
  * @throws UsageError for the first flag that is rejected
  */
-export function checkUnsupportedFlags(args: Args): readonly string[] {
-  const readNumber = (name: string): number => args.integer(name, { min: -1, max: Number.MAX_SAFE_INTEGER }, 0);
-  const isBelow = (name: string, limit: number): boolean => readNumber(name) > 0 && readNumber(name) < limit;
+export function checkUnsupportedFlags(args: EtcdArgs): readonly string[] {
+  const readNumber = (name: FlagName): number => args.limit(name) ?? 0;
+  const isBelow = (name: FlagName, limit: number): boolean => readNumber(name) > 0 && readNumber(name) < limit;
   const members = new Set(args.list('initial-cluster').map((member) => member.split('=')[0]));
   const operationsReason = `a transaction has at most ${TXN_OPERATIONS_MAX} operations`;
   const bytesReason = `a request has at most ${LIMITS.requestBytesMax} bytes`;
@@ -64,4 +64,4 @@ export function checkUnsupportedFlags(args: Args): readonly string[] {
   return describeMatchingRules(warningRules);
 }
 
-type Rule = readonly [flag: string, applies: boolean, reason: string];
+type Rule = readonly [flag: FlagName, applies: boolean, reason: string];

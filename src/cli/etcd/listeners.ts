@@ -4,10 +4,10 @@ import { omitUndefined } from '../../lib/options.ts';
 import { type Address, tryParseAddress, formatAddress } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
-import type { Args } from '../args.ts';
 import { readCertificates } from '../certificates.ts';
 import { UsageError } from '../failure.ts';
 import { expandAddress } from '../test-server.ts';
+import type { EtcdArgs, FlagName } from './flags.ts';
 
 interface Url extends Address {
   readonly scheme: string;
@@ -18,7 +18,7 @@ interface Url extends Address {
  *
  * @throws UsageError if a URL or a TLS flag is invalid
  */
-export async function readListeners(args: Args): Promise<TestServerOptions['listen']> {
+export async function readListeners(args: EtcdArgs): Promise<TestServerOptions['listen']> {
   const requestedUrls = readUrls(args, 'listen-client-urls');
   const urls = [
     ...(requestedUrls.length > 0 ? requestedUrls : [{ scheme: 'http', host: 'localhost', port: 2379 }]),
@@ -45,14 +45,14 @@ export async function readListeners(args: Args): Promise<TestServerOptions['list
  * Returns the client URLs to advertise. An empty list means that each client is told the address that it has dialled.
  * That is not possible on a Unix socket, so in that case the listen URLs are advertised.
  */
-export function readAdvertisedUrls(args: Args): readonly string[] {
+export function readAdvertisedUrls(args: EtcdArgs): readonly string[] {
   if (readUrls(args, 'advertise-client-urls').length > 0) return args.list('advertise-client-urls');
   const urls = args.list('listen-client-urls');
   return urls.some((url) => url.startsWith('unix:')) ? urls.filter((url) => !url.endsWith(':0')) : [];
 }
 
 /** Parses a list of URLs. A URL without a host means all interfaces. @throws UsageError */
-function readUrls(args: Args, flag: string): readonly Url[] {
+function readUrls(args: EtcdArgs, flag: FlagName): readonly Url[] {
   return args.list(flag).map((url) => {
     const [, scheme = '', rest = ''] = /^(https?|unix):(?:\/\/)?(.+)$/.exec(url) ?? [];
     if (scheme === 'unix') return { scheme, host: resolve(rest), port: 0 };
@@ -85,7 +85,7 @@ function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
  * As in etcd, `--trusted-ca-file` alone already requires client certificates, and files take precedence over
  * `--auto-tls`.
  */
-async function readTls(args: Args): Promise<Certificates> {
+async function readTls(args: EtcdArgs): Promise<Certificates> {
   const files = {
     ca: args.text('trusted-ca-file'),
     cert: args.text('cert-file'),
