@@ -123,7 +123,7 @@ test.each([
   [['--cert', resolvePath('node.pem')], 'TLS needs --cert and --key'],
   [['--client-ca', resolvePath('ca.pem')], 'TLS needs --cert and --key'],
   [['--cert', resolvePath('node.pem'), '--key', resolvePath('other.key')], 'it belongs to another certificate'],
-  [['--listen-metrics-urls', 'https://127.0.0.1:2381'], 'expected one http://HOST:PORT'],
+  [['--listen-metrics-urls', 'https://127.0.0.1:2381'], 'Expected one http://HOST:PORT'],
   [['--cert', resolvePath('node.key'), '--key', resolvePath('node.key')], 'Cannot use the certificate'],
 ])('serve rejects %j', async (args, reason) => {
   const { exitStatus, err } = await runCli(['serve', '--client-port', '0', '--data', resolvePath('never'), ...args]);
