@@ -83,7 +83,8 @@ describe('the published package', () => {
       .flatMap((name) => [...readFileSync(join(packageDirectory, name), 'utf8').matchAll(PACKAGE_IMPORT)])
       .map(([, name = '']) => name)
       .filter((name) => !isBuiltin(name));
-    expect(new Set(imported)).toEqual(new Set(Object.keys(manifest.dependencies)));
+    // The typings import commander, which is their peer dependency.
+    expect(new Set([...imported, 'commander'])).toEqual(new Set(Object.keys(manifest.dependencies)));
     const licences = readFileSync(join(packageDirectory, 'dist/THIRD-PARTY-LICENSES.txt'), 'utf8')
       .split('\n---\n\n')
       .slice(1);
