@@ -20,6 +20,15 @@ function readSlide(page: Page): Promise<{ fragment: string; sentence: string | u
   });
 }
 
+/** Returns the earlier slide whose picture a slide repeats. An answer may recall the step that its section names. */
+function findPictureSource({ chapter, kind }: Slide, earlierSlides: readonly Slide[]): Slide | undefined {
+  if (kind === 'step') return undefined;
+  const chapterSlides = earlierSlides.filter((each) => each.chapter === chapter);
+  const steps = chapterSlides.filter((each) => each.kind === 'step');
+  const stepIndex = kind === 'answer' ? chapter.section?.answerStepIndex : undefined;
+  return steps.at(stepIndex ?? -1) ?? chapterSlides.at(-1);
+}
+
 describe('the lecture', NEEDS_CHROMIUM, () => {
   let browser: Browser;
   const errors: Error[] = [];
@@ -59,9 +68,8 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
     for (const slide of slides.slice(1)) factsBySlide.set(slide, await turnTo(slide, 'PageDown'));
     // Only a step changes the picture of a section, so nothing of the run is seen before it or lost after it.
     const jumps = slides.filter((slide, i) => {
-      const previous = slides[i - 1];
-      if (previous?.chapter !== slide.chapter || slide.kind === 'step') return false;
-      return factsBySlide.get(slide) !== factsBySlide.get(previous);
+      const source = findPictureSource(slide, slides.slice(0, i));
+      return source !== undefined && factsBySlide.get(slide) !== factsBySlide.get(source);
     });
     expect(jumps.map(formatSlideFragment)).toEqual([]);
 
