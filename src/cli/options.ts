@@ -48,9 +48,24 @@ export function addOptions(command: CommandUnknownOpts, options: readonly Option
   return command;
 }
 
-/** Returns the names of options for `Option.conflicts`, which would not notice a misspelled string. */
-export function listNames(options: readonly Option[]): string[] {
-  return options.map((option) => option.attributeName());
+/** Commander has no place for the reason of a conflict. */
+const conflictReasons = new WeakMap<Option, string>();
+
+/**
+ * Forbids `option` together with any of `others`. Unlike `Option.conflicts`, it takes no names that could be
+ * misspelled.
+ */
+export function declareConflict<Declared extends Option>(
+  option: Declared,
+  others: readonly Option[],
+  reason: string,
+): Declared {
+  conflictReasons.set(option, reason);
+  return option.conflicts(others.map((other) => other.attributeName()));
+}
+
+export function getConflictReason(option: Option): string | undefined {
+  return conflictReasons.get(option);
 }
 
 export function createIntegerParser(min: number, max: number): (text: string) => number {

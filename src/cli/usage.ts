@@ -2,6 +2,7 @@
 import type { CommandUnknownOpts, CommanderError, Option } from '@commander-js/extra-typings';
 import { findNearestWord } from '../lib/nearest.ts';
 import { UsageError } from './failure.ts';
+import { getConflictReason } from './options.ts';
 
 /** The words after the name of a command, in the form in which commander gets them. */
 export interface NormalizedWords {
@@ -89,10 +90,17 @@ export function convertCommanderError(error: CommanderError, command: CommandUnk
     case 'commander.missingMandatoryOptionValue':
       return new UsageError(text, formatHelpHint(command));
     case 'commander.conflictingOption':
-      return new UsageError(text, 'Leave out one of them');
+      return createConflictError(text, command);
     default:
       return new UsageError(text);
   }
+}
+
+/** Commander's text begins with the option that declares the conflict. */
+function createConflictError(text: string, command: CommandUnknownOpts): UsageError {
+  const option = command.options.find(({ flags }) => text.startsWith(`Option '${flags}'`));
+  const reason = option === undefined ? undefined : getConflictReason(option);
+  return new UsageError(reason === undefined ? text : `${text}: ${reason}`, 'Leave out one of them');
 }
 
 function createUnknownOptionError(text: string, command: CommandUnknownOpts): UsageError {

@@ -12,7 +12,7 @@ import { createJsonField, readKey, formatForOutput } from '../data.ts';
 import { EXIT } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
 import { fetchLeases } from '../leases.ts';
-import { type DeclaredFlags, addOptions, createIntegerParser, listNames } from '../options.ts';
+import { type DeclaredFlags, addOptions, createIntegerParser, declareConflict } from '../options.ts';
 import { withStore } from '../store.ts';
 
 /** A key, or with `--watch` a change to a key. The value is undefined if the key was deleted. */
@@ -48,10 +48,14 @@ function declareSyntax(command: Command) {
     .addOption(AFTER_OPTION)
     .option('--keys-only', 'Leave the values out')
     .addOption(
-      new Option(
-        '--watch',
-        'After the listing, print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
-      ).conflicts(listNames([AFTER_OPTION])),
+      declareConflict(
+        new Option(
+          '--watch',
+          'After the listing, print every change until Ctrl-C; a deleted key is printed without a value (null in JSON)',
+        ),
+        [AFTER_OPTION],
+        'a watch follows the whole prefix, not one page of it',
+      ),
     )
     .option('--raw', 'Write the exact bytes to a terminal too');
   return addOptions(scanCommand, [...BASE64_OPTIONS, ...CLIENT_OPTIONS]);

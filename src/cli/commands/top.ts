@@ -13,7 +13,7 @@ import { DEFAULT_TIMEOUT_MS } from '../client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, HEADINGS, addOptions, collectList, listNames } from '../options.ts';
+import { type DeclaredFlags, HEADINGS, addOptions, collectList, declareConflict } from '../options.ts';
 import { CLIENT_TLS_OPTIONS } from '../security-options.ts';
 import { PLAIN_OPTION, chooseOutputMode, watchForStop } from '../show-cluster.ts';
 import { findClusters, parseSingleCluster } from '../store.ts';
@@ -43,9 +43,11 @@ function declareSyntax(command: Command) {
     )
     .addOption(PLAIN_OPTION)
     .addOption(
-      new Option('--screen-reader', 'Print these lines without their times (also INK_SCREEN_READER=true)')
-        .conflicts(listNames([PLAIN_OPTION]))
-        .helpGroup(HEADINGS.output),
+      declareConflict(
+        new Option('--screen-reader', 'Print these lines without their times (also INK_SCREEN_READER=true)'),
+        [PLAIN_OPTION],
+        'each chooses a different output',
+      ).helpGroup(HEADINGS.output),
     );
   return addOptions(topCommand, CLIENT_TLS_OPTIONS);
 }
