@@ -56,14 +56,15 @@ function takeOption(word: string, remaining: string[], options: readonly Option[
   const [, flag = word, inlineValue] = /^(--[^=]+)=(.*)$/s.exec(word) ?? /^(-[a-z])=?(.*)$/s.exec(word) ?? [];
   const option = options.find(({ short, long }) => flag === short || flag === long);
   // Commander quotes an unknown option in its error, so the value is left out: it may be a password.
-  if (option === undefined && flag.startsWith('--') && flag !== '--help') return [flag];
+  if (option === undefined && flag !== '--help' && flag !== '-h') return [flag];
   if (option?.required !== true) return [word];
 
   const isInline = word !== flag;
   const value = isInline ? inlineValue : remaining.shift();
   if (value === undefined) throw new UsageError(`Option '${option.flags}' needs a value`);
   if (!isInline && looksLikeOption(value)) {
-    const hint = `For a value that begins with a dash write ${flag}=${value}`;
+    const shownValue = option.flags.includes('PASSWORD') ? 'VALUE' : value;
+    const hint = `For a value that begins with a dash write ${flag}=${shownValue}`;
     throw new UsageError(`Option '${option.flags}' needs a value`, hint);
   }
   // An unset shell variable expands to an empty string. Only a prefix may be empty, in which case it selects all keys.
