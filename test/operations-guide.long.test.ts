@@ -47,11 +47,10 @@ beforeEach(async () => {
 /** Returns a block of the guide, with the addresses of this test and the executable of this build. */
 function readBlock(tag: string, servePort = firstPort): string {
   // One pass replaces both addresses, because the store's port may begin like etcd's, as 23792 does.
-  const chooseAddress = (address: string): string => (address.endsWith(':9001') ? storeAddress : etcdAddress);
   return findCodeBlocks(tag, GUIDE)
     .join('')
     .replaceAll('\\\n', '')
-    .replaceAll(/127\.0\.0\.1:(?:9001|2379)/g, chooseAddress)
+    .replaceAll(/127\.0\.0\.1:(?:9001|2379)/g, (address) => (address.endsWith(':9001') ? storeAddress : etcdAddress))
     .replaceAll(/--addr 10\.0\.0\.(\d)/g, (text, id) => `--client-addr 127.0.0.1:${firstPort + Number(id) - 1} ${text}`)
     .replaceAll(/10\.0\.0\.(\d):8001/g, (_, id) => `127.0.0.1:${firstPort + 3 + Number(id)}`)
     .replaceAll('oxide-kv serve', `$& --client-port ${servePort}`)

@@ -47,23 +47,23 @@ test('the first election needs no timeout, whenever a new connection loses its m
   }
 });
 
-describe('after all timers have run out while the nodes were dialling,', () => {
-  /** Starts five nodes that reach nobody for two seconds, and then connects the running ones at the same moment. */
-  function connectLate(seed: number, stoppedIds: readonly number[]): NodeNetwork {
-    const network = new NodeNetwork({ nodes: 5, seed, shouldCampaignOnBootstrap: true });
-    network.partition([[1], [2], [3], [4], [5]]);
-    for (const id of stoppedIds) network.crash(id);
-    network.run(2000);
-    const waitingHosts = network.upHosts.filter(({ id }) => id !== 1);
-    for (const { runningNode } of waitingHosts) expect(runningNode.status().raft.role).toBe('follower');
+/** Starts five nodes that reach nobody for two seconds, and then connects the running ones at the same moment. */
+function connectLate(seed: number, stoppedIds: readonly number[]): NodeNetwork {
+  const network = new NodeNetwork({ nodes: 5, seed, shouldCampaignOnBootstrap: true });
+  network.partition([[1], [2], [3], [4], [5]]);
+  for (const id of stoppedIds) network.crash(id);
+  network.run(2000);
+  const waitingHosts = network.upHosts.filter(({ id }) => id !== 1);
+  for (const { runningNode } of waitingHosts) expect(runningNode.status().raft.role).toBe('follower');
 
-    network.heal();
-    for (const { id: a } of network.upHosts) {
-      for (const { id: b } of network.upHosts) if (a < b) network.reconnect(a, b);
-    }
-    return network;
+  network.heal();
+  for (const { id: a } of network.upHosts) {
+    for (const { id: b } of network.upHosts) if (a < b) network.reconnect(a, b);
   }
+  return network;
+}
 
+describe('after all timers have run out while the nodes were dialling,', () => {
   test.each([[[]], [[1]], [[1, 2]]])('only the lowest running id campaigns if %j never start', (stoppedIds) => {
     for (let seed = 1; seed <= 10; seed++) {
       const network = connectLate(seed, stoppedIds);
