@@ -8,6 +8,11 @@
  */
 import type { NodeId } from '../raft/entry.ts';
 
+/**
+ * A node that is connected to nobody waits this long. If it asked at once, its request could be on its way just when
+ * the connections come up, and would be out of turn. Later it asks anyway, so that its log shows the lack of a majority.
+ */
+const DIALLING_WAIT_MS = 3000;
 /** After a new connection, a node waits this long for the first member, which may still be starting. */
 const ABSENT_FIRST_MEMBER_WAIT_MS = 250;
 /** It waits longer once the first member is connected, because that member then asks as soon as it gets a processor. */
@@ -24,12 +29,10 @@ export class FirstElectionOrder {
   readonly #seenMembers: Set<NodeId> = new Set();
   #waitUntilMs: number;
 
-  constructor(id: NodeId, initialMembers: readonly NodeId[]) {
+  constructor(id: NodeId, initialMembers: readonly NodeId[], nowMs: number) {
     this.#members = initialMembers.toSorted((a, b) => a - b);
     this.#rank = this.#members.indexOf(id);
-    // A node that is connected to nobody cannot win. If it asked anyway, its request could be on its way just when the
-    // connections come up, and would be out of turn.
-    this.#waitUntilMs = this.#rank > 0 ? Infinity : -Infinity;
+    this.#waitUntilMs = this.#rank > 0 ? nowMs + DIALLING_WAIT_MS : -Infinity;
   }
 
   /** Whether this node is the one that starts the first election, without waiting for a timeout. */

@@ -95,6 +95,12 @@ describe('after all timers have run out while the nodes were dialling,', () => {
   });
 });
 
+test('a node that reaches nobody asks for votes after a while, and so reports that it has no majority', () => {
+  const network = new NodeNetwork({ nodes: 3, seed: 7, shouldCampaignOnBootstrap: true });
+  network.isolate(2);
+  expect(network.runUntil(() => network.host(2).runningNode.status().raft.role !== 'follower', 5000)).toBe(true);
+});
+
 function createNetwork(nodes: number): NodeNetwork {
   return new NodeNetwork({ nodes, seed: 7, shouldCampaignOnBootstrap: true, raft: SERVER_TIMING });
 }
