@@ -10,7 +10,8 @@ import type { NodeId } from '../raft/entry.ts';
 
 /**
  * A node that is connected to nobody waits this long. If it asked at once, its request could be on its way just when
- * the connections come up, and would be out of turn. Later it asks anyway, so that its log shows the lack of a majority.
+ * the connections come up, and would be out of turn. Later it asks anyway, so that its log shows the lack of a
+ * majority.
  */
 const DIALLING_WAIT_MS = 3000;
 /** After a new connection, a node waits this long for the first member, which may still be starting. */
