@@ -7,11 +7,11 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PutRequest } from '../../src/net/etcd-messages.ts';
+import { PutRequest, TxnRequest } from '../../src/net/etcd-messages.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { createRequest } from './grpc.ts';
-import { GET, PUT, measureLoad } from './requests.ts';
+import { COMPARE_AND_SWAP, GET, LoadRunner, PUT } from './requests.ts';
 import { PORT_COUNT, StoreCluster, findExecutable } from './store-cluster.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
@@ -45,39 +45,40 @@ beforeAll(async () => {
   await build({ input: join(ROOT, 'test/bench/bench.ts'), platform: 'node', output: { file: BUNDLE } });
 });
 
-test(
-  'the benchmark has a figure in every row, for etcd and for an engine',
-  requireLinux('etcd', 'h2load'),
-  async () => {
-    const { data, output, exitCode } = await startBench(
-      '--stores etcd,lsm --keys 1200 --rounds 1 --seconds 1 --warm 0',
-    );
-    expect(await exitCode, output.stderr).toBe(0);
-    const [comparison = '', details = ''] = output.stdout.split('\n\n');
-    expect(comparison.match(/^\|[^|]+(?:\| +[\d,.]+ ){2}\|$/gm)).toHaveLength(14);
-    expect(details.match(/\| +[\d,.]+ \|$/gm)).toHaveLength(27);
-    expect(readdirSync(data)).toEqual([]);
-  },
-);
+test('the benchmark has a figure in every row, for etcd and for an engine', requireLinux('etcd'), async () => {
+  const { data, output, exitCode } = await startBench(
+    '--stores etcd,lsm --keys 1200 --rounds 5 --requests 600 --warm 0 --starts 1',
+  );
+  expect(await exitCode, output.stderr).toBe(0);
+  const [comparison = '', details = ''] = output.stdout.split('\n\n');
+  expect(
+    comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm),
+  ).toHaveLength(5);
+  expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
+  expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
+  expect(readdirSync(data)).toEqual([]);
+});
 
 test('a store that fails says so in its cell, and the next one is still measured', requireLinux(), async () => {
   const baseline = createDirectory();
   mkdirSync(dirname(findExecutable(baseline)), { recursive: true });
   writeFileSync(findExecutable(baseline), 'process.stderr.write("broken"); process.exitCode = 3;');
-  const { output, exitCode } = await startBench(`--stores memory --baseline ${baseline} --keys 100 --rounds 0 --json`);
+  const { output, exitCode } = await startBench(
+    `--stores memory --baseline ${baseline} --keys 100 --rounds 0 --fills 1 --json`,
+  );
   expect(await exitCode).toBe(1);
   expect(JSON.parse(output.stdout)).toMatchObject({
     results: {
       'filling with 100 keys, keys per second': {
-        'baseline memory': { median: null, errors: [expect.stringContaining('ended with code 3: broken')] },
-        'Oxide-KV memory': { median: expect.any(Number), errors: [] },
+        'baseline memory': { figure: null, errors: [expect.stringContaining('ended with code 3: broken')] },
+        'Oxide-KV memory': { figure: expect.any(Number), errors: [] },
       },
     },
   });
 });
 
 test('Ctrl-C leaves neither processes nor files', requireLinux('ps'), async () => {
-  const { child, data, output, exitCode } = await startBench('--stores lsm --rounds 0');
+  const { child, data, output, exitCode } = await startBench('--stores lsm --rounds 0 --starts 0');
   await expect.poll(() => output.stderr).toContain('filling');
   expect(listProcesses()).toContain(data);
   child.kill('SIGINT');
@@ -86,16 +87,13 @@ test('Ctrl-C leaves neither processes nor files', requireLinux('ps'), async () =
   expect(readdirSync(data)).toEqual([]);
 });
 
-test.for([
-  ['etcd', '--stores memory,lsm', 'etcd'],
-  ['h2load', '--rounds 0', 'lsm'],
-])('without %s, the benchmark suggests %s', requireLinux(), async ([program, alternative, stores]) => {
-  const { output, exitCode } = await startBench(`--stores ${stores}`, { PATH: createDirectory() });
+test('without etcd, the benchmark suggests leaving it out', requireLinux(), async () => {
+  const { output, exitCode } = await startBench('--stores etcd', { PATH: createDirectory() });
   expect(await exitCode).toBe(69);
-  expect(output.stderr).toMatch(new RegExp(`^${program} is not on the PATH.* ${alternative}`));
+  expect(output.stderr).toMatch(/^etcd is not on the PATH.* --stores memory,lsm/);
 });
 
-test('rejected requests do not count as throughput', requireLinux('h2load'), async () => {
+test('rejected requests and failed swaps do not count as throughput', requireLinux(), async () => {
   const directory = createDirectory();
   const store = { kind: 'oxide-kv', engine: 'memory', checkout: ROOT } as const;
   const cluster = new StoreCluster(store, directory, await findFreePorts(PORT_COUNT));
@@ -105,9 +103,11 @@ test('rejected requests do not count as throughput', requireLinux('h2load'), asy
   });
   cluster.start();
   const request = createRequest('KV/Put', PutRequest, { key: 'put', lease: 404n });
-  for (const load of [PUT, GET]) {
-    await expect(measureLoad(cluster, { ...load, request }, { inFlight: 4, seconds: 1, directory })).rejects.toThrow(
-      /^only 0 of \d+ requests succeeded/,
-    );
+  const compare = [{ key: 'swap', target: 'VALUE', result: 'EQUAL', value: 'other' }] as const;
+  const failingSwap = { ...COMPARE_AND_SWAP, request: createRequest('KV/Txn', TxnRequest, { compare }) };
+  for (const load of [{ ...PUT, request }, { ...GET, request }, failingSwap]) {
+    const runner = new LoadRunner(cluster, load);
+    await expect(runner.measureTurn(20, 4)).rejects.toThrow('only 0 of 20 requests succeeded');
+    runner.disconnect();
   }
 });

@@ -4,50 +4,62 @@
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpus, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { at } from '../../src/lib/assert.ts';
-import { describeMachine, printProgress, readArguments } from '../live/report.ts';
+import { computePercentiles, describeMachine, printProgress, readArguments } from '../live/report.ts';
 import * as large from './large-store.ts';
-import { COMPARE_AND_SWAP, GET, PUT, measureFailover, measureFrozenFailover, measureLoad } from './requests.ts';
+import { ROUNDS_MIN } from './ratio.ts';
+import { COMPARE_AND_SWAP, GET, LoadRunner, PUT, measureFailover, measureFrozenFailover } from './requests.ts';
 import { PORT_COUNT, type Store, StoreCluster, findExecutable } from './store-cluster.ts';
 import { type Column, type Row, Table, formatNumber } from './table.ts';
 
-const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints the medians as Markdown tables. All stores have
-their default settings, and values have 100 bytes. It needs Linux, etcd and h2load, and takes several minutes.
+const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints Markdown tables. All stores have their default
+settings, and values have 100 bytes. It needs Linux, etcd and an idle machine, and takes about a quarter of an hour.
 
-First the stores take turns at small requests for a single key, which h2load sends to the leader. Failovers follow:
-the leader is killed with SIGKILL, or frozen with SIGSTOP.
-Then each store in turn is filled with keys, read, watched, and restarted after SIGKILL: at once, and again after a rest.
+First the stores take short turns at the same number of small requests for a single key, over connections that stay open.
+Then new clusters get their first puts, and their leader is killed with SIGKILL, and frozen with SIGSTOP.
+Then each store in turn is filled with JSON values, read, watched, and restarted after SIGKILL: at once, and after a rest.
 Last, a new store lists a few keys that were written many times.
-With several rounds, their lowest and highest figures follow the median. Where ranges overlap, a difference may be noise.
+
+A figure covers all rounds together. Its ratio to etcd's figure follows, with a 95 % interval from ${ROUNDS_MIN} rounds on.
+The verdict is "ahead" or "behind" if the whole interval lies beyond 10 %, and "level" otherwise.
 A measurement that fails says so in its cell, and makes the exit code 1.
+
+With --baseline, it compares this build with another instead, by the CPU time of small requests, in about five minutes.
 
 Examples:
   npm run bench
-  npm run bench -- --keys 20000 --rounds 1 --rest 0
-  npm run bench -- --stores memory,lsm --baseline ../older-clone --rounds 7 --fills 0`;
+  npm run bench -- --keys 20000 --rounds 5 --starts 1 --rest 0
+  npm run bench -- --baseline ../older-clone`;
 
 const args = readArguments('bench', DESCRIPTION, {
-  stores: { help: 'etcd, or engines of Oxide-KV', value: 'etcd,memory,lsm' },
-  baseline: { help: 'another built clone, whose engines are measured too and compared with these', value: '' },
-  rounds: { help: 'rounds of failovers and small requests; 0 skips them', value: '3' },
-  seconds: { help: 'duration of each load of small requests', value: '1.5' },
-  warm: { help: 'seconds of each load on each store before the first round, for the JIT compiler', value: '5' },
+  baseline: { help: 'another built clone, with whose engines these are compared', value: '' },
+  stores: { help: 'etcd, or engines of Oxide-KV (default etcd,memory,lsm; with --baseline memory,lsm)', value: '' },
+  rounds: { help: 'turns of each store at each load of small requests; 0 skips them', value: '30' },
+  requests: { help: 'requests in a turn; a tenth of them if only one is in flight', value: '5000' },
+  warm: { help: 'turns before the first round, for the JIT compiler', value: '10' },
+  starts: { help: 'rounds of new clusters and failovers (default 7; with --baseline 0)', value: '' },
   keys: { help: 'keys in a filled store', value: '1000000' },
-  fills: { help: 'rounds of filling, reading and restarting; 0 skips them', value: '1' },
+  fills: { help: 'rounds of filling, reading and restarting (default 1; with --baseline 0)', value: '' },
   rest: { help: 'seconds without requests before the second restart', value: '60' },
   port: { help: `first of the ports, of which each store uses ${PORT_COUNT}`, value: '23790' },
   data: { help: 'where the files go', value: tmpdir() },
 });
+const hasBaseline = args.text('baseline') !== '';
+const DEFAULTS = hasBaseline
+  ? { stores: 'memory,lsm', starts: 0, fills: 0 }
+  : { stores: 'etcd,memory,lsm', starts: 7, fills: 1 };
+const storeNames = new Set((args.text('stores') || DEFAULTS.stores).split(','));
 const settings = {
   rounds: args.number('rounds'),
-  seconds: args.decimal('seconds'),
-  warmSeconds: args.decimal('warm'),
+  requests: args.number('requests'),
+  warmRounds: args.number('warm'),
+  starts: args.text('starts') === '' ? DEFAULTS.starts : args.number('starts'),
   keys: args.number('keys'),
-  fills: args.number('fills'),
+  fills: args.text('fills') === '' ? DEFAULTS.fills : args.number('fills'),
   restSeconds: args.decimal('rest'),
 };
 
@@ -72,10 +84,13 @@ const LOADS = [
   { load: COMPARE_AND_SWAP, inFlight: 64 },
 ] as const;
 /** The time limit of a measurement. Filling a store may take three times as long. */
-const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6) + Math.max(settings.seconds, settings.warmSeconds);
+const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6, settings.requests / 20_000);
 const MISSED_KEYS = 60_000;
 const BUSY_WRITES = 40_000;
 const PROGRESS_INTERVAL_MS = 5000;
+/** The machine counts as busy if other programs use this many cores, during a sample of this length. */
+const BUSY_CORES = 0.25;
+const BUSY_SAMPLE_MS = 500;
 
 function exitWithError(code: number, message: string): never {
   printProgress(message);
@@ -86,8 +101,8 @@ function listContestants(storeName: string): readonly Contestant[] {
   if (storeName === 'etcd') return [{ name: 'etcd', store: { kind: 'etcd' }, hasHeavyReads: false }];
   if (storeName !== 'memory' && storeName !== 'lsm') exitWithError(64, '--stores needs a list of etcd, memory and lsm');
   const store = { kind: 'oxide-kv', engine: storeName, checkout: CHECKOUT } as const;
-  const contestant = { name: `Oxide-KV ${storeName}`, store, hasHeavyReads: true };
-  if (args.text('baseline') === '') return [contestant];
+  const contestant = { name: `Oxide-KV ${storeName}`, store, hasHeavyReads: true, baseline: 'etcd' };
+  if (!hasBaseline) return [contestant];
   const checkout = resolve(args.text('baseline'));
   if (!existsSync(findExecutable(checkout))) {
     exitWithError(
@@ -99,32 +114,29 @@ function listContestants(storeName: string): readonly Contestant[] {
   return [baseline, { ...contestant, baseline: baseline.name }];
 }
 
-/** Returns the version of a program. If it is not installed, this explains what to do and exits. */
-function requireProgram(program: string, debianPackage: string, alternative: string): string {
-  const { status, stdout } = spawnSync(program, ['--version'], { encoding: 'utf8' });
+/** Returns the version of etcd. If it is not installed, this explains what to do and exits. */
+function requireEtcd(): string {
+  const { status, stdout } = spawnSync('etcd', ['--version'], { encoding: 'utf8' });
   if (status === 0) return /\d+\.\d+\.\d+/.exec(stdout)?.[0] ?? 'unknown';
   return exitWithError(
     69,
-    `${program} is not on the PATH. Install it (on Debian: apt install ${debianPackage}), or run with ${alternative}.`,
+    'etcd is not on the PATH. Install it (on Debian: apt install etcd-server), or run with --stores memory,lsm.',
   );
 }
 
-const contestants = [...new Set(args.text('stores').split(','))].flatMap(listContestants);
-if (settings.keys === 0 || settings.seconds === 0) exitWithError(64, '--keys and --seconds must be more than 0');
+const contestants = [...storeNames].flatMap(listContestants);
+if (settings.keys === 0 || settings.requests === 0) exitWithError(64, '--keys and --requests must be more than 0');
 if (!existsSync(args.text('data'))) exitWithError(64, '--data needs a directory that exists');
 if (process.platform !== 'linux') {
   exitWithError(69, 'The benchmark needs Linux, because it reads CPU times from /proc.');
 }
-const hasEtcd = contestants.some(({ store }) => store.kind === 'etcd');
-const versions = {
-  etcd: hasEtcd ? requireProgram('etcd', 'etcd-server', '--stores memory,lsm') : undefined,
-  h2load: settings.rounds > 0 ? requireProgram('h2load', 'nghttp2-client', '--rounds 0') : undefined,
-};
+const versions = { etcd: storeNames.has('etcd') ? requireEtcd() : undefined };
 const firstPort = args.number('port');
 const machine = describeMachine();
 const table = new Table(contestants);
 const directory = mkdtempSync(join(args.text('data'), 'oxide-kv-bench-'));
 const clusters: StoreCluster[] = [];
+const warnings: string[] = [];
 
 function report({ name }: Contestant, text: string): void {
   printProgress(`${process.uptime().toFixed(0).padStart(4)} s  ${name}: ${text}`);
@@ -153,8 +165,8 @@ async function measure(
     const figures = [await Promise.race([run(), timeout])].flat();
     for (const [i, row] of rows.entries()) {
       table.add(row, entry.name, at(figures, i));
-      report(entry, `${row.label}: ${formatNumber(at(figures, i))}`);
     }
+    if (rows[0] !== undefined) report(entry, `${rows[0].label}: ${formatNumber(at(figures, 0))}`);
     return true;
   } catch (thrown) {
     const error = thrown instanceof Error ? thrown : new Error(String(thrown));
@@ -168,33 +180,66 @@ async function measure(
   }
 }
 
-/** Reverses the order in every other round, so that a drift of the machine's speed favours nobody. */
-function alternate<T>(items: readonly T[], round: number): readonly T[] {
-  return round % 2 === 0 ? items : items.toReversed();
+function readBusyMs(): number {
+  return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0);
 }
 
-async function measureRequests(entry: Entry, { load, inFlight }: (typeof LOADS)[number]): Promise<void> {
+/** Must be called while no store runs, so that all CPU time is that of other programs. */
+async function warnIfBusy(when: string): Promise<void> {
+  const startBusyMs = readBusyMs();
+  await sleep(BUSY_SAMPLE_MS);
+  const cores = (readBusyMs() - startBusyMs) / BUSY_SAMPLE_MS;
+  if (cores < BUSY_CORES) return;
+
+  const warning = `The machine is busy: other programs used ${cores.toFixed(1)} cores ${when}. Do not trust the ratios.`;
+  warnings.push(warning);
+  printProgress(warning);
+}
+
+/** Lets another store go first in each round, so that neither the machine's drift nor a predecessor favours one. */
+function rotate<T>(items: readonly T[], round: number): readonly T[] {
+  return items.map((_, i) => at(items, (i + round) % items.length));
+}
+
+/** Lets the stores take turns at one load. The rounds that warm them up are not recorded. */
+async function compareLoad(entries: readonly Entry[], { load, inFlight }: (typeof LOADS)[number]): Promise<void> {
   const subject = `${load === GET ? 'linearizable get' : load.name}s, ${inFlight} in flight`;
   const rows = [
-    { label: `${subject}, per second` },
-    { label: `${subject}, p50 in ms`, isDetail: true },
-    { label: `${subject}, p99 in ms`, isDetail: true },
-    { label: `${subject}, CPU of all nodes in µs each`, isDetail: true },
+    { label: `${subject}, per second`, isRate: true, isDetail: hasBaseline },
+    { label: `${subject}, CPU of all nodes in µs each`, isDetail: !hasBaseline },
   ];
-  await measure(entry, rows, async () => {
-    const result = await measureLoad(entry.cluster, load, { inFlight, seconds: settings.seconds, directory });
-    return [result.perSecond, result.p50Ms, result.p99Ms, result.cpuMicros];
-  });
+  const count = inFlight === 1 ? Math.ceil(settings.requests / 10) : settings.requests;
+  const players = entries.map((entry) => ({
+    entry,
+    runner: new LoadRunner(entry.cluster, load),
+    latenciesMs: new Array<readonly number[]>(),
+  }));
+
+  for (let round = 0; round < settings.warmRounds + settings.rounds; round++) {
+    const isRecorded = round >= settings.warmRounds;
+    for (const { entry, runner, latenciesMs } of rotate(players, round)) {
+      if (!isRecorded) report(entry, `warming up ${subject}`);
+      const hasSucceeded = await measure(entry, isRecorded ? rows : [], async () => {
+        const result = await runner.measureTurn(count, inFlight);
+        if (isRecorded) latenciesMs.push(result.latenciesMs);
+        return [result.perSecond, result.cpuMicros];
+      });
+      if (!hasSucceeded) runner.disconnect();
+    }
+  }
+
+  for (const { entry, runner, latenciesMs } of players) {
+    runner.disconnect();
+    addLatencies(entry, subject, latenciesMs.flat());
+  }
 }
 
-/** Runs every load on every store without recording it. The stores take turns, as they do in the rounds. */
-async function warmUp(entries: readonly Entry[]): Promise<void> {
-  for (const { load, inFlight } of LOADS) {
-    const options = { inFlight, seconds: settings.warmSeconds, directory };
-    for (const entry of entries) {
-      report(entry, `warming up ${load.name}s, ${inFlight} in flight`);
-      await measure(entry, [], async () => (await measureLoad(entry.cluster, load, options)).perSecond);
-    }
+/** The percentiles are those of all turns together, because a single turn seldom contains a flush. */
+function addLatencies({ name }: Entry, subject: string, latenciesMs: readonly number[]): void {
+  const { count, p50, p99, max } = computePercentiles(latenciesMs.map((ms) => ms * 1000));
+  if (count === 0) return;
+  for (const [percentile, micros] of Object.entries({ p50, p99, slowest: max })) {
+    table.add({ label: `${subject}, ${percentile} in ms`, isDetail: true }, name, micros / 1000);
   }
 }
 
@@ -208,31 +253,22 @@ async function compareEmptyStores(): Promise<void> {
     await measure(entry, [], () => entry.cluster.findLeader());
   }
 
-  if (settings.warmSeconds > 0) await warmUp(entries);
-
-  for (let round = 0; round < settings.rounds; round++) {
-    for (const load of LOADS) {
-      for (const entry of alternate(entries, round)) await measureRequests(entry, load);
-    }
-  }
-
+  for (const load of LOADS) await compareLoad(entries, load);
   for (const { cluster } of entries) await cluster.kill();
 }
 
-/** These clusters are new, so that a killed leader has no long log to replay before the next round. */
-async function compareFailovers(): Promise<void> {
-  for (const contestant of contestants) {
-    const entry = start(contestant);
-    for (let round = 0; round < settings.rounds; round++) {
-      await measure(entry, [{ label: 'failover after kill -9, ms' }], () => measureFailover(entry.cluster));
-    }
-    for (let round = 0; round < settings.rounds; round++) {
-      await measure(entry, [{ label: 'failover from a frozen leader, ms' }], () =>
-        measureFrozenFailover(entry.cluster),
-      );
-    }
-    await entry.cluster.kill();
-  }
+/** The JIT compiler has not seen this cluster's first puts, and its killed leader has no long log to replay. */
+async function measureNewCluster(contestant: Contestant): Promise<void> {
+  const entry = start(contestant);
+  const { cluster } = entry;
+  const runner = new LoadRunner(cluster, PUT);
+  const row = { label: `first ${formatNumber(settings.requests)} puts after a start, per second`, isRate: true };
+  await measure(entry, [row], async () => (await runner.measureTurn(settings.requests, 64)).perSecond);
+  runner.disconnect();
+
+  await measure(entry, [{ label: 'failover after kill -9, ms' }], () => measureFailover(cluster));
+  await measure(entry, [{ label: 'failover from a frozen leader, ms' }], () => measureFrozenFailover(cluster));
+  await cluster.kill();
 }
 
 async function fillStore(entry: Entry, size: string): Promise<boolean> {
@@ -243,7 +279,7 @@ async function fillStore(entry: Entry, size: string): Promise<boolean> {
     report(entry, `${formatNumber(stored)} of ${size}`);
   };
   report(entry, `filling with ${size}`);
-  const rows = [{ label: `filling with ${size}, keys per second` }];
+  const rows = [{ label: `filling with ${size}, keys per second`, isRate: true }];
   return measure(entry, rows, () => large.fill(entry.cluster, settings.keys, onProgress), 3 * LIMIT_SECONDS);
 }
 
@@ -312,7 +348,7 @@ async function measureBusyKeys(contestant: Contestant): Promise<void> {
 }
 
 function printResults(): void {
-  const setup = { machine, versions, settings };
+  const setup = { machine, versions, settings, warnings };
   const text = args.json
     ? JSON.stringify({ ...setup, results: table })
     : [table.format(), '', ...Object.entries(setup).map(([name, value]) => `${name}: ${JSON.stringify(value)}`)].join(
@@ -332,16 +368,18 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
   });
 }
 
-if (settings.rounds > 0) {
-  await compareEmptyStores();
-  await compareFailovers();
+await warnIfBusy('before the first round');
+if (settings.rounds > 0) await compareEmptyStores();
+for (let round = 0; round < settings.starts; round++) {
+  for (const contestant of rotate(contestants, round)) await measureNewCluster(contestant);
 }
 for (let round = 0; round < settings.fills; round++) {
-  for (const contestant of alternate(contestants, round)) {
+  for (const contestant of rotate(contestants, round)) {
     const entry = start(contestant);
     await measureFilledStore(entry);
     await entry.cluster.kill();
     await measureBusyKeys(contestant);
   }
 }
+await warnIfBusy('after the last round');
 printResults();

@@ -32,6 +32,13 @@ function formatKey(index: number): string {
   return `k/${(Math.imul(index, 2_654_435_761) >>> 0).toString(16).padStart(8, '0')}`;
 }
 
+/** Returns a JSON value of the usual length. Its quotes make it dearer than plain text to write to a snapshot. */
+function formatDocument(index: number): string {
+  const fields = { id: index, name: `user-${index}`, tags: ['a', 'b'], isActive: true, note: '' };
+  const note = 'v'.repeat(VALUE.length - JSON.stringify(fields).length);
+  return JSON.stringify({ ...fields, note });
+}
+
 function createRange(fields: DeepPartial<TypeOf<typeof RangeRequest>>): GrpcRequest {
   return createRequest('KV/Range', RangeRequest, { ...ALL_KEYS, ...fields });
 }
@@ -39,7 +46,7 @@ function createRange(fields: DeepPartial<TypeOf<typeof RangeRequest>>): GrpcRequ
 /** Creates a transaction that writes `count` keys. */
 function createPuts(firstIndex: number, count: number): GrpcRequest {
   const success = Array.from({ length: count }, (_, i) => ({
-    request_put: { key: formatKey(firstIndex + i), value: VALUE },
+    request_put: { key: formatKey(firstIndex + i), value: formatDocument(firstIndex + i) },
   }));
   return createRequest('KV/Txn', TxnRequest, { success });
 }

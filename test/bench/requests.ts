@@ -1,20 +1,12 @@
-/**
- * Measures small requests to an almost empty store. h2load sends them, because a client in JavaScript would need a
- * whole core.
- */
-import { execFile } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
+/** Measures small requests to an almost empty store. */
 import { PutRequest, PutResponse, RangeRequest, TxnRequest } from '../../src/net/etcd-messages.ts';
-import { PREFIX_BYTES } from '../../src/net/grpc-frames.ts';
-import { computePercentiles } from '../live/report.ts';
 import { type Connection, type GrpcRequest, createRequest } from './grpc.ts';
+import { LoadConnection } from './load-connection.ts';
 import { NODE_IDS, type StoreCluster } from './store-cluster.ts';
 
 export const VALUE = 'v'.repeat(100);
 
-/** h2load can only repeat one request, so each load uses a single key. */
+/** A load repeats one request, and so uses a single key. */
 export interface Load {
   readonly name: 'put' | 'get' | 'compare-and-swap';
   readonly key: string;
@@ -23,8 +15,7 @@ export interface Load {
 
 export interface LoadResult {
   readonly perSecond: number;
-  readonly p50Ms: number;
-  readonly p99Ms: number;
+  readonly latenciesMs: readonly number[];
   /** The CPU time of all three nodes for one request. */
   readonly cpuMicros: number;
 }
@@ -51,49 +42,50 @@ export async function put(connection: Connection, key: string): Promise<number> 
   return PutResponse.decode(await connection.call(createPut(key))).header?.revision ?? 0;
 }
 
-/**
- * Keeps `inFlight` requests pending on one connection to the leader. Rejects if the store did not do what it was asked.
- */
-export async function measureLoad(
-  cluster: StoreCluster,
-  load: Load,
-  options: { readonly inFlight: number; readonly seconds: number; readonly directory: string },
-): Promise<LoadResult> {
-  const [bodyPath, logPath] = [join(options.directory, 'request'), join(options.directory, 'latencies')];
-  writeFileSync(bodyPath, load.request.body);
-  rmSync(logPath, { force: true });
-  const leader = await cluster.findLeader();
-  const connection = cluster.connect(leader);
-  const startRevision = await put(connection, load.key);
-  const startCpuMs = cluster.readCpuMs();
-  const { stdout } = await promisify(execFile)('h2load', [
-    `--duration=${Math.ceil(options.seconds * 1000)}ms`,
-    `--max-concurrent-streams=${options.inFlight}`,
-    '--header=content-type: application/grpc',
-    '--header=te: trailers',
-    `--data=${bodyPath}`,
-    `--log-file=${logPath}`,
-    `http://127.0.0.1:${cluster.getClientPort(leader)}${load.request.path}`,
-  ]);
-  const cpuMs = cluster.readCpuMs() - startCpuMs;
-  // Each line has the start time, the HTTP status and the latency in microseconds.
-  const lines = readFileSync(logPath, 'utf8').matchAll(/^\d+\t200\t(\d+)$/gm);
-  const { count, p50, p99 } = computePercentiles(Array.from(lines, ([, micros]) => Number(micros)));
-  if (count === 0) throw new Error('no request was answered');
+/** Puts one load on one cluster, turn by turn. Its connection stays open for as long as the leader stays the same. */
+export class LoadRunner {
+  readonly #cluster: StoreCluster;
+  readonly #load: Load;
+  #connection: LoadConnection | undefined;
 
-  // A failed gRPC call also has the HTTP status 200, so the successes are counted by their effects.
-  const responseBytes = Number(/\((\d+)\) data/.exec(stdout)?.[1]);
-  const successCount =
-    load.name === 'get'
-      ? Math.floor(responseBytes / (PREFIX_BYTES + (await connection.call(GET.request)).length))
-      : (await put(connection, load.key)) - startRevision - 1;
-  if (!(successCount >= count)) throw new Error(`only ${successCount} of ${count} requests succeeded`);
-  return {
-    perSecond: count / options.seconds,
-    p50Ms: p50 / 1000,
-    p99Ms: p99 / 1000,
-    cpuMicros: (cpuMs * 1000) / count,
-  };
+  constructor(cluster: StoreCluster, load: Load) {
+    this.#cluster = cluster;
+    this.#load = load;
+  }
+
+  /** Sends `count` requests to the leader, `inFlight` at a time. Rejects if the store did not do what it was asked. */
+  async measureTurn(count: number, inFlight: number): Promise<LoadResult> {
+    const cluster = this.#cluster;
+    const { name, key } = this.#load;
+    const leader = await cluster.findLeader();
+    const loadConnection = this.#connectTo(cluster.getClientPort(leader));
+    const connection = cluster.connect(leader);
+    const startRevision = await put(connection, key);
+
+    const startCpuMs = cluster.readCpuMs();
+    const startMs = performance.now();
+    const { responseCount, latenciesMs } = await loadConnection.repeat(count, inFlight);
+    const elapsedMs = performance.now() - startMs;
+    const cpuMs = cluster.readCpuMs() - startCpuMs;
+
+    // A swap whose comparison fails gets a response too, so writes are counted by their effects.
+    const writeCount = (await put(connection, key)) - startRevision - 1;
+    const successCount = name === 'get' ? responseCount : Math.min(responseCount, writeCount);
+    if (successCount < count) throw new Error(`only ${successCount} of ${count} requests succeeded`);
+    return { perSecond: (count * 1000) / elapsedMs, latenciesMs, cpuMicros: (cpuMs * 1000) / count };
+  }
+
+  /** Ends a pending turn. The next turn connects again. */
+  disconnect(): void {
+    this.#connection?.close();
+    this.#connection = undefined;
+  }
+
+  #connectTo(port: number): LoadConnection {
+    if (this.#connection?.port !== port) this.disconnect();
+    this.#connection ??= new LoadConnection(port, this.#load.request);
+    return this.#connection;
+  }
 }
 
 /**

@@ -1,7 +1,10 @@
 /** Collects the figures of the benchmark, and formats them as Markdown. */
+import { type Comparison, combineRounds, compareRounds } from './ratio.ts';
 
 export interface Row {
   readonly label: string;
+  /** Whether the figures are per second, so that more is better. Otherwise they are costs. */
+  readonly isRate?: boolean;
   /** Rows with `isDetail` go into a second table. */
   readonly isDetail?: boolean;
 }
@@ -13,43 +16,50 @@ export interface Cell {
   readonly errors: string[];
 }
 
-/** A column that is compared with another, whose figures it also shows as a change in percent. */
 export interface Column {
   readonly name: string;
-  readonly baseline?: string;
+  /** The name of the column with which this one is compared. */
+  readonly baseline?: string | undefined;
+}
+
+interface CellSummary extends Cell {
+  /** The figure for all rounds together, or null if none succeeded. */
+  readonly figure: number | null;
+  readonly comparison: Comparison | undefined;
 }
 
 const ERROR_CHARS_MAX = 50;
-
-export function computeMedian(samples: readonly number[]): number | undefined {
-  const sorted = samples.toSorted((a, b) => a - b);
-  const [lower, upper] = [sorted[(sorted.length - 1) >> 1], sorted[sorted.length >> 1]];
-  return lower === undefined || upper === undefined ? undefined : (lower + upper) / 2;
-}
 
 export function formatNumber(value: number): string {
   return value.toLocaleString('en-US', { maximumFractionDigits: value < 100 ? 1 : 0 });
 }
 
-function formatRange(samples: readonly number[]): string {
-  return `${formatNumber(Math.min(...samples))}–${formatNumber(Math.max(...samples))}`;
+function summarizeCell({ isRate = false }: Row, cell: Cell, baseline: Cell | undefined): CellSummary {
+  if (cell.samples.length === 0) return { ...cell, figure: null, comparison: undefined };
+  const figure = combineRounds(cell.samples, isRate);
+  // After a failed round, the samples of the two stores no longer belong to the same rounds.
+  const canCompare = baseline !== undefined && baseline.errors.length + cell.errors.length === 0;
+  const hasDivisor = canCompare && baseline.samples.every((sample) => sample > 0);
+  return {
+    ...cell,
+    figure,
+    comparison: hasDivisor ? compareRounds(cell.samples, baseline.samples, isRate) : undefined,
+  };
 }
 
-function formatCell(cell: Cell | undefined, baseline: Cell | undefined): string {
+function formatComparison(comparison: Comparison): string {
+  const ratio = `${comparison.ratio.toFixed(2)}×`;
+  if (comparison.verdict === 'too few samples') return `${ratio}, ${comparison.verdict}`;
+  return `${ratio}, ${comparison.low.toFixed(2)}–${comparison.high.toFixed(2)}, ${comparison.verdict}`;
+}
+
+function formatCell(cell: CellSummary | undefined): string {
   if (cell === undefined) return '–';
-  const { samples, errors } = cell;
-  const median = computeMedian(samples);
-  if (median === undefined) return `failed: ${errors[0]?.replaceAll(/[\s|]+/g, ' ').slice(0, ERROR_CHARS_MAX)}`;
-
-  const notes: string[] = [];
-  if (samples.length > 1) notes.push(formatRange(samples));
-  if (errors.length > 0) notes.push(`${errors.length} of ${errors.length + samples.length} failed`);
-  const baselineMedian = computeMedian(baseline?.samples ?? []) ?? 0;
-  if (baselineMedian > 0) {
-    notes.push(`${median < baselineMedian ? '' : '+'}${((median / baselineMedian - 1) * 100).toFixed(1)} %`);
-  }
-
-  return formatNumber(median) + (notes.length === 0 ? '' : ` (${notes.join(', ')})`);
+  const { samples, errors, figure, comparison } = cell;
+  if (figure === null) return `failed: ${errors[0]?.replaceAll(/[\s|]+/g, ' ').slice(0, ERROR_CHARS_MAX)}`;
+  const roundCount = errors.length + samples.length;
+  if (errors.length > 0) return `${formatNumber(figure)} (${errors.length} of ${roundCount} failed)`;
+  return formatNumber(figure) + (comparison === undefined ? '' : ` (${formatComparison(comparison)})`);
 }
 
 export class Table {
@@ -71,28 +81,29 @@ export class Table {
   }
 
   /** Returns the cells by row label and column name. */
-  toJSON(): Record<string, Record<string, Cell & { readonly median: number | null }>> {
-    return Object.fromEntries(
-      Array.from(this.#rows, ([label, { cells }]) => [
-        label,
-        Object.fromEntries(
-          Array.from(cells, ([column, cell]) => [column, { median: computeMedian(cell.samples) ?? null, ...cell }]),
-        ),
-      ]),
-    );
+  toJSON(): Record<string, Record<string, CellSummary | undefined>> {
+    const summarizeRow = (label: string): Record<string, CellSummary | undefined> =>
+      Object.fromEntries(this.#columns.map((column) => [column.name, this.#summarize(label, column)]));
+    return Object.fromEntries(Array.from(this.#rows.keys(), (label) => [label, summarizeRow(label)]));
   }
 
   format(): string {
     return [this.#formatRows(false), this.#formatRows(true)].filter((text) => text !== '').join('\n\n');
   }
 
+  #summarize(label: string, { name, baseline = '' }: Column): CellSummary | undefined {
+    const line = this.#rows.get(label);
+    const cell = line?.cells.get(name);
+    return line && cell && summarizeCell(line.row, cell, line.cells.get(baseline));
+  }
+
   #formatRows(isDetail: boolean): string {
     const rows = [...this.#rows.values()].filter(({ row }) => (row.isDetail ?? false) === isDetail);
     if (rows.length === 0) return '';
     const header = ['', ...this.#columns.map(({ name }) => name)];
-    const body = rows.map(({ row, cells }) => [
+    const body = rows.map(({ row }) => [
       row.label,
-      ...this.#columns.map(({ name, baseline = '' }) => formatCell(cells.get(name), cells.get(baseline))),
+      ...this.#columns.map((column) => formatCell(this.#summarize(row.label, column))),
     ]);
     const widths = header.map((_, i) => Math.max(...[header, ...body].map((line) => line[i]?.length ?? 0)));
     const rule = widths.map((width, i) => (i === 0 ? '-' : ':').padStart(width, '-'));
