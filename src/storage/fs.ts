@@ -4,6 +4,7 @@
  * the simulated disk implement the same interface. No other storage module imports `node:fs`.
  */
 import {
+  close,
   closeSync,
   constants,
   existsSync,
@@ -60,6 +61,7 @@ export interface FileSystem {
   /** Creates a directory and its parents, with the permissions 0700. */
   makeDirectory(path: string): void;
   rename(from: string, to: string): void;
+  /** Removes a file. Its name is gone on return, but its space may become free a moment later. */
   remove(path: string): void;
   /**
    * Makes creations, renames and removals in this directory durable. Does nothing on file systems that cannot sync
@@ -86,8 +88,15 @@ const OPEN_FLAGS = {
 const HELD_CODES: ReadonlySet<unknown> = new Set(['EPERM', 'EBUSY', 'EACCES']);
 const HELD_WAIT_MS_MAX = 3000;
 
+/** A file of this size takes about a millisecond to free, and a full segment of the log takes tens of them. */
+const LARGE_FILE_BYTES = 1024 * 1024;
+/** Each file that is being freed takes a file descriptor, so their number is limited. */
+const FREEING_FILES_MAX = 32;
+
 /** Creates files with mode 0600 and directories with 0700, so that only the owner can read the data. */
 export class NodeFileSystem implements FileSystem {
+  #freeingFileCount = 0;
+
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const verb = mode === 'create' ? 'create' : 'open';
     return wrapErrors(verb, path, () => {
@@ -118,6 +127,7 @@ export class NodeFileSystem implements FileSystem {
   }
 
   remove(path: string): void {
+    if (this.#tryRemoveWithoutWaiting(path)) return;
     wrapErrors('remove', path, () => retryWhileHeld(() => unlinkSync(path)));
   }
 
@@ -130,6 +140,35 @@ export class NodeFileSystem implements FileSystem {
       const { bavail, bsize } = statfsSync(path);
       return bavail * bsize;
     });
+  }
+
+  /**
+   * Removes a large file without waiting until its blocks are freed. The kernel frees them when the file has neither a
+   * name nor a descriptor. So the file is held open while its name is removed, and is closed in Node.js's thread pool.
+   *
+   * @returns false if the file is still there
+   */
+  #tryRemoveWithoutWaiting(path: string): boolean {
+    // Windows may keep the name for as long as the file is open.
+    if (process.platform === 'win32' || this.#freeingFileCount >= FREEING_FILES_MAX) return false;
+
+    let descriptor: number | undefined;
+    try {
+      if (lstatSync(path).size < LARGE_FILE_BYTES) return false;
+      descriptor = openSync(path, OPEN_FLAGS.read);
+      unlinkSync(path);
+    } catch {
+      // A plain removal may still succeed, for example if no descriptor is free. Otherwise it reports the error.
+      if (descriptor !== undefined) closeSync(descriptor);
+      return false;
+    }
+
+    this.#freeingFileCount += 1;
+    // Nothing was written through this descriptor, so an error from closing it means no loss.
+    close(descriptor, () => {
+      this.#freeingFileCount -= 1;
+    });
+    return true;
   }
 }
 

@@ -1,8 +1,18 @@
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import nodeFs, {
+  closeSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { execFileSync } from 'node:child_process';
+import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
@@ -82,6 +92,35 @@ describe('NodeFileSystem', () => {
     expect(readFileSync(reader).equals(bytes)).toBe(true);
     closeSync(reader);
     dispose();
+  });
+
+  test('remove() leaves the freeing of large files to other threads, up to a limit', requireLinux(), async () => {
+    const { root, dispose } = createTemporaryDirectory();
+    const fs = new NodeFileSystem();
+    const closeSpy = vi.spyOn(nodeFs, 'close');
+    syncBuiltinESMExports();
+    onTestFinished(() => {
+      closeSpy.mockRestore();
+      syncBuiltinESMExports();
+      dispose();
+    });
+    const removeFile = (bytes: number): void => {
+      writeFileSync(`${root}/file`, '');
+      nodeFs.truncateSync(`${root}/file`, bytes);
+      fs.remove(`${root}/file`);
+      expect(fs.list(root)).toEqual([]);
+    };
+
+    removeFile(1000);
+    expect(closeSpy).not.toHaveBeenCalled();
+    for (let i = 0; i < 40; i++) removeFile(2 ** 20);
+    expect(closeSpy).toHaveBeenCalledTimes(32);
+
+    // The limit counts only the files that are not closed yet.
+    await vi.waitFor(() => {
+      removeFile(2 ** 20);
+      expect(closeSpy).toHaveBeenCalledTimes(33);
+    }, 10_000);
   });
 
   test("errors keep the system's message, and name the action and the path only once", () => {
