@@ -56,6 +56,7 @@ test('the benchmark has a figure in every row, for etcd and for an engine', requ
   ).toHaveLength(5);
   expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
   expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
+  expect(details).toContain('puts, 64 in flight, less than a flush cycle, p99 in ms');
   expect(readdirSync(data)).toEqual([]);
 });
 

@@ -9,10 +9,12 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { at } from '../../src/lib/assert.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
+import { VERSION_OVERHEAD_BYTES } from '../../src/storage/memory-engine.ts';
 import { computePercentiles, describeMachine, printProgress, readArguments } from '../live/report.ts';
 import * as large from './large-store.ts';
 import { ROUNDS_MIN } from './ratio.ts';
-import { COMPARE_AND_SWAP, GET, LoadRunner, PUT, measureFailover, measureFrozenFailover } from './requests.ts';
+import { COMPARE_AND_SWAP, GET, LoadRunner, PUT, VALUE, measureFailover, measureFrozenFailover } from './requests.ts';
 import { PORT_COUNT, type Store, StoreCluster, findExecutable } from './store-cluster.ts';
 import { type Column, type Row, Table, formatNumber } from './table.ts';
 
@@ -85,6 +87,8 @@ const LOADS = [
 ] as const;
 /** The time limit of a measurement. Filling a store may take three times as long. */
 const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6, settings.requests / 20_000);
+/** The LSM engine flushes its memtable at least once in this many writes. The default rounds have nearly twice as many. */
+const FLUSH_CYCLE_WRITES = DEFAULT_LSM_OPTIONS.memtableBytesMax / (VERSION_OVERHEAD_BYTES + VALUE.length);
 const MISSED_KEYS = 60_000;
 const BUSY_WRITES = 40_000;
 const PROGRESS_INTERVAL_MS = 5000;
@@ -228,9 +232,11 @@ async function compareLoad(entries: readonly Entry[], { load, inFlight }: (typeo
     }
   }
 
+  const mayMissFlush = load !== GET && count * settings.rounds < FLUSH_CYCLE_WRITES;
+  const latencySubject = mayMissFlush ? `${subject}, less than a flush cycle` : subject;
   for (const { entry, runner, latenciesMs } of players) {
     runner.disconnect();
-    addLatencies(entry, subject, latenciesMs.flat());
+    addLatencies(entry, latencySubject, latenciesMs.flat());
   }
 }
 
