@@ -23,7 +23,10 @@ export interface Checkpoint {
 }
 
 export interface CheckpointWriter {
-  /** The approximate number of bytes written so far. It may stay 0 for a small checkpoint. */
+  /**
+   * The approximate number of bytes written so far, by which the node paces the steps. A flush counts them as its
+   * memtables do, and so ends at the size that these had.
+   */
   readonly writtenBytes: number;
   /**
    * Writes a bounded part of the checkpoint. Throws {@link StorageError}; a failed write or sync is not retried.

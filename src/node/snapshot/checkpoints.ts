@@ -75,6 +75,12 @@ export class Checkpoints {
     return Math.ceil(stats.versions / (stats.versions > SMALL_STORE_VERSIONS_MAX ? 1 : VERSIONS_PER_ENTRY));
   }
 
+  /** How full the memtable is. A checkpoint is due at 1. The memory engine has no memtable, so its ratio is 0. */
+  get memtableRatio(): number {
+    const { stats } = this.engine;
+    return stats.kind === 'lsm' ? stats.memtableBytes / stats.memtableBytesMax : 0;
+  }
+
   get fileBytes(): number {
     return this.#store.fileBytes;
   }

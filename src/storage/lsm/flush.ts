@@ -5,11 +5,11 @@
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import type { Checkpoint } from '../checkpoint.ts';
 import { removeQuietly } from '../files.ts';
-import type { MemoryEngine } from '../memory-engine.ts';
+import { type MemoryEngine, VERSION_OVERHEAD_BYTES } from '../memory-engine.ts';
 import { getStatePath } from './file-names.ts';
 import { mergeRuns, dropCompacted } from './merge.ts';
 import { writeStateFile } from './state-file.ts';
-import { getTablePath } from './table-format.ts';
+import { type Run, getTablePath } from './table-format.ts';
 import { writeTables } from './table-writer.ts';
 import type { Tree } from './tree.ts';
 
@@ -20,6 +20,8 @@ interface FlushOptions {
   /** The compacted revision. Versions that a compaction to this revision would drop are not written. */
   readonly compactedRevision: number;
   readonly checkpoint: Checkpoint;
+  /** Called for each version that is written or dropped, with its share of its memtable's `approximateBytes`. */
+  readonly onProgress: (bytes: number) => void;
 }
 
 /**
@@ -27,7 +29,7 @@ interface FlushOptions {
  * files that it wrote.
  */
 export function* flushMemtables(options: FlushOptions): Generator<undefined, void> {
-  const { tree, memtables, compactedRevision, checkpoint } = options;
+  const { tree, memtables, compactedRevision, checkpoint, onProgress } = options;
   const tableNumber = tree.reserveFileNumbers(2);
   yield undefined;
 
@@ -37,8 +39,9 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
   let isCommitting = false;
   try {
     const runs = memtables.map((memtable) => memtable.changes(ALL_KEYS, 0, Number.MAX_SAFE_INTEGER));
+    const versions = reportProgress(mergeRuns(runs), onProgress);
     // Tombstones are kept, because they hide older versions in the tables.
-    const metas = yield* writeTables(fs, dropCompacted(mergeRuns(runs), compactedRevision, false), {
+    const metas = yield* writeTables(fs, dropCompacted(versions, compactedRevision, false), {
       directory,
       firstNumber: tableNumber,
       lastNumber: tableNumber,
@@ -70,5 +73,12 @@ export function* flushMemtables(options: FlushOptions): Generator<undefined, voi
       removeQuietly(fs, getTablePath(directory, tableNumber));
       removeQuietly(fs, getStatePath(directory, stateNumber));
     }
+  }
+}
+
+function* reportProgress(run: Run, onProgress: FlushOptions['onProgress']): Run {
+  for (const version of run) {
+    onProgress(VERSION_OVERHEAD_BYTES + version.key.length + version.value.length);
+    yield version;
   }
 }
