@@ -1,5 +1,6 @@
 /** Lets a caller's `AbortSignal` cancel a promise or an iteration. */
 import { ignoreExpectedError } from '../lib/errors.ts';
+import { InFlightMap } from '../lib/in-flight.ts';
 import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
 
 /**
@@ -8,22 +9,26 @@ import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
  */
 class AbortListeners {
   readonly #signal: AbortSignal;
-  readonly #abortCallbacks: Set<() => void> = new Set();
+  readonly #abortCallbacks: InFlightMap<() => void> = new InFlightMap();
+  #nextKey = 0;
   readonly #notifyAll = (): void => {
-    for (const onAbort of this.#abortCallbacks) onAbort();
+    for (const [, onAbort] of this.#abortCallbacks) onAbort();
   };
 
   constructor(signal: AbortSignal) {
     this.#signal = signal;
   }
 
-  add(onAbort: () => void): void {
+  /** Returns the key with which to delete the callback. */
+  add(onAbort: () => void): number {
     if (this.#abortCallbacks.size === 0) this.#signal.addEventListener('abort', this.#notifyAll);
-    this.#abortCallbacks.add(onAbort);
+    const key = this.#nextKey++;
+    this.#abortCallbacks.set(key, onAbort);
+    return key;
   }
 
-  delete(onAbort: () => void): void {
-    this.#abortCallbacks.delete(onAbort);
+  delete(key: number): void {
+    this.#abortCallbacks.delete(key);
     if (this.#abortCallbacks.size === 0) this.#signal.removeEventListener('abort', this.#notifyAll);
   }
 }
@@ -38,10 +43,10 @@ export function runAbortable<T>(signal: AbortSignal | undefined, run: () => Prom
   return new Promise((resolve, reject) => {
     const onAbort = (): void => reject(signal.reason);
     if (signal.aborted) return onAbort();
-    listeners.add(onAbort);
+    const key = listeners.add(onAbort);
     void run()
       .then(resolve, reject)
-      .finally(() => listeners.delete(onAbort));
+      .finally(() => listeners.delete(key));
   });
 }
 

@@ -2,15 +2,18 @@
  * Connections collect their output, so that one socket write carries all replies of a turn. A microtask does that
  * write, but cannot run while the node blocks its thread in a sync. So the node first calls {@link flushPendingWrites}.
  */
-const pendingWrites: Set<() => void> = new Set();
+import { Deque } from '../lib/deque.ts';
+
+/** The queue needs no limit, because a connection adds a write only when it has no pending output. */
+const pendingWrites: Deque<() => void> = new Deque(Infinity);
 
 /** Calls `write` once: in a microtask, or at the next {@link flushPendingWrites} if that comes first. */
 export function writeSoon(write: () => void): void {
-  pendingWrites.add(write);
-  queueMicrotask(() => pendingWrites.delete(write) && write());
+  if (pendingWrites.length === 0) queueMicrotask(flushPendingWrites);
+  pendingWrites.push(write);
 }
 
 /** Does all pending writes of this thread, including those that they cause in lower protocol layers. */
 export function flushPendingWrites(): void {
-  for (const write of pendingWrites) if (pendingWrites.delete(write)) write();
+  for (let write = pendingWrites.shift(); write !== undefined; write = pendingWrites.shift()) write();
 }
