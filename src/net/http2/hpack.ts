@@ -45,12 +45,12 @@ export class FieldReader {
   #tableBytesMax = TABLE_BYTES_MAX;
   #block: Uint8Array = new Uint8Array(0);
   /**
-   * Caches blocks that do not use the dynamic table, and therefore always decode to the same fields. Clients repeat a
-   * few such blocks.
+   * Caches the blocks that have been decoded since the dynamic table last changed. Clients repeat a few blocks, and a
+   * block decodes to the same fields for as long as the table stays the same.
    */
   readonly #cache: { readonly block: Uint8Array; readonly fields: readonly HeaderField[] }[] = [];
-  /** Whether the current block has been decoded without the dynamic table so far. */
-  #isCacheable = true;
+  /** Whether the current block has changed the dynamic table. */
+  #hasChangedTable = false;
   #offset = 0;
 
   /**
@@ -59,9 +59,12 @@ export class FieldReader {
    */
   read(block: Uint8Array): readonly HeaderField[] {
     for (const cached of this.#cache) if (equalBytes(cached.block, block)) return cached.fields;
+
     const fields = this.#decodeBlock(block);
     const { length } = this.#cache;
-    if (this.#isCacheable && block.length <= CACHED_BLOCK_BYTES_MAX) {
+    if (this.#hasChangedTable) {
+      this.#cache.length = 0;
+    } else if (block.length <= CACHED_BLOCK_BYTES_MAX) {
       this.#cache[length < CACHED_BLOCKS_MAX ? length : 0] = { block: Uint8Array.from(block), fields };
     }
     return fields;
@@ -70,7 +73,7 @@ export class FieldReader {
   #decodeBlock(block: Uint8Array): readonly HeaderField[] {
     this.#block = block;
     this.#offset = 0;
-    this.#isCacheable = true;
+    this.#hasChangedTable = false;
 
     const fields: HeaderField[] = [];
     let totalBytes = 0;
@@ -80,7 +83,7 @@ export class FieldReader {
       const isTableSizeUpdate = firstByte >= 0x20 && firstByte < 0x40;
       if (isTableSizeUpdate) {
         checkProtocol(fields.length === 0, COMPRESSION_ERROR, 'Dynamic table size update after a header field');
-        this.#isCacheable = false;
+        this.#hasChangedTable = true;
         this.#tableBytesMax = this.#readInteger(5);
         checkProtocol(
           this.#tableBytesMax <= TABLE_BYTES_MAX,
@@ -106,7 +109,6 @@ export class FieldReader {
 
   #getField(index: number): HeaderField {
     const dynamicIndex = index - STATIC_TABLE.length;
-    if (dynamicIndex > 0) this.#isCacheable = false;
     const field = dynamicIndex <= 0 ? STATIC_TABLE[index - 1] : this.#table[this.#table.length - dynamicIndex];
     checkProtocol(field !== undefined, COMPRESSION_ERROR, 'Index is in neither the static nor the dynamic table');
     return field;
@@ -123,7 +125,7 @@ export class FieldReader {
     const isAllowed = (index > 0 || NAME_PATTERN.test(name)) && VALUE_PATTERN.test(field.value);
     checkProtocol(isAllowed, Http2Code.protocol, 'A header field has forbidden characters');
     if (shouldIndex) {
-      this.#isCacheable = false;
+      this.#hasChangedTable = true;
       this.#table.push(field);
       this.#tableBytes += getFieldSize(field);
       this.#evict();
