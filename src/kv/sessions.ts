@@ -3,6 +3,7 @@
  * state. Only applied commands change it, so every replica has the same sessions in the same order.
  */
 import { assert } from '../lib/assert.ts';
+import { detachBytes } from '../lib/bytes.ts';
 import { InFlightMap } from '../lib/in-flight.ts';
 import type { CommandSession, Result } from './command.ts';
 import type { KeyValue, OperationResult, TxnStepResult } from './operation.ts';
@@ -28,6 +29,7 @@ export const SESSIONS_BYTES_MAX = 67_108_864;
  */
 const RESULT_OVERHEAD_BYTES = 64;
 const KEY_VALUE_OVERHEAD_BYTES = 320;
+const NO_KEY_VALUES: readonly KeyValue[] = [];
 
 /**
  * The result of an applied operation. Only such results are stored, because `sessionExpired` and `sessionRejected` mean
@@ -109,6 +111,7 @@ export class SessionTable {
     assert(session?.id === commandSession.id, 'Expected the command that was just admitted');
     assert(!session.responses.has(commandSession.seq), 'The command was already applied');
 
+    detachValues(response.result);
     const bytes = estimateResultBytes(response.result);
     session.responses.set(commandSession.seq, response);
     session.bytes += bytes;
@@ -197,16 +200,26 @@ function dropResponse(session: Session, seq: number): void {
   session.bytes -= estimateResultBytes(response.result);
 }
 
+/**
+ * Gives each value in a result a buffer of its own. A client that has crashed never acknowledges its responses, and
+ * each small value in them would otherwise keep a whole shared buffer in memory.
+ */
+function detachValues(result: OperationResult | TxnStepResult): void {
+  if (result.kind === 'txn') return result.responses.forEach(detachValues);
+  for (const keyValue of listKeyValues(result)) Object.assign(keyValue, { value: detachBytes(keyValue.value) });
+}
+
+function listKeyValues(result: OperationResult | TxnStepResult): readonly KeyValue[] {
+  if (result.kind === 'put' && result.previous !== undefined) return [result.previous];
+  if (result.kind === 'deleteRange') return result.previous;
+  return result.kind === 'range' ? result.keyValues : NO_KEY_VALUES;
+}
+
 function estimateResultBytes(result: OperationResult | TxnStepResult): number {
   if (result.kind === 'txn') {
     return result.responses.reduce((sum, response) => sum + estimateResultBytes(response), RESULT_OVERHEAD_BYTES);
   }
-  if (result.kind === 'put' && result.previous !== undefined) {
-    return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes([result.previous]);
-  }
-  if (result.kind === 'deleteRange') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.previous);
-  if (result.kind === 'range') return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(result.keyValues);
-  return RESULT_OVERHEAD_BYTES;
+  return RESULT_OVERHEAD_BYTES + estimateKeyValueBytes(listKeyValues(result));
 }
 
 function estimateKeyValueBytes(keyValues: readonly KeyValue[]): number {

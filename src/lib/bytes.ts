@@ -72,6 +72,32 @@ export function readLatin1(bytes: Uint8Array, start: number, end: number): strin
   return lastBuffer.toString('latin1', start, end);
 }
 
+const SHARED_BUFFER_BYTES = 8192;
+const SHARED_ARRAY_BYTES_MAX = SHARED_BUFFER_BYTES / 4;
+let sharedBuffer = new ArrayBuffer(0);
+let sharedOffset = 0;
+
+/**
+ * Returns an array of zeros for short-lived data. Short arrays are views of a common buffer, because V8 allocates each
+ * buffer of more than 64 bytes outside its heap, which costs more than all other work on a small value. A view keeps
+ * the whole buffer in memory, so whoever stores the array for long must copy it.
+ */
+export function allocateShared(length: number): Uint8Array {
+  if (length > SHARED_ARRAY_BYTES_MAX) return new Uint8Array(length);
+  if (sharedOffset + length > sharedBuffer.byteLength) {
+    sharedBuffer = new ArrayBuffer(SHARED_BUFFER_BYTES);
+    sharedOffset = 0;
+  }
+  const bytes = new Uint8Array(sharedBuffer, sharedOffset, length);
+  sharedOffset += length;
+  return bytes;
+}
+
+/** Returns the bytes in a buffer of their own size, so that they keep no other data in memory. */
+export function detachBytes(bytes: Uint8Array): Uint8Array {
+  return bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
+}
+
 export function fromLatin1(text: string): Uint8Array {
   const bytes = new Uint8Array(text.length);
   writeLatin1(text, bytes, 0);
