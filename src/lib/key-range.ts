@@ -25,7 +25,7 @@ export function createPrefixRange(prefix: string, after?: string): KeyRange {
 export function getSingleKey(range: KeyRange): string | undefined {
   const { start, end } = range;
   if (end === undefined || end.length !== start.length + 1) return undefined;
-  return end.endsWith('\0') && end.startsWith(start) ? start : undefined;
+  return end.charCodeAt(start.length) === 0 && end.startsWith(start) ? start : undefined;
 }
 
 export function overlaps(a: KeyRange, b: KeyRange): boolean {
