@@ -4,15 +4,24 @@ import { CorruptionError } from '../lib/errors.ts';
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import { decodeCommand } from '../kv/command-codec.ts';
 import type { Operation, Put, TxnStep } from '../kv/operation.ts';
-import { COMMAND_BYTES_MAX, type ErrorReply, LIMITS, type Request, createErrorReply } from './protocol.ts';
+import {
+  COMMAND_BYTES_MAX,
+  type ErrorReply,
+  LIMITS,
+  type Request,
+  type SubmitOptions,
+  createErrorReply,
+} from './protocol.ts';
 
 /**
  * Returns the error with which a request is rejected, or undefined if it is valid. Every replica can apply a valid
  * request.
+ *
+ * @param operation see {@link SubmitOptions.operation}
  */
-export function validateRequest(request: Request): ErrorReply | undefined {
+export function validateRequest(request: Request, operation?: SubmitOptions['operation']): ErrorReply | undefined {
   try {
-    const problem = findExceededLimit(request);
+    const problem = findExceededLimit(request, operation);
     return problem === undefined ? undefined : createErrorReply('too_large', problem);
   } catch (error) {
     if (!(error instanceof CorruptionError)) throw error;
@@ -23,12 +32,13 @@ export function validateRequest(request: Request): ErrorReply | undefined {
 /**
  * Describes the limit that a request exceeds, if any. Throws a CorruptionError for a command that no client may send.
  */
-function findExceededLimit(request: Request): string | undefined {
+function findExceededLimit(request: Request, operation: SubmitOptions['operation']): string | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {
     case 'write': {
       const sizeProblem = checkCommandSize(request.command);
       if (sizeProblem !== undefined) return sizeProblem;
+      if (operation !== undefined) return checkOperationLimits(operation);
 
       const command = decodeCommand(request.command, 0, request.command.length, LIMITS.messageItemsMax);
       if (command.kind === 'openSession') return undefined;

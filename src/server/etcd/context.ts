@@ -210,7 +210,13 @@ export class Context {
     // `retryInNodeSession`, the node retries for them, in a deduplication session of its own. Otherwise the outcome of
     // the write would be unknown after a leader change.
     const { timeoutMs, isInternal } = caller;
-    const options = { forward: this.forward, timeoutMs, retryInNodeSession: this.forward, isInternal };
+    const options = {
+      forward: this.forward,
+      timeoutMs,
+      retryInNodeSession: this.forward,
+      isInternal,
+      operation: isPutOrTxn(operation) ? operation : undefined,
+    };
     const onReply = (reply: Reply): void => {
       if (reply.kind === 'done') {
         this.#deliverResult<OperationResult, O['kind']>(operation.kind, reply.result, caller, onResult);
@@ -254,4 +260,9 @@ export class Context {
     else if (hasKind(result, kind)) onResult(result);
     else caller.fail(UNEXPECTED_REPLY);
   }
+}
+
+/** Every put and transaction that etcd's messages can hold is within the limits of the command's decoder. */
+function isPutOrTxn(operation: Operation): operation is Extract<Operation, { readonly kind: 'put' | 'txn' }> {
+  return operation.kind === 'put' || operation.kind === 'txn';
 }
