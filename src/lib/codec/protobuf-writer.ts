@@ -6,6 +6,7 @@ import { assert } from '../assert.ts';
 import { writeLatin1 } from '../bytes.ts';
 
 const CAPACITY_BYTES = 16_384;
+const INTEGER_VIEW = new DataView(new ArrayBuffer(8));
 
 /**
  * Writes a message backwards, so that the length of a nested message is already known when its length prefix is
@@ -43,11 +44,16 @@ export class ProtobufWriter {
   /** Writes a 64-bit integer as two's complement, so a negative value takes ten bytes. */
   integer(value: number | bigint): void {
     if (typeof value === 'number' && value >= 0) return this.natural(value);
-    const bits = BigInt.asUintN(64, BigInt(value));
-    if (bits <= Number.MAX_SAFE_INTEGER) return this.natural(Number(bits));
-    // The value is split into two numbers, because bigint arithmetic is slow.
-    this.natural(Number(bits >> 49n));
-    this.#writeVarintBytes(Number(BigInt.asUintN(49, bits)), 7, 0x80);
+
+    // Arithmetic on a bigint is slow, so the value is read back from memory as two numbers.
+    INTEGER_VIEW.setBigUint64(0, BigInt(value));
+    const high = INTEGER_VIEW.getUint32(0);
+    const low = INTEGER_VIEW.getUint32(4);
+    if (high === 0) return this.natural(low);
+
+    // The lowest 28 bits fill four bytes of the varint, and the other 36 bits follow them.
+    this.natural(high * 16 + (low >>> 28));
+    this.#writeVarintBytes(low & 0xfff_ffff, 4, 0x80);
   }
 
   float(value: number): void {
@@ -88,7 +94,7 @@ export class ProtobufWriter {
     const bytes = this.#bytes;
     let rest = value;
     for (let remaining = count; remaining > 1; remaining--) {
-      bytes[offset++] = (rest % 0x80) | 0x80;
+      bytes[offset++] = (rest & 0x7f) | 0x80;
       rest = Math.floor(rest / 0x80);
     }
     bytes[offset] = rest | continuationBit;

@@ -184,17 +184,20 @@ export function createRecursiveEncoding(
   { inner, depthMax }: SchemaNodeOfKind<'recursive'>,
   compile: (schema: SchemaNode) => Encoding,
 ): Encoding {
+  // The inner schema contains this one, so it can be compiled only at the first use.
+  let innerEncoding: Encoding | undefined;
+  const getInnerEncoding = (): Encoding => (innerEncoding ??= compile(inner()));
   return {
     write(writer, value) {
       assert(writer.depth < depthMax, 'Nested too deeply');
       writer.depth += 1;
-      compile(inner()).write(writer, value);
+      getInnerEncoding().write(writer, value);
       writer.depth -= 1;
     },
     read(reader, length) {
       if (reader.depth >= depthMax) throw reader.createError(`nested deeper than ${depthMax}`);
       reader.depth += 1;
-      const value = compile(inner()).read(reader, length);
+      const value = getInnerEncoding().read(reader, length);
       reader.depth -= 1;
       return value;
     },
