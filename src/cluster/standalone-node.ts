@@ -8,6 +8,7 @@ import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
+import type { EventLevel } from '../node/events.ts';
 import { deriveClusterName } from '../storage/cluster-name.ts';
 import type { ClusterOptions, ClientPortOptions } from './api.ts';
 import { checkDirectorySync } from './disk-kind.ts';
@@ -56,6 +57,8 @@ export interface StandaloneNodeOptions
   readonly wasInitialMember?: boolean;
   /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
+  /** The highest level of the node's events that listeners receive. Default: 3, which is all events. */
+  readonly logLevel?: EventLevel;
 }
 
 export interface StandaloneNode {
@@ -73,7 +76,8 @@ export interface StandaloneNode {
 export async function startStandaloneNode(options: StandaloneNodeOptions): Promise<StandaloneNode> {
   const startedMs = performance.timeOrigin + performance.now();
   const events = new EventStream(startedMs);
-  const emitEvents = (): void => events.emit([node], performance.timeOrigin + performance.now());
+  // There is only one thread, so no event has to wait for the reports of others.
+  const emitEvents = (): void => events.emit([], performance.timeOrigin + performance.now());
   let resolveExited: ((reason: string) => void) | undefined;
   const exited = new Promise<string>((resolve) => (resolveExited = resolve));
   const reportReachability = createReachabilityReporter(options.id, events);
@@ -89,9 +93,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
       const { failure } = report.status.local;
       if (failure !== undefined && !report.mustRestart) resolveExited?.(failure);
     },
-    // The `config` event of this node is raised to level 1 (important). The leader also reports membership changes, but
-    // its events are not visible in this process.
-    onEvent: (event) => events.add(options.id, event.kind === 'config' ? { ...event, level: 1 } : event),
+    onEvent: (event) => events.add(options.id, event),
     onDown: (willRestart) => {
       if (!willRestart) resolveExited?.(node.getView(performance.now()).reason);
     },
@@ -142,6 +144,7 @@ function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
     directory: options.dataDir,
     seed: crypto.randomUUID(),
     ...settings,
+    logLevel: options.logLevel ?? 3,
     server: {
       ...parseAddress(options.clientListen ?? clientAddr),
       forward: options.forward,
