@@ -10,6 +10,7 @@ import {
   createDelete,
   encodeSingleKeyLeaseTtl,
   createPut,
+  createRangeQuery,
   createTxn,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -341,4 +342,26 @@ describe('StateMachine', () => {
       expect(apply(machine, createTxn([], puts.slice(2))).kind).toBe('txn');
     });
   });
+});
+
+it('stores the values of a response in buffers of their own, because a session may keep them for long', () => {
+  const machine = new StateMachine(new MemoryEngine());
+  applyCommand(machine, { kind: 'openSession', id: undefined });
+  for (const key of ['a', 'b', 'c']) apply(machine, put(key, 'v'.repeat(100)));
+  const steps = [
+    createRangeQuery(createSingleKeyRange('a')),
+    { ...put('b', 'new'), prevKv: true },
+    createTxn([], [{ ...createDelete('c'), prevKv: true }]),
+  ];
+  const command = createSessionCommand(1, createTxn([], steps));
+
+  applyCommand(machine, command);
+  const storedResponse = applyCommand(machine, command);
+
+  const bufferSizes: number[] = [];
+  JSON.stringify(storedResponse, (_key, value: unknown) => {
+    if (value instanceof Uint8Array) bufferSizes.push(value.buffer.byteLength);
+    return typeof value === 'bigint' ? undefined : value;
+  });
+  expect(bufferSizes).toEqual([100, 100, 100]);
 });

@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import {
+  allocateShared,
   concatBytes,
   decodeUtf8Lossy,
   equalBytes,
@@ -129,4 +130,16 @@ describe('uint64', () => {
     view.setBigUint64(0, 2n ** 64n - 1n, true);
     expect(Number.isSafeInteger(readUint64(view, 0))).toBe(false);
   });
+});
+
+test('allocateShared() returns zeros that no other array overlaps, and gives a long array its own buffer', () => {
+  const arrays = Array.from({ length: 255 }, (_, i) => {
+    const bytes = allocateShared(11 * i);
+    expect(bytes.every((byte) => byte === 0)).toBe(true);
+    return bytes.fill(i);
+  });
+
+  expect(arrays.map((bytes, i) => bytes.length === 11 * i && bytes.every((byte) => byte === i))).not.toContain(false);
+  expect(new Set(arrays.slice(0, 20).map(({ buffer }) => buffer)).size).toBeLessThanOrEqual(2);
+  expect(arrays.at(-1)?.buffer.byteLength).toBe(11 * 254);
 });

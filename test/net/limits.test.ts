@@ -8,9 +8,12 @@ import { createCas, createDelete, createPut, createTxn } from '../../src/kv/oper
 import { describe, expect, test } from 'vitest';
 import { CLIENT_FRAME_CODEC } from '../../src/net/codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
-import { AssertionError, at } from '../../src/lib/assert.ts';
+import { AssertionError, at, defined } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { type TxnRequestMessage, TxnRequest } from '../../src/net/etcd-messages.ts';
+import { toTxn } from '../../src/server/etcd/operations.ts';
+import type { DeepPartial } from '../../src/lib/codec/schema.ts';
 import { validateRequest } from '../../src/net/limits.ts';
 import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest, decodeWriteOperation } from '../../src/net/request-kinds.ts';
@@ -202,5 +205,42 @@ test('a write with too many nested items is refused while it is decoded, but can
   expect(decodeWriteOperation(request)?.operation.kind).toBeUndefined();
   expect(new StateMachine(new MemoryEngine()).apply(1, request.command)).toMatchObject({
     result: { reason: 'tooManyOperations' },
+  });
+});
+
+describe('a transaction that the etcd server passes to the node together with its command', () => {
+  type Message = DeepPartial<TxnRequestMessage>;
+  const step = { request_put: { key: 'k' } };
+  const createNested = (depth: number): Message => ({
+    success: [depth === 0 ? step : { request_txn: createNested(depth - 1) }],
+  });
+  const MESSAGES: Readonly<Record<string, (size: number) => Message>> = {
+    comparisons: (length) => ({ compare: Array.from({ length }, () => ({ key: 'k' })) }),
+    steps: (length) => ({ failure: Array.from({ length }, () => step) }),
+    levels: createNested,
+  };
+
+  /** Returns the transaction as the server would read it, or undefined if etcd's message cannot hold it. */
+  function receive(message: Message): TxnRequestMessage | undefined {
+    try {
+      return TxnRequest.decode(TxnRequest.encode(message), LIMITS.messageItemsMax);
+    } catch {
+      return undefined;
+    }
+  }
+
+  // The node does not decode such a command before it appends it, and every replica would stop at an unreadable entry.
+  test.each(Object.entries(MESSAGES))('can be decoded from the log with the most %s', (_name, createMessage) => {
+    let size = 0;
+    for (let bit = 2 ** 13; bit >= 1; bit /= 2) if (receive(createMessage(size + bit)) !== undefined) size += bit;
+    const txn = toTxn(defined(receive(createMessage(size)), 'largest transaction'));
+
+    expect(size).toBeGreaterThanOrEqual(128);
+    expect(decodeWriteOperation(createWriteRequest(txn))?.operation).toEqual(txn);
+  });
+
+  test('is still checked against the limits', () => {
+    const txn = createTxn([], [createPut('k'.repeat(putKeyBytesMax + 1), '')]);
+    expect(validateRequest(createWriteRequest(txn), txn)).toMatchObject({ code: 'too_large' });
   });
 });

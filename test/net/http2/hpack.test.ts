@@ -206,3 +206,15 @@ test('FieldReader caches a copy of a block, so the caller may reuse the buffer',
   chunk[0] = 0x83;
   expect(formatFields(reader.read(chunk))).toEqual([':method: POST']);
 });
+
+test('FieldReader decodes references to the dynamic table only once, until the table changes', () => {
+  const reader = new FieldReader();
+  const read = (hex: string): readonly HeaderField[] => reader.read(Buffer.from(hex, 'hex'));
+  const [addField, newestField, emptyTable] = ['4001610131', 'be', '20'];
+
+  read(addField);
+  expect(read(newestField)).toBe(read(newestField));
+
+  read(emptyTable);
+  expect(() => read(newestField)).toThrow('neither the static nor the dynamic table');
+});

@@ -384,7 +384,7 @@ describe('calls', () => {
 
   test('writes are submitted with the option that lets the node retry them without applying them twice', async () => {
     await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
-    expect(service.submitOptions).toEqual([{ forward: true, retryInNodeSession: true }]);
+    expect(service.submitOptions).toMatchObject([{ forward: true, retryInNodeSession: true }]);
   });
 
   test('members that listen on a wildcard address are listed with the address that the client dialed', async () => {
