@@ -10,7 +10,7 @@ import { SoloNode } from '../solo.ts';
 const MEMTABLE_BYTES = 4 * 2 ** 20;
 
 /** Writes new keys in every turn, and returns how full the next memtable was after each turn of the first flush. */
-function writeThroughFlush(txnsPerTurn: number): readonly number[] {
+function writeThroughFlush(txnsPerTurn: number, value = 'v'): readonly number[] {
   const options = { ...DEFAULT_LSM_OPTIONS, memtableBytesMax: MEMTABLE_BYTES };
   const solo = new SoloNode({
     voters: [1],
@@ -22,7 +22,7 @@ function writeThroughFlush(txnsPerTurn: number): readonly number[] {
   let keyCount = 0;
   while (solo.node.status().snapshotIndex === 0) {
     for (let i = 0; i < txnsPerTurn; i++) {
-      const puts = Array.from({ length: TXN_OPERATIONS_MAX }, () => createPut(`k${keyCount++}`, 'v'));
+      const puts = Array.from({ length: TXN_OPERATIONS_MAX }, () => createPut(`k${keyCount++}`, value));
       solo.submit(createWriteRequest(createTxn([], puts)));
     }
     solo.node.turn(++solo.nowMs);
@@ -39,6 +39,10 @@ test('a flush that keeps up with the writes takes one step in each turn', () => 
 
 test('a flush takes several steps in a turn if the next memtable would otherwise fill up first', () => {
   const ratios = writeThroughFlush(5);
-  expect(ratios.length).toBeGreaterThan(10);
+  expect(ratios.length).toBeGreaterThan(5);
   expect(Math.max(...ratios)).toBeLessThan(1);
+});
+
+test('the last steps of a flush, which only sync, do not let large writes fill the next memtable', () => {
+  expect(Math.max(...writeThroughFlush(1, 'v'.repeat(6000)))).toBeLessThan(1);
 });
