@@ -18,7 +18,7 @@ import { LinkFaultTable, LINK_NODE_ID_MAX } from '../net/faults.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
-import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
 import { NodeFileSystem, removePath } from '../storage/fs.ts';
 import type {
   AddNodeOptions,

@@ -9,7 +9,7 @@ import type { Certificates } from '../net/tls.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import type { NodeOptions } from '../node/env.ts';
 import type { EventLevel } from '../node/events.ts';
-import type { KeyspacePage, KeyspaceQuery } from '../node/keyspace-reader.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
 import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
 

@@ -12,7 +12,10 @@ const BYTES_PER_WORK = 256;
 /** The heap that the objects of a key-value take on their way to a client, besides the bytes of its key and value. */
 export const KEY_VALUE_HEAP_BYTES = 384;
 
-/** A read that yields whenever {@link WorkMeter.shouldPause} is true. node/read-queue.ts decides when it continues. */
+/**
+ * A read that yields whenever {@link WorkMeter.shouldPause} is true. node/requests/read-queue.ts decides when it
+ * continues.
+ */
 export type Steps<T> = Generator<undefined, T>;
 
 /**

@@ -7,8 +7,8 @@ import type { Random } from '../lib/random.ts';
 import type { CommandSession } from '../kv/command.ts';
 
 /**
- * Ids at or above this value belong to the sessions of nodes (node/proxy-session.ts), and lower ids to the sessions of
- * clients.
+ * Ids at or above this value belong to the sessions of nodes (node/requests/proxy-session.ts), and lower ids to the
+ * sessions of clients.
  */
 export const NODE_SESSION_ID_MIN: number = 2 ** 52;
 

@@ -239,7 +239,7 @@ export const RULES = {
    * This is safe because a vote depends on only three things on the voter's disk: its term, its vote, and the position
    * at which its log ends (§5.2, §5.4.1). It depends neither on the entries nor on the configurations among them,
    * because the candidate counts the votes (§6). The term and the vote survive the loss, or else the node does not
-   * start (node/log-damage.ts). `lost` is at or after the end of every lost log that is not restored yet, and
+   * start (node/log/log-damage.ts). `lost` is at or after the end of every lost log that is not restored yet, and
    * `isUpToDate` still applies to the present log. So the node grants only votes that it could have granted without the
    * loss, and the proof of §5.4.3 holds unchanged.
    *
@@ -261,9 +261,9 @@ export const RULES = {
    * member.
    *
    * Second, leaders and candidates from before the removal take the id for the former member, so they reject this
-   * node's handshake (node/handshakes.ts). One delayed append from such a leader may still arrive, but that leader
-   * cannot go on to send entries. To disregard such an append, `joinPosition` is the latest position received before
-   * the first entry.
+   * node's handshake (node/peers/handshakes.ts). One delayed append from such a leader may still arrive, but that
+   * leader cannot go on to send entries. To disregard such an append, `joinPosition` is the latest position received
+   * before the first entry.
    *
    * @param joinPosition the latest position that the node has received while its log was empty: either the entry before
    *   an append, or the end of a snapshot. Until the node has received a position, this is a position beyond every log.

@@ -2,7 +2,7 @@
  * Creates the files that {@link attackByFlips} damages: one of each kind that the storage writes, most of about 4 KiB.
  */
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { PeerStore } from '../../src/node/peer-store.ts';
+import { PeerStore } from '../../src/node/peers/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 import { type NodeIdentity, openDataDirectory } from '../../src/storage/data-directory.ts';

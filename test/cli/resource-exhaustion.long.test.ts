@@ -131,7 +131,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
       for (const client of clients) await expect.poll(() => client.send('Status')).toContain('"storage":"full"');
       for (let round = 0; round < 6; round++) {
         for (const client of clients) {
-          // test/node/resource-exhaustion.long.test.ts checks in virtual time that the rejection comes at once.
+          // test/node/space/resource-exhaustion.long.test.ts checks in virtual time that the rejection comes at once.
           expect(await client.set('refused')).toContain('storage_full');
           expect(await client.get('k1')).toContain('vvv');
         }

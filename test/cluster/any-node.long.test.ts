@@ -1,6 +1,6 @@
 /**
  * Tests that every node of a real cluster serves clients that neither look for the leader nor open sessions.
- * test/node/any-node.test.ts tests the same in virtual time.
+ * test/node/requests/any-node.test.ts tests the same in virtual time.
  */
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';

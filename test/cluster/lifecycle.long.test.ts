@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, test, onTestFinished } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { readBootIds } from '../../src/node/boot-ids.ts';
+import { readBootIds } from '../../src/node/peers/boot-ids.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { connect } from '../../src/client/connect.ts';
 import { at } from '../../src/lib/assert.ts';

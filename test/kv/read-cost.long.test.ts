@@ -15,7 +15,7 @@ import { assert } from '../../src/lib/assert.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
 import { runToEnd } from '../../src/lib/run-to-end.ts';
 import type { Watch, WatchRequest } from '../../src/net/protocol.ts';
-import { Watches } from '../../src/node/watches.ts';
+import { Watches } from '../../src/node/requests/watches.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { ENGINES, K_PREFIX, Replica, deleteRange, readRange, txn } from './budget-fixture.ts';
 

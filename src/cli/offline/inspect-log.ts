@@ -3,7 +3,7 @@
  * all damage is reported.
  */
 import { at } from '../../lib/assert.ts';
-import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } from '../../node/log-replay.ts';
+import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } from '../../node/log/log-replay.ts';
 import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';

@@ -2,7 +2,7 @@
  * Creates data directories from a backup. Each node of the new cluster gets the same checkpoint at the same position,
  * with no log before it. The nodes therefore agree as if a leader had sent them the checkpoint, and they elect a leader
  * that continues from there. Another restore writes another state at that same position, so the directories also get
- * an id that keeps them apart from those of any other restore (see node/restore-id.ts).
+ * an id that keeps them apart from those of any other restore (see node/peers/restore-id.ts).
  */
 import { assert } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';

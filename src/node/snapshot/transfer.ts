@@ -13,14 +13,14 @@ import type { Config } from '../../raft/membership.ts';
 import type { SnapshotToInstall } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { RULES } from '../../raft/rules.ts';
-import type { LogWriter } from '../log-writer.ts';
+import type { LogWriter } from '../log/log-writer.ts';
 import { type Checkpoints, parseSnapshotConfig } from './checkpoints.ts';
 import { LogRetention, type SavedSnapshot } from './log-retention.ts';
-import type { DiskQuota } from '../disk-quota.ts';
+import type { DiskQuota } from '../space/disk-quota.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
-import type { LogStore } from '../log-store.ts';
-import type { Outbox } from '../outbox.ts';
+import type { LogStore } from '../log/log-store.ts';
+import type { Outbox } from '../peers/outbox.ts';
 import { type VerifiedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
 import { type EndedTransfer, SnapshotSender } from './sender.ts';
 

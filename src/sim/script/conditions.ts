@@ -4,7 +4,7 @@
 import { isUp } from '../../cluster/cluster-view.ts';
 import type { NodeView } from '../../cluster/view.ts';
 import { textToLatin1 } from '../../lib/bytes.ts';
-import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../../node/requests/keyspace-reader.ts';
 import type { TimeControl } from '../time-travel/api.ts';
 import { findEntry, isSameEntry } from '../time-travel/safety.ts';
 import type { Message, SafetyProperty } from '../time-travel/trace.ts';

@@ -2,7 +2,7 @@
 import type { ClientOptions, LogClient } from '../../client/api.ts';
 import type { Clock } from '../../client/clock.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
-import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../../node/requests/keyspace-reader.ts';
 import type { Node } from '../../node/node.ts';
 import type { Selector } from '../engine/selectors.ts';
 import type { SafetyProperty, Trace, Violation } from './trace.ts';

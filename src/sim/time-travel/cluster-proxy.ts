@@ -27,7 +27,7 @@ import {
   decodeWriteOperation,
 } from '../../net/request-kinds.ts';
 import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
-import { ProxySession } from '../../node/proxy-session.ts';
+import { ProxySession } from '../../node/requests/proxy-session.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import type { ClientRequestListener } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';

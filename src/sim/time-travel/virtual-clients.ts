@@ -15,7 +15,7 @@ import {
   type WatchRequest,
   createErrorReply,
 } from '../../net/protocol.ts';
-import type { Watches } from '../../node/watches.ts';
+import type { Watches } from '../../node/requests/watches.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import type { ClientOptions } from '../../client/api.ts';
 import { NativeHandler } from '../../server/native/handler.ts';

@@ -8,7 +8,7 @@ import { assert } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import type { NodeService, Request } from '../../net/protocol.ts';
 import { FIRST_CLIENT_EVENT } from '../../node/events.ts';
-import type { KeyspacePage, KeyspaceQuery } from '../../node/keyspace-reader.ts';
+import type { KeyspacePage, KeyspaceQuery } from '../../node/requests/keyspace-reader.ts';
 import type { Node } from '../../node/node.ts';
 import type { MutantRegistry, HostResult } from '../engine/host.ts';
 import { InProcessHost } from '../engine/in-process-host.ts';

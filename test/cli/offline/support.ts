@@ -3,8 +3,8 @@
  * node.
  */
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { BASE_RECORD, WRITE_RECORD, encodeBase, encodeWrite } from '../../../src/node/log-replay.ts';
-import { PeerStore } from '../../../src/node/peer-store.ts';
+import { BASE_RECORD, WRITE_RECORD, encodeBase, encodeWrite } from '../../../src/node/log/log-replay.ts';
+import { PeerStore } from '../../../src/node/peers/peer-store.ts';
 import { inspect } from '../../../src/cli/offline/inspect.ts';
 import type { NodeReport } from '../../../src/cli/offline/report.ts';
 import { type EntryKind, makeEntry } from '../../../src/raft/entry.ts';

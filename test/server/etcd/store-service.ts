@@ -15,8 +15,8 @@ import type {
   WatchRequest,
 } from '../../../src/net/protocol.ts';
 import { NO_MEMORY } from '../../../src/net/protocol.ts';
-import { createResultReply } from '../../../src/node/replies.ts';
-import { Watches } from '../../../src/node/watches.ts';
+import { createResultReply } from '../../../src/node/requests/replies.ts';
+import { Watches } from '../../../src/node/requests/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { STATUS } from '../fake-service.ts';
 

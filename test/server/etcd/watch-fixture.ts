@@ -10,7 +10,7 @@ import type {
   WatchEvent,
   WatchRequest as NodeWatchRequest,
 } from '../../../src/net/protocol.ts';
-import { Watches } from '../../../src/node/watches.ts';
+import { Watches } from '../../../src/node/requests/watches.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/etcd-errors.ts';

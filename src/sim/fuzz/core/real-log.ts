@@ -1,5 +1,5 @@
 /**
- * Runs the production log store (node/log-store.ts) of a replica on a simulated disk. The disk may be full, and its
+ * Runs the production log store (node/log/log-store.ts) of a replica on a simulated disk. The disk may be full, and its
  * power may be cut during any file system call. Checkpoints are simplified: a checkpoint is only a log position, and
  * becomes durable immediately.
  */
@@ -7,7 +7,7 @@ import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
 import type { Random } from '../../../lib/random.ts';
 import type { SafetyHooks } from '../../../node/safety-hooks.ts';
-import { LogStore, type RecoveredLog } from '../../../node/log-store.ts';
+import { LogStore, type RecoveredLog } from '../../../node/log/log-store.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 import { CrashFileSystem, PowerCut } from '../../engine/disk.ts';
@@ -121,7 +121,7 @@ export class RealLog {
     return recovered;
   }
 
-  /** Performs the writes in the same way as a node does (node/log-writer.ts). */
+  /** Performs the writes in the same way as a node does (node/log/log-writer.ts). */
   #writeAndSync(writes: readonly Write[]): void {
     for (const write of writes) {
       const position = write.snapshot?.position;

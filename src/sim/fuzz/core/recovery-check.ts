@@ -4,7 +4,7 @@
  * writes, so afterwards the model is overwritten with the recovered log.
  */
 import { equalBytes } from '../../../lib/bytes.ts';
-import type { RecoveredLog } from '../../../node/log-store.ts';
+import type { RecoveredLog } from '../../../node/log/log-store.ts';
 import type { Entry, LogIndex } from '../../../raft/entry.ts';
 import type { Write } from '../../../raft/messages.ts';
 import type { CoreChecker } from './checker.ts';

@@ -1,0 +1,81 @@
+/** The readiness check, which tells scripts, health checks and load balancers whether a node can serve clients. */
+import type { StateMachine } from '../../kv/state-machine.ts';
+import { type ErrorReply, type Reply, createErrorReply } from '../../net/protocol.ts';
+import { computeResendMs } from '../../raft/config.ts';
+import { listMembers } from '../../raft/membership.ts';
+import type { Raft } from '../../raft/raft.ts';
+import type { CatchUp } from '../recovery/catch-up.ts';
+import type { DiskQuota } from '../space/disk-quota.ts';
+import type { NodeOptions } from '../env.ts';
+import type { Handshakes } from '../peers/handshakes.ts';
+import type { LogWriter } from '../log/log-writer.ts';
+import type { Peers } from '../peers/peers.ts';
+import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
+
+export interface ExclusionContext {
+  readonly options: Pick<NodeOptions, 'id'>;
+  readonly handshakes: Pick<Handshakes, 'firstRejectionText' | 'receivedRejectionText'>;
+  readonly raft: Pick<Raft, 'log'>;
+}
+
+interface ReadinessContext extends ExclusionContext {
+  readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
+  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
+  readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
+  readonly peers: Pick<Peers, 'corruptionCheck'>;
+}
+
+interface ReadyCheckContext extends ReadinessContext {
+  readonly options: Pick<NodeOptions, 'id' | 'raft'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex'>;
+  readonly requests: Pick<RequestTracker, 'submit'>;
+}
+
+/**
+ * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies
+ * `unavailable` with the reason if that takes too long, if this node is not a member, if a member rejects this node, or
+ * if its state is disputed.
+ */
+export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
+  const notReadyReason = findNotReadyReason(node);
+  if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
+
+  // The check is as patient as the longest election timeout, so that a delay which the cluster tolerates does not fail
+  // it.
+  const timeoutMs = computeResendMs(node.options.raft);
+  node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs }, (reply) => {
+    const lagMessage = reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
+    // A node that has just started may have been rejected in the meantime.
+    const reason = findNotReadyReason(node) ?? lagMessage;
+    if (reason === undefined) onReply({ kind: 'ok', index: node.machine.appliedIndex });
+    else onReply(createErrorReply('unavailable', reason));
+  });
+}
+
+/** Returns the error for a node that cannot serve watches, or undefined if it can. */
+export function findWatchError(node: ReadinessContext & { readonly catchUp: CatchUp }): ErrorReply | undefined {
+  const reason = findNotReadyReason(node) ?? (node.catchUp.isDone ? undefined : 'It is catching up after its start');
+  return reason === undefined ? undefined : createErrorReply('unavailable', reason);
+}
+
+/** Returns the reason why a node cannot serve clients, or undefined if it can. */
+function findNotReadyReason(node: ReadinessContext): string | undefined {
+  const { raft, quota, logWriter, peers } = node;
+  const reason = findExclusionReason(node) ?? peers.corruptionCheck.disputeReason;
+  if (reason !== undefined) return reason;
+  if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
+  if (quota.isWriteBlocked) return quota.problem;
+  if (logWriter.slowSyncProblem !== undefined) return `It knows no leader: ${logWriter.slowSyncProblem}`;
+  return raft.leader === 0 ? (node.handshakes.firstRejectionText ?? 'It knows no leader') : undefined;
+}
+
+/**
+ * Returns the reason why a node is excluded from the cluster: it is not a member, or its peers reject it. Returns
+ * undefined for an accepted member.
+ */
+export function findExclusionReason({ raft, handshakes, options }: ExclusionContext): string | undefined {
+  const { config } = raft.log;
+  if (config.voters.length === 0) return handshakes.firstRejectionText ?? 'It waits to be added to a cluster';
+  if (handshakes.receivedRejectionText !== undefined) return handshakes.receivedRejectionText;
+  return listMembers(config).includes(options.id) ? undefined : 'It is no longer a member of the cluster';
+}

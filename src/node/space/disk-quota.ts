@@ -1,0 +1,284 @@
+/**
+ * Handles the exhaustion of disk space, file descriptors and memory. The writes of the Raft core wait, in order, until
+ * they succeed (log-writer.ts), and background work is aborted and restarted later. This module also monitors the free
+ * space, and rejects client writes while there is still space for the cluster's own needs, such as votes.
+ *
+ * A data directory that is deleted while the node runs is handled like an exhausted resource. New writes would be lost
+ * when the process ends, but the keys in memory can still be read and exported.
+ */
+import {
+  type ExhaustedResource,
+  StorageError,
+  getErrorCode,
+  getErrorMessage,
+  getExhaustedResource,
+} from '../../lib/errors.ts';
+import type { StateMachine } from '../../kv/state-machine.ts';
+import type { NodeStatus } from '../../net/protocol.ts';
+import { readFreeBytes } from '../../storage/files.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import type { NodeOptions } from '../env.ts';
+import type { EventSink, NodeEventDetail } from '../events.ts';
+import type { Handshakes } from '../peers/handshakes.ts';
+import type { LogStore } from '../log/log-store.ts';
+import { QuotaUsage } from './quota-usage.ts';
+import type { SafetyHooks } from '../safety-hooks.ts';
+import type { Checkpoints } from '../snapshot/checkpoints.ts';
+
+/** Background work pauses this long before it restarts, because it may need much more space than a write. */
+const BACKGROUND_PAUSE_MS = 1000;
+/**
+ * The interval at which the free space is checked. A leader whose disk is full steps down after a heartbeat or two, if
+ * a majority can still write (rule `canOthersFormWriteQuorum`). If all disks fill up at once, stepping down is useless.
+ * The interval is therefore short, so that the followers report their own full disks first.
+ */
+const SPACE_CHECK_INTERVAL_MS = 50;
+const DIRECTORY_CHECK_INTERVAL_MS = 500;
+/**
+ * The default disk space that is reserved for the cluster's own writes, such as votes. It is enough for many elections,
+ * even if all nodes share a disk.
+ */
+const RESERVE_BYTES = 4 * 2 ** 20;
+const RESERVE_ADVICE = 'the rest is reserved for the next snapshot and for elections; delete keys or free some space';
+
+/** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */
+type WriteBlockReason = ExhaustedResource | 'directory';
+
+export const BLOCK_REASON_TEXTS: Readonly<
+  Record<WriteBlockReason, { readonly description: string; readonly remedy: string }>
+> = {
+  space: { description: 'the disk is full', remedy: 'make room' },
+  descriptors: {
+    description: 'no file descriptor is free',
+    remedy: 'raise the limit (ulimit -n) or close connections',
+  },
+  memory: { description: 'the operating system is out of memory', remedy: 'stop other programs' },
+  directory: {
+    description: 'its data directory was deleted or replaced while it ran',
+    remedy: 'save the keys with "oxide-kv export" before you stop it',
+  },
+};
+
+interface DiskQuotaContext extends EventSink {
+  readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
+  readonly safetyHooks: Pick<SafetyHooks, 'shouldWaitAfter'>;
+  readonly fs: FileSystem;
+  readonly handshakes: Pick<Handshakes, 'bootIds'>;
+  readonly checkpoints: Pick<Checkpoints, 'estimateMergeBytes' | 'fileBytes'>;
+  readonly logStore: Pick<LogStore, 'hasFailed' | 'isSegmentFileCurrent' | 'walBytes'>;
+  readonly machine: Pick<StateMachine, 'store'>;
+  /** Tells how much disk space the next snapshot needs. */
+  readonly snapshotter: { readonly neededBytes: number };
+  readonly logWriter: { readonly hasWaitingWrites: boolean };
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
+export class DiskQuota {
+  readonly #node: DiskQuotaContext;
+  #backgroundResumeAtMs = Infinity;
+  /** The reason why the waiting writes cannot be written. */
+  waitReason: WriteBlockReason = 'space';
+  /** The exhausted resource that stopped background work. It is reset to undefined when such work succeeds again. */
+  #exhaustedResource: ExhaustedResource | undefined;
+  /** The files, including their compacted versions, and the reserved space count as used. */
+  readonly usage: QuotaUsage = new QuotaUsage();
+  /** Whether the data directory was deleted or replaced. */
+  isDirectoryMissing = false;
+  #nextDirectoryCheckMs = -Infinity;
+  #nextSpaceCheckMs = -Infinity;
+  /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
+  freeBytes: number = Infinity;
+  /**
+   * The free space that the log and the key history may still use. The rest is reserved for the next checkpoint and for
+   * the cluster's own writes.
+   */
+  spareBytes: number = Infinity;
+  /** The reason why the node has stopped using the disk, or undefined if it has not. */
+  failureReason: string | undefined;
+
+  constructor(node: DiskQuotaContext) {
+    this.#node = node;
+  }
+
+  /** Whether writes can currently be made durable. */
+  get canWrite(): boolean {
+    return this.failureReason === undefined && !this.isWriteBlocked;
+  }
+
+  /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
+  get isWriteBlocked(): boolean {
+    return this.isDirectoryMissing || this.#node.logWriter.hasWaitingWrites;
+  }
+
+  /** The reason why client writes are rejected, or undefined if they are accepted. */
+  get writeBlockReason(): WriteBlockReason | undefined {
+    if (this.isWriteBlocked) return this.waitReason;
+    return this.usage.level === 'full' ? 'space' : undefined;
+  }
+
+  /** Periodically checks that the directory still exists. Throws StorageError if another process writes to it. */
+  checkDirectory(nowMs: number): void {
+    if (nowMs < this.#nextDirectoryCheckMs || this.failureReason !== undefined) return;
+    this.#nextDirectoryCheckMs = nowMs + DIRECTORY_CHECK_INTERVAL_MS;
+
+    const isGone = this.#isDirectoryGone();
+    if (isGone === this.isDirectoryMissing) return;
+    this.isDirectoryMissing = isGone;
+    this.waitReason = 'directory';
+
+    const { description, remedy } = BLOCK_REASON_TEXTS.directory;
+    if (isGone) this.#logEvent(`${description}: it no longer acknowledges writes, but still serves reads; ${remedy}`);
+    else this.#logEvent('has its data directory again');
+  }
+
+  #isDirectoryGone(): boolean {
+    const { handshakes, logStore } = this.#node;
+    try {
+      return !handshakes.bootIds.isCurrentIdOnDisk || !logStore.isSegmentFileCurrent;
+    } catch (error) {
+      const code = error instanceof StorageError ? getErrorCode(error.cause) : undefined;
+      if (code === undefined) throw error;
+      // Any other error, such as a lack of file descriptors, says nothing about the directory.
+      return this.isDirectoryMissing || code === 'ENOENT';
+    }
+  }
+
+  /** Periodically measures the free space. */
+  checkSpace(nowMs: number): void {
+    if (nowMs < this.#nextSpaceCheckMs || this.failureReason !== undefined) return;
+    this.#nextSpaceCheckMs = nowMs + SPACE_CHECK_INTERVAL_MS;
+
+    const { fs, options, checkpoints, machine, snapshotter, logStore } = this.#node;
+    const { directory, reserveBytes = RESERVE_BYTES } = options;
+    this.freeBytes = readFreeBytes(fs, directory);
+    if (reserveBytes === 0) return;
+
+    const reservedBytes = reserveBytes + snapshotter.neededBytes + checkpoints.estimateMergeBytes(machine.store);
+    this.spareBytes = this.freeBytes - reservedBytes;
+    const usedBytes = checkpoints.fileBytes + logStore.walBytes + reservedBytes;
+    const previousLevel = this.usage.update(usedBytes, this.spareBytes, reserveBytes);
+
+    const { level } = this.usage;
+    if (level === previousLevel) return;
+    if (level === 'full') {
+      this.#logEvent(`refuses writes, ${this.describe('space')}`, { kind: 'diskSpace', isLow: true });
+    } else if (previousLevel === 'full') {
+      this.#logEvent('has free disk space again', { kind: 'diskSpace', isLow: false });
+    }
+    if (level === 'nearlyFull') this.#logEvent(`warns that its disk is nearly full: ${this.#warning}`);
+  }
+
+  get #warning(): string {
+    const freeText = `"${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left`;
+    return `writes stop in ${formatMebibytes(this.spareBytes)}, because ${freeText}, and ${RESERVE_ADVICE}`;
+  }
+
+  /** See {@link NodeStatus}. */
+  get state(): NodeStatus['storage'] {
+    if (this.failureReason !== undefined) return 'failed';
+    const reason = this.writeBlockReason ?? this.#exhaustedResource;
+    if (reason === undefined) return 'ok';
+    return reason === 'space' ? 'full' : 'exhausted';
+  }
+
+  /**
+   * Describes the resource that is exhausted or nearly exhausted, and the remedy. It is undefined if there is no such
+   * resource.
+   */
+  get problem(): string | undefined {
+    if (this.failureReason !== undefined) return undefined;
+    const reason = this.writeBlockReason ?? this.#exhaustedResource;
+    if (reason !== undefined) return `It cannot complete its writes, ${this.describe(reason)}`;
+    return this.usage.level === 'nearlyFull' ? `Its disk is nearly full: ${this.#warning}` : undefined;
+  }
+
+  /**
+   * Describes why writes are blocked, and the remedy. Deleting keys is a remedy only while the log can still be
+   * written.
+   */
+  describe(reason: WriteBlockReason): string {
+    const { description, remedy } = BLOCK_REASON_TEXTS[reason];
+    if (reason !== 'space') return `${description}: ${remedy}`;
+    const advice = this.usage.level === 'full' && !this.isWriteBlocked ? RESERVE_ADVICE : remedy;
+    return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left): ${advice}`;
+  }
+
+  /** Stops all writing permanently. */
+  fail(reason: string): void {
+    this.failureReason ??= reason;
+    this.#backgroundResumeAtMs = Infinity;
+  }
+
+  /** Whether background work must wait, because it was aborted recently or the directory is gone. */
+  get isBackgroundWorkPaused(): boolean {
+    return this.isDirectoryMissing || this.#backgroundResumeAtMs < Infinity;
+  }
+
+  /** The time at which paused background work is due. */
+  get deadlineMs(): number {
+    return this.#backgroundResumeAtMs;
+  }
+
+  resumeBackgroundWorkIfDue(nowMs: number): void {
+    if (nowMs >= this.#backgroundResumeAtMs) this.#backgroundResumeAtMs = Infinity;
+  }
+
+  /** Records why a write of the log has to wait. The error must be one that {@link isRetryableError} accepts. */
+  recordBlockedWrite(error: StorageError): void {
+    this.waitReason = getExhaustedResource(error) ?? 'directory';
+  }
+
+  /** Returns whether an error only means that a resource is exhausted, so that the node may continue. */
+  isResourceExhausted(error: unknown): error is StorageError {
+    const { safetyHooks, logStore } = this.#node;
+    return error instanceof StorageError && safetyHooks.shouldWaitAfter(error) && !logStore.hasFailed;
+  }
+
+  /** Returns whether an error is caused by an exhausted resource or by the deletion of the directory. */
+  isRetryableError(error: unknown): error is StorageError {
+    if (this.isResourceExhausted(error)) return true;
+    if (!(error instanceof StorageError) || this.#node.logStore.hasFailed) return false;
+    this.#nextDirectoryCheckMs = -Infinity;
+    this.checkDirectory(this.#node.nowMs);
+    return this.isDirectoryMissing;
+  }
+
+  /** Runs work that will be retried anyway, and ignores a failure that is caused by an exhausted resource. */
+  ignoreExhaustion(work: () => void): void {
+    try {
+      work();
+    } catch (error) {
+      if (!this.isRetryableError(error)) throw error;
+    }
+  }
+
+  /** Runs background work. Returns false if a resource is exhausted, so that the caller aborts the work. */
+  tryInBackground(workName: string, work: () => void): boolean {
+    try {
+      work();
+      return true;
+    } catch (error) {
+      if (!this.isRetryableError(error)) throw error;
+      this.#backgroundResumeAtMs = this.#node.nowMs + BACKGROUND_PAUSE_MS;
+      if (this.#exhaustedResource === undefined) {
+        this.#logEvent(`gives up ${workName} and tries again later: ${getErrorMessage(error)}`);
+      }
+      this.#exhaustedResource = getExhaustedResource(error);
+      return false;
+    }
+  }
+
+  /** Records that background work has succeeded again. */
+  recordBackgroundSuccess(): void {
+    this.#exhaustedResource = undefined;
+  }
+
+  #logEvent(text: string, detail?: NodeEventDetail): void {
+    this.#node.logEvent(1, 'disk', text, detail);
+  }
+}
+
+export function formatMebibytes(bytes: number): string {
+  return `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+}

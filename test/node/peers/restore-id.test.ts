@@ -1,0 +1,176 @@
+/** Starts simulated nodes on restored directories, and checks that only those of one restore form a cluster. */
+import { describe, expect, test } from 'vitest';
+import { createPut } from '../../../src/kv/operation.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import type { NodeId } from '../../../src/raft/entry.ts';
+import { openDataDirectory } from '../../../src/storage/data-directory.ts';
+import { createDisk, restore } from '../../cli/offline/backups.ts';
+import type { NodeNetwork } from '../../support/node-network.ts';
+import {
+  BACKUP,
+  changeMembers,
+  isReady,
+  listProblems,
+  prepareRestoredNodes,
+  startRestoredNodes,
+} from './restored-cluster.ts';
+
+const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
+
+/** Lets n1 and n2 elect a leader before they meet n3. */
+function startThirdNodeLate(restores: readonly (number | undefined)[]): NodeNetwork {
+  const cluster = prepareRestoredNodes(restores);
+  for (const id of [1, 2]) cluster.start(id);
+  cluster.run(cluster.nowMs + 4000);
+  cluster.start(3);
+  cluster.run(cluster.nowMs + 3000);
+  return cluster;
+}
+
+function addMember(cluster: NodeNetwork): NodeId {
+  const id = cluster.join();
+  cluster.run(cluster.nowMs + 1000);
+  changeMembers(cluster, { kind: 'add', node: id, address: '' });
+  return id;
+}
+
+/** Writes at the first node, and expects that all nodes are ready and have the restored keys and the new one. */
+function expectOneStore(cluster: NodeNetwork, ids: readonly [NodeId, ...NodeId[]]): void {
+  cluster.runUntilElected();
+  expect(cluster.submitAndWait(ids[0], createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
+  expect(ids.filter((id) => isReady(cluster, id))).toEqual(ids);
+  expect(new Set(ids.map((id) => cluster.host(id).runningNode.stateHash)).size).toBe(1);
+  expect(cluster.host(ids[0]).keyValueText).toContain('apple');
+}
+
+describe('nodes that begin from different states', () => {
+  test('elect no leader if each was restored separately, and say what to do', () => {
+    const cluster = startRestoredNodes([1, 2, 3]);
+    expect(cluster.leader).toBeUndefined();
+    expect(cluster.submitAndWait(1, { kind: 'ready' })).toMatchObject({
+      message: `It refuses n2: n2 and n1 come from separate restores, so their data differ: ${RESTORE_REMEDY} to their machines`,
+    });
+  });
+
+  test('found no empty store beside a restored node', () => {
+    const cluster = startRestoredNodes([undefined, undefined, 1]);
+    expect(cluster.leader).toBeUndefined();
+    for (const id of [1, 2, 3]) {
+      expect(cluster.submitAndWait(id, { kind: 'ready' })).toMatchObject({
+        message: expect.stringContaining(RESTORE_REMEDY),
+      });
+    }
+  });
+
+  test.each([
+    ['another restore', [1, 1, 2]],
+    ['an empty directory', [1, 1, undefined]],
+    ['a restore, beside a cluster that began empty', [undefined, undefined, 1]],
+  ])('leave out the node that comes from %s', (_, restores) => {
+    const cluster = startThirdNodeLate(restores);
+    const stateHash = cluster.host(3).runningNode.stateHash;
+    expect(cluster.submitAndWait(1, createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
+    cluster.run(cluster.nowMs + 3000);
+
+    expect(isReady(cluster, 3)).toBe(false);
+    expect(cluster.host(3).runningNode.stateHash).toBe(stateHash);
+    for (const id of [1, 2, 3]) {
+      expect(listProblems(cluster, id)).toContain(RESTORE_REMEDY);
+      expect(listProblems(cluster, id)).not.toMatch(/empty/);
+      if (restores[2] !== undefined) expect(listProblems(cluster, id)).not.toMatch(/remove n3/);
+    }
+  });
+
+  test.each([
+    ['a restored cluster', [1, 1, 2]],
+    ['a cluster that began empty', [undefined, undefined, 1]],
+  ])('do not mislead a node that joins %s, even if it meets the stray node first', (_, restores) => {
+    const cluster = startThirdNodeLate(restores);
+    cluster.partition([
+      [1, 2],
+      [3, 4],
+    ]);
+    const id = cluster.join();
+    cluster.reconnect(3, id);
+    cluster.run(cluster.nowMs + 1000);
+
+    cluster.heal();
+    changeMembers(cluster, { kind: 'add', node: id, address: '' });
+    expect(isReady(cluster, id)).toBe(true);
+    expect(cluster.host(id).runningNode.stateHash).toBe(cluster.host(1).runningNode.stateHash);
+  });
+});
+
+describe('a restored cluster', () => {
+  test('adds a member without reporting a problem', () => {
+    const cluster = startRestoredNodes([1, 1, 1]);
+    const id = cluster.join();
+    cluster.reconnect(1, id);
+    cluster.run(cluster.nowMs + 1000);
+    changeMembers(cluster, { kind: 'add', node: id, address: '' });
+    expectOneStore(cluster, [4, 1, 2, 3]);
+    expect(cluster.hosts.flatMap(({ events }) => events).filter(({ text }) => text.includes('refuse'))).toEqual([]);
+  });
+
+  test('takes back a member that has lost its disk, once that is removed and added again', () => {
+    const cluster = startRestoredNodes([1, 1, 1]);
+    cluster.wipe(2);
+    cluster.start(2);
+    cluster.run(cluster.nowMs + 3000);
+    expect(listProblems(cluster, 1)).toMatch(/n2 is on a new data directory.*remove n2 and add it again/);
+    expect(listProblems(cluster, 2)).toContain('If n2 has only lost its disk, remove n2 and add it again');
+
+    changeMembers(cluster, { kind: 'remove', node: 2 });
+    changeMembers(cluster, { kind: 'add', node: 2, address: '' });
+    expectOneStore(cluster, [2, 1, 3]);
+  });
+
+  test('does not become an empty store when a majority has lost its disks', () => {
+    const cluster = startRestoredNodes([1, 1, 1]);
+    for (const id of [1, 2]) cluster.wipe(id);
+    for (const id of [1, 2]) cluster.start(id);
+    cluster.run(cluster.nowMs + 5000);
+    expect([1, 2, 3].filter((id) => isReady(cluster, id))).toEqual([]);
+    expect(listProblems(cluster, 3)).toContain('Too many voters have lost their data');
+  });
+
+  test.each([1, 4])('repairs n%i after damage to its snapshot', (id) => {
+    const cluster = startRestoredNodes([1, 1, 1]);
+    addMember(cluster);
+    cluster.crash(id);
+    const { fs } = cluster.host(id);
+    for (const name of fs.list('data/snapshots')) fs.overwriteFile(`data/snapshots/${name}`, new Uint8Array(100));
+
+    cluster.start(id);
+    cluster.run(cluster.nowMs + 5000);
+    expect(fs.exists('data/damaged-data')).toBe(true);
+    expectOneStore(cluster, [1, 2, 3, 4]);
+  });
+
+  test('keeps its identity through a power cut after every original member was replaced', () => {
+    const cluster = startRestoredNodes([1, 1, 1]);
+    for (const node of [1, 2, 3]) {
+      addMember(cluster);
+      changeMembers(cluster, { kind: 'remove', node });
+      cluster.crash(node);
+    }
+
+    for (const id of [4, 5, 6]) cluster.cutPower(id, 'loseAll');
+    for (const id of [4, 5, 6]) cluster.start(id);
+    expectOneStore(cluster, [4, 5, 6]);
+
+    // A node that had forgotten the id would accept this one, which founds a new cluster on an empty directory.
+    cluster.wipe(1);
+    cluster.start(1);
+    cluster.reconnect(1, 4);
+    cluster.run(cluster.nowMs + 1000);
+    expect(listProblems(cluster, 1)).toContain('n4 comes from the restore of a backup, but n1 does not');
+  });
+});
+
+test('a restored directory that is opened under another cluster name is not to be given up', () => {
+  const fs = createDisk(BACKUP);
+  restore(fs, 'memory');
+  const options = { fs, path: 'data', cluster: 'other', nodeId: 1, createDirectoryId: () => 'unused' };
+  expect(() => openDataDirectory(options)).toThrow(/start the node with --cluster new\. All nodes .* same restore$/);
+});

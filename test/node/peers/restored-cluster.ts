@@ -1,0 +1,63 @@
+/** Starts simulated nodes on directories that were restored from a backup. */
+import { expect } from 'vitest';
+import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
+import { runToEnd } from '../../../src/lib/run-to-end.ts';
+import type { NodeId } from '../../../src/raft/entry.ts';
+import type { MemberChange } from '../../../src/raft/membership.ts';
+import { SERVER_TIMING } from '../../../src/raft/config.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { KEY_VALUES, RESTORE_TIME_MS, buildEtcdBackup } from '../../cli/offline/backups.ts';
+import { NodeNetwork } from '../../support/node-network.ts';
+
+export const BACKUP = buildEtcdBackup(KEY_VALUES);
+/** Rare heartbeats keep the tests short, which run for minutes of virtual time. */
+const TIMING = { ...SERVER_TIMING, heartbeatMs: 250 };
+
+/** Creates the directory of one node. Each `restoreNumber` stands for another restore, with revisions of its own. */
+export function restoreNode(fs: CrashFileSystem, nodeId: NodeId, nodeCount: number, restoreNumber: number): void {
+  const restorer = new BackupRestorer('backup', fs, BACKUP);
+  runToEnd(restorer.verify());
+  const work = restorer.restore({
+    directory: 'data',
+    nodeId,
+    initialMembers: Array.from({ length: nodeCount }, (_, i) => i + 1),
+    cluster: 'simulation',
+    engine: 'memory',
+    epochMs: RESTORE_TIME_MS + restoreNumber,
+    restoreId: `restore ${restoreNumber}`,
+    createDirectoryId: () => `n${nodeId}`,
+  });
+  runToEnd(work);
+}
+
+/** Creates a stopped node for each element of `restores`: the number of its restore, or undefined for an empty disk. */
+export function prepareRestoredNodes(restores: readonly (number | undefined)[]): NodeNetwork {
+  const cluster = new NodeNetwork({ nodes: restores.length, seed: 1, raft: TIMING });
+  for (const [i, restoreNumber] of restores.entries()) {
+    cluster.wipe(i + 1);
+    if (restoreNumber !== undefined) restoreNode(cluster.host(i + 1).fs, i + 1, restores.length, restoreNumber);
+  }
+  return cluster;
+}
+
+/** Starts the nodes of {@link prepareRestoredNodes}, and gives them time to elect a leader. */
+export function startRestoredNodes(restores: readonly (number | undefined)[]): NodeNetwork {
+  const cluster = prepareRestoredNodes(restores);
+  for (const { id } of cluster.hosts) cluster.start(id);
+  cluster.run(cluster.nowMs + 4000);
+  return cluster;
+}
+
+export function listProblems(cluster: NodeNetwork, id: NodeId): string {
+  return cluster.host(id).runningNode.status().problems.join('\n');
+}
+
+export function isReady(cluster: NodeNetwork, id: NodeId): boolean {
+  return cluster.submitAndWait(id, { kind: 'ready' }).kind === 'ok';
+}
+
+export function changeMembers(cluster: NodeNetwork, change: MemberChange): void {
+  const reply = cluster.submitAndWait(cluster.runUntilElected().id, { kind: 'changeMembers', changes: [change] });
+  expect(reply).toMatchObject({ kind: 'ok' });
+  cluster.run(cluster.nowMs + 3000);
+}
