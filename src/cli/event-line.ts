@@ -1,5 +1,5 @@
 /** Logs the events and warnings of the commands that run as servers. */
-import { computeHeapQuota } from '../cluster/heap-quota.ts';
+import { computeHeapQuota } from '../cluster/thread/heap-quota.ts';
 import type { ClusterHandle } from '../cluster/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import { type ClusterEvent, formatEvent } from '../cluster/view.ts';

@@ -2,7 +2,7 @@
 import { decodeUtf8Lossy, fromLatin1 } from '../lib/bytes.ts';
 import { encodeJsonBytes } from '../lib/codec/json-bytes.ts';
 import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from './offline/report.ts';
-import { type LockHolder, formatHolder } from '../cluster/directory-lock.ts';
+import { type LockHolder, formatHolder } from '../cluster/directory/directory-lock.ts';
 import { formatBytes, formatCount } from '../lib/units.ts';
 
 const KEY_CHARACTERS_MAX = 24;

@@ -1,11 +1,11 @@
 /**
  * The directory into which a backup is restored. It may be a mount point, or lie in a parent that is not writable, so
  * it cannot be built elsewhere and renamed. The cluster is built in a staging folder inside it instead. No store starts
- * while that folder exists (see cluster/directory-lock.ts), so its removal is what completes the restore.
+ * while that folder exists (see cluster/directory/directory-lock.ts), so its removal is what completes the restore.
  */
 import { lstatSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { DirectoryLock, RESTORED_NAME_PATTERN, RESTORE_STAGING_NAME } from '../cluster/directory-lock.ts';
+import { DirectoryLock, RESTORED_NAME_PATTERN, RESTORE_STAGING_NAME } from '../cluster/directory/directory-lock.ts';
 import { isIgnoredInNewDirectory } from '../storage/data-directory.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../storage/fs.ts';
 import { CommandError } from './failure.ts';

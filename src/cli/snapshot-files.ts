@@ -2,7 +2,7 @@
 import { realpathSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { Option } from '@commander-js/extra-typings';
-import { ClusterMetadata } from '../cluster/cluster-metadata.ts';
+import { ClusterMetadata } from '../cluster/directory/cluster-metadata.ts';
 import { getExhaustedResource } from '../lib/errors.ts';
 import { NodeFileSystem } from '../storage/fs.ts';
 import { type ClientFlags, JSON_OPTION } from './client-options.ts';

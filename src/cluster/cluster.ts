@@ -30,18 +30,18 @@ import type {
 } from './api.ts';
 import type { ClientOptions, LogClient } from '../client/api.ts';
 import { awaitLeader, compactHistory, describeSlowDisk, resetCluster } from './shared-methods.ts';
-import { DirectoryLock } from './directory-lock.ts';
-import { checkDirectorySync } from './disk-kind.ts';
+import { DirectoryLock } from './directory/directory-lock.ts';
+import { checkDirectorySync } from './directory/disk-kind.ts';
 import { EventStream } from './event-stream.ts';
-import { ClusterMetadata } from './cluster-metadata.ts';
+import { ClusterMetadata } from './directory/cluster-metadata.ts';
 import { Listeners } from './listeners.ts';
 import { MembershipManager } from './members.ts';
 import { NetworkFaults } from './network-faults.ts';
 import { describeRemoval } from './action-texts.ts';
 import { findLeader, findMostCommittedStatus, buildClusterView } from './cluster-view.ts';
 import { ClientPorts } from './ports.ts';
-import { removeAbandonedDirectories } from './abandoned-directories.ts';
-import { makeTemporaryDirectory, removeTemporaryDirectory } from './temporary-directory.ts';
+import { removeAbandonedDirectories } from './directory/abandoned-directories.ts';
+import { makeTemporaryDirectory, removeTemporaryDirectory } from './directory/temporary-directory.ts';
 import {
   CLIENT_VALIDATORS,
   type EntryPoint,

@@ -7,7 +7,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from 'node:worker_threads';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import type { WorkerControl, NodeAddresses, StartMessage, WorkerConfig } from './control.ts';
-import type { WorkerReport } from './driver.ts';
+import type { WorkerReport } from './thread/driver.ts';
 import { resolvePackageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
 

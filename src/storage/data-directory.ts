@@ -4,7 +4,7 @@
  * ```text
  * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","restoreId","crc32"}: written once
  * LOCK.…        the lock of the process that uses the directory, taken before this module is used:
- *               cluster/directory-lock.ts
+ *               cluster/directory/directory-lock.ts
  * wal/          the write-ahead log: wal.ts
  * snapshots/    checkpoints of the engine `memory`: memory-store.ts
  * lsm/          the engine `lsm`: lsm/lsm-store.ts

@@ -3,7 +3,7 @@ import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFile
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
-import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
+import { DirectoryLock } from '../../src/cluster/directory/directory-lock.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { copyFixture } from '../fixtures/copy.ts';
 import { fillDirectory } from './offline/support.ts';

@@ -2,7 +2,7 @@
 import { chmodSync, chownSync, cpSync, mkdirSync, readdirSync, statSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { DirectoryLock, RESTORE_STAGING_NAME } from '../../src/cluster/directory-lock.ts';
+import { DirectoryLock, RESTORE_STAGING_NAME } from '../../src/cluster/directory/directory-lock.ts';
 import { Cluster } from '../../src/index.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { temporaryDirectory } from '../cluster/support.ts';

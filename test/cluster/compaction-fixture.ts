@@ -1,7 +1,7 @@
 /** Tables on a real disk, for the tests of compaction on another thread. */
 import { onTestFinished } from 'vitest';
 import { SharedHardwareFaults } from '../../src/cluster/hardware.ts';
-import { ThreadCompactor } from '../../src/cluster/thread-compactor.ts';
+import { ThreadCompactor } from '../../src/cluster/thread/thread-compactor.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import {

@@ -2,10 +2,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
-import { DirectoryLock } from '../../src/cluster/directory-lock.ts';
+import { DirectoryLock } from '../../src/cluster/directory/directory-lock.ts';
 import { until } from './support.ts';
 
-const MODULE = new URL('../../dist/src/cluster/directory-lock.js', import.meta.url).href;
+const MODULE = new URL('../../dist/src/cluster/directory/directory-lock.js', import.meta.url).href;
 const PROGRAM = `
   import { createInterface } from 'node:readline';
   import { DirectoryLock } from ${JSON.stringify(MODULE)};

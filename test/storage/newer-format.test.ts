@@ -6,7 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { ClusterMetadata } from '../../src/cluster/cluster-metadata.ts';
+import { ClusterMetadata } from '../../src/cluster/directory/cluster-metadata.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { expectObject } from '../../src/lib/validate.ts';

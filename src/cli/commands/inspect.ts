@@ -1,8 +1,8 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
 import type { Command } from '@commander-js/extra-typings';
-import { rejectOtherFormat } from '../../cluster/cluster-metadata.ts';
-import { type LockHolder, findLockHolder } from '../../cluster/directory-lock.ts';
+import { rejectOtherFormat } from '../../cluster/directory/cluster-metadata.ts';
+import { type LockHolder, findLockHolder } from '../../cluster/directory/directory-lock.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import type { CommandContext, Context } from '../command.ts';

@@ -5,7 +5,7 @@
 import { getErrorMessage } from '../../lib/errors.ts';
 import { formatAddress } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
-import { computeHeapQuota } from '../../cluster/heap-quota.ts';
+import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
 import type { Certificates } from '../../net/tls.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../time-travel/virtual-cluster.ts';

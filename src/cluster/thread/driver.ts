@@ -5,16 +5,16 @@
 import { performance } from 'node:perf_hooks';
 import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
-import type { NodeClock } from '../lib/node-clock.ts';
-import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../net/codec.ts';
-import { postFrame } from '../net/frame-port.ts';
-import { flushPendingWrites } from '../net/pending-writes.ts';
-import type { NodeService, NodeStatus } from '../net/protocol.ts';
-import type { PeerReachability } from '../net/socket.ts';
-import type { Node } from '../node/node.ts';
-import { FIRST_CLIENT_EVENT, NOTICE, type EventLevel, type NodeEvent } from '../node/events.ts';
-import { NativeHandler } from '../server/native/handler.ts';
-import { CLOCK_RATES, type SharedHardwareFaults } from './hardware.ts';
+import type { NodeClock } from '../../lib/node-clock.ts';
+import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../net/codec.ts';
+import { postFrame } from '../../net/frame-port.ts';
+import { flushPendingWrites } from '../../net/pending-writes.ts';
+import type { NodeService, NodeStatus } from '../../net/protocol.ts';
+import type { PeerReachability } from '../../net/socket.ts';
+import type { Node } from '../../node/node.ts';
+import { FIRST_CLIENT_EVENT, NOTICE, type EventLevel, type NodeEvent } from '../../node/events.ts';
+import { NativeHandler } from '../../server/native/handler.ts';
+import { CLOCK_RATES, type SharedHardwareFaults } from '../hardware.ts';
 
 /** The report that a thread sends to its supervisor, ten times a second if there is a dashboard to show it. */
 export interface WorkerReport {

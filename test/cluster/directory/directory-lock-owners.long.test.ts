@@ -5,10 +5,10 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { DirectoryLock, emptyDirectory } from '../../src/cluster/directory-lock.ts';
-import { requireLinux } from '../support/requirements.ts';
-import { Contender, listLocks, tryLock } from './contender.ts';
-import { temporaryDirectory, until } from './support.ts';
+import { DirectoryLock, emptyDirectory } from '../../../src/cluster/directory/directory-lock.ts';
+import { requireLinux } from '../../support/requirements.ts';
+import { Contender, listLocks, tryLock } from '../contender.ts';
+import { temporaryDirectory, until } from '../support.ts';
 
 describe('DirectoryLock.take()', () => {
   test('takes over from a killed process at once, even if it is a zombie', async () => {

@@ -5,28 +5,28 @@ import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { MessagePort } from 'node:worker_threads';
-import { CorruptionError, getErrorMessage, getExhaustedResource } from '../lib/errors.ts';
-import { NodeClock } from '../lib/node-clock.ts';
-import { omitUndefined } from '../lib/options.ts';
-import { Random } from '../lib/random.ts';
-import { formatAddress } from '../net/address.ts';
-import type { Certificates } from '../net/tls.ts';
-import { WatchFaults } from '../net/watch-faults.ts';
-import { BLOCK_REASON_TEXTS } from '../node/space/disk-quota.ts';
-import type { NodeOptions } from '../node/env.ts';
-import { computeClientBytes, computeHeadroomBytes } from '../node/space/heap-shares.ts';
-import { Node } from '../node/node.ts';
-import { SERVER_LIMITS } from '../server/connection.ts';
-import type { NodeServer, ServerSettings } from '../server/node-server.ts';
-import { type NodeIdentity, openDataDirectory } from '../storage/data-directory.ts';
-import type { FileSystem } from '../storage/fs.ts';
-import { openStore } from '../storage/open-store.ts';
-import type { WorkerControl, StartMessage, WorkerConfig } from './control.ts';
+import { CorruptionError, getErrorMessage, getExhaustedResource } from '../../lib/errors.ts';
+import { NodeClock } from '../../lib/node-clock.ts';
+import { omitUndefined } from '../../lib/options.ts';
+import { Random } from '../../lib/random.ts';
+import { formatAddress } from '../../net/address.ts';
+import type { Certificates } from '../../net/tls.ts';
+import { WatchFaults } from '../../net/watch-faults.ts';
+import { BLOCK_REASON_TEXTS } from '../../node/space/disk-quota.ts';
+import type { NodeOptions } from '../../node/env.ts';
+import { computeClientBytes, computeHeadroomBytes } from '../../node/space/heap-shares.ts';
+import { Node } from '../../node/node.ts';
+import { SERVER_LIMITS } from '../../server/connection.ts';
+import type { NodeServer, ServerSettings } from '../../server/node-server.ts';
+import { type NodeIdentity, openDataDirectory } from '../../storage/data-directory.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import { openStore } from '../../storage/open-store.ts';
+import type { WorkerControl, StartMessage, WorkerConfig } from '../control.ts';
 import { Driver } from './driver.ts';
 import { FaultyFileSystem } from './faulty-disk.ts';
-import { SharedHardwareFaults } from './hardware.ts';
+import { SharedHardwareFaults } from '../hardware.ts';
 import { computeHeapQuota } from './heap-quota.ts';
-import { describeUnreachablePeers } from './connectivity.ts';
+import { describeUnreachablePeers } from '../connectivity.ts';
 import { PeerNetwork } from './peer-network.ts';
 import { ThreadCompactor } from './thread-compactor.ts';
 
@@ -196,7 +196,7 @@ function transferLeadership(node: Node): Promise<void> {
  */
 async function createCertExpiryCheck(getCertificates: () => Certificates): Promise<() => readonly string[]> {
   if (getCertificates().cert === undefined) return () => [];
-  const { describeCertExpiry } = await import('../net/cert-expiry.ts');
+  const { describeCertExpiry } = await import('../../net/cert-expiry.ts');
   return () => {
     const problem = describeCertExpiry(getCertificates(), Date.now());
     return problem === undefined ? [] : [problem];
@@ -213,7 +213,7 @@ async function openServer(
 
   // The server module is imported on demand, because loading it takes as long as loading the rest of the node, and most
   // tests use no client ports.
-  const { NodeServer: NodeServerClass } = await import('../server/node-server.ts');
+  const { NodeServer: NodeServerClass } = await import('../../server/node-server.ts');
   const headroomBytes = computeHeadroomBytes(computeHeapQuota(1));
   const memoryBudgetBytes = computeClientBytes(headroomBytes, SERVER_LIMITS.memoryBudgetBytes);
   return await NodeServerClass.listen({ limits: { memoryBudgetBytes }, ...server, ...handlers });

@@ -6,8 +6,8 @@
  * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":0}
  * ```
  */
-import { encodeUtf8 } from '../lib/bytes.ts';
-import { CorruptionError, OxideError, StorageError } from '../lib/errors.ts';
+import { encodeUtf8 } from '../../lib/bytes.ts';
+import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
 import {
   tryValidate,
   expectList,
@@ -17,13 +17,13 @@ import {
   parseJson,
   expectFields,
   expectText,
-} from '../lib/validate.ts';
-import { JSON_FILE_FORMAT } from '../storage/checksummed-json.ts';
-import { readIdentity } from '../storage/data-directory.ts';
-import { OtherFormatError, readTextFile, replaceFile } from '../storage/files.ts';
-import type { FileSystem } from '../storage/fs.ts';
-import type { EngineKind } from '../storage/version-engine.ts';
-import { NODES_DEFAULT } from './options.ts';
+} from '../../lib/validate.ts';
+import { JSON_FILE_FORMAT } from '../../storage/checksummed-json.ts';
+import { readIdentity } from '../../storage/data-directory.ts';
+import { OtherFormatError, readTextFile, replaceFile } from '../../storage/files.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import type { EngineKind } from '../../storage/version-engine.ts';
+import { NODES_DEFAULT } from '../options.ts';
 
 const FILE_NAME = 'cluster.json';
 const NODE_DIRECTORY_PATTERN = /^node-([1-9][0-9]{0,5})$/;

@@ -3,9 +3,9 @@
  * compaction thread together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
-import { getErrorMessage, getExhaustedResource } from '../lib/errors.ts';
-import type { CompactionJob, CompactionResult, Compactor } from '../storage/lsm/table-format.ts';
-import { openPool } from './thread-pool.ts';
+import { getErrorMessage, getExhaustedResource } from '../../lib/errors.ts';
+import type { CompactionJob, CompactionResult, Compactor } from '../../storage/lsm/table-format.ts';
+import { openPool } from '../thread-pool.ts';
 
 /** An idle thread ends after this long. */
 const IDLE_TIMEOUT_MS = 30_000;

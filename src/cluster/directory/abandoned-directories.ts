@@ -2,7 +2,7 @@
 import { lstatSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { removePath } from '../storage/fs.ts';
+import { removePath } from '../../storage/fs.ts';
 import { isAbandoned } from './directory-lock.ts';
 import { TEMPORARY_PREFIX } from './temporary-directory.ts';
 

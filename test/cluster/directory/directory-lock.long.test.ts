@@ -2,13 +2,13 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync, existsSync, readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { describe, expect, test, onTestFinished } from 'vitest';
-import { findLockHolder, DirectoryLock } from '../../src/cluster/directory-lock.ts';
-import { Cluster } from '../../src/cluster/cluster.ts';
-import { requireKernel } from '../support/requirements.ts';
-import { CliProcess } from '../cli/processes.ts';
-import { findFreePorts } from '../support/ports.ts';
-import { Contender, listLocks, tryLock } from './contender.ts';
-import { temporaryDirectory, collectEvents, startCluster, until } from './support.ts';
+import { findLockHolder, DirectoryLock } from '../../../src/cluster/directory/directory-lock.ts';
+import { Cluster } from '../../../src/cluster/cluster.ts';
+import { requireKernel } from '../../support/requirements.ts';
+import { CliProcess } from '../../cli/processes.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { Contender, listLocks, tryLock } from '../contender.ts';
+import { temporaryDirectory, collectEvents, startCluster, until } from '../support.ts';
 
 /** Runs a command in separate process and network namespaces, like a container. It needs root or user namespaces. */
 const [UNSHARE, ...UNSHARE_ARGS] = ['unshare', '-p', '-n', '-u', '-f', '--mount-proc', '--kill-child'] as const;

@@ -5,8 +5,8 @@
 import { mkdtempSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { StorageError, getErrorMessage } from '../lib/errors.ts';
-import { discardPath, removePath } from '../storage/fs.ts';
+import { StorageError, getErrorMessage } from '../../lib/errors.ts';
+import { discardPath, removePath } from '../../storage/fs.ts';
 
 /** Any temporary directory whose name has this prefix may be deleted. */
 export const TEMPORARY_PREFIX = 'oxide-kv-tmp-';

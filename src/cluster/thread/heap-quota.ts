@@ -2,7 +2,7 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import { resourceLimits } from 'node:worker_threads';
-import { computeQuotaBytes } from '../node/space/heap-shares.ts';
+import { computeQuotaBytes } from '../../node/space/heap-shares.ts';
 
 /**
  * Returns the quota in bytes for the nodes of this thread. node/space/heap-shares.ts says what the rest of the heap is

@@ -2,11 +2,11 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Driver, type WorkerReport } from '../../src/cluster/driver.ts';
-import { SharedHardwareFaults } from '../../src/cluster/hardware.ts';
-import { NodeClock } from '../../src/lib/node-clock.ts';
-import { type EventLevel, NOTICE, type NodeEvent } from '../../src/node/events.ts';
-import type { Node } from '../../src/node/node.ts';
+import { Driver, type WorkerReport } from '../../../src/cluster/thread/driver.ts';
+import { SharedHardwareFaults } from '../../../src/cluster/hardware.ts';
+import { NodeClock } from '../../../src/lib/node-clock.ts';
+import { type EventLevel, NOTICE, type NodeEvent } from '../../../src/node/events.ts';
+import type { Node } from '../../../src/node/node.ts';
 
 test('a node that always has work gets one turn per event loop iteration, even after its election timer expires', async () => {
   let turnCount = 0;

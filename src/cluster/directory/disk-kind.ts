@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { syncDirectory } from '../storage/fs.ts';
+import { syncDirectory } from '../../storage/fs.ts';
 
 /**
  * The mount id for a disk that only one kernel can mount at a time. Unlike other mount ids, it stays the same after a

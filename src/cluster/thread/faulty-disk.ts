@@ -1,7 +1,7 @@
 /** The file system of a real node, with the disk faults that `ClusterNode.setDisk` injects. */
-import { StorageError } from '../lib/errors.ts';
-import { type File, NodeFileSystem } from '../storage/fs.ts';
-import type { SharedHardwareFaults } from './hardware.ts';
+import { StorageError } from '../../lib/errors.ts';
+import { type File, NodeFileSystem } from '../../storage/fs.ts';
+import type { SharedHardwareFaults } from '../hardware.ts';
 
 /** While the disk is healthy, the only overhead is one or two accesses to shared memory per call. */
 export class FaultyFileSystem extends NodeFileSystem {
