@@ -4,7 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { chmodSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
-import { dirname, join, normalize, relative, resolve, sep } from 'node:path';
+import { basename, dirname, join, normalize, relative, resolve, sep } from 'node:path';
 import { transform } from 'lightningcss';
 import { build } from 'rolldown';
 
@@ -72,7 +72,7 @@ function bundlePage() {
   // The shims replace the modules of Node.js, ports and backup files, and the connection to a real etcd.
   const replaced = /^node:|\/(?:virtual-servers|bolt-file|etcd\/connection)\.ts$/;
   return build({
-    input: 'src/demo/web/main.tsx',
+    input: 'src/demo/web/start-page.tsx',
     platform: 'browser',
     plugins: [{ name: 'shims', resolveId: (id) => (replaced.test(id) ? shims : null) }],
     transform: {
@@ -93,12 +93,9 @@ function bundlePage() {
 function renderPage(bundled) {
   const folder = 'src/demo/web';
   const read = (name) => readFileSync(join(folder, name), 'utf8');
-  const sheets = new Set([
-    'base.css',
-    ...readdirSync(folder)
-      .filter((name) => name.endsWith('.css'))
-      .toSorted(),
-  ]);
+  // Of two equal rules the later one wins. So base.css comes first, and the other files follow in the order of their names.
+  const cssPaths = readdirSync(folder, { recursive: true }).filter((path) => path.endsWith('.css'));
+  const sheets = new Set(['base.css', ...cssPaths.toSorted((a, b) => (basename(a) < basename(b) ? -1 : 1))]);
   const style = transform({ code: Buffer.from([...sheets].map(read).join('')), minify: true }).code;
   // In HTML these would end the script, or begin a comment.
   const script = bundled.output[0].code.replaceAll('</script', '<\\/script').replaceAll('<!--', '<\\x21--');

@@ -47,7 +47,8 @@ const compiledSourcesPlugin = {
     if (importer === undefined || !source.startsWith('.')) return undefined;
     const path = toSlashes(resolve(dirname(importer), source));
     // The sources of the web page are bundled and have no counterpart in dist/, so Vitest compiles them.
-    if (!path.startsWith(`${ROOT}src/`) || dirname(path) === `${ROOT}src/demo/web`) return undefined;
+    const isPageSource = path.startsWith(`${ROOT}src/demo/web/`) && !path.startsWith(`${ROOT}src/demo/web/server/`);
+    if (!path.startsWith(`${ROOT}src/`) || isPageSource) return undefined;
     return `${ROOT}dist/${path.slice(ROOT.length).replace(/\.tsx?$/, '.js')}`;
   },
 } as const;

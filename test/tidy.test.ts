@@ -39,7 +39,7 @@ const TOP_LEVEL_ENTRY =
 const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
   'src/server/runtime-metrics.ts',
-  'src/demo/web/main.tsx',
+  'src/demo/web/start-page.tsx',
   'src/demo/web/node-shims.ts',
 ]);
 

@@ -91,7 +91,7 @@ async function runLevelCheck(level: Level, fragment: string, flags: JsonFlags, c
   const progress = new ProgressLine(context, flags);
   const { out, err } = context;
   const { checkLevel } = await import('../../demo/lessons/level-check.ts');
-  const { checkAsStudent } = await import('../../demo/web/student-check.ts');
+  const { checkAsStudent } = await import('../../demo/web/play/student-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   const { Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { playLevel } from '../../../src/demo/lessons/level-play.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { type DiagramContent, buildDiagramContent } from '../../../src/demo/lessons/diagram-content.ts';
-import { layOutDiagram, measureCommand } from '../../../src/demo/web/space-time-layout.ts';
+import { layOutDiagram, measureCommand } from '../../../src/demo/web/pictures/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';

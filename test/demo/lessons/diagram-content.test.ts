@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { describeRule } from '../../../src/demo/lessons/rules.ts';
 import { buildDiagramContent } from '../../../src/demo/lessons/diagram-content.ts';
-import { layOutDiagram } from '../../../src/demo/web/space-time-layout.ts';
+import { layOutDiagram } from '../../../src/demo/web/pictures/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
 import { findViolation } from '../../sim/time-travel/find-violation.ts';

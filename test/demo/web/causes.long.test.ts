@@ -1,9 +1,9 @@
 /** Checks, without a browser, that the figures of logs draw the cause of every change, and nothing that distracts. */
 import { expect, test } from 'vitest';
 import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
-import { findCauses, findClientCall, listLinks } from '../../../src/demo/web/causes.ts';
-import { MESSAGE_WIDTH, placeFault, placeMessage } from '../../../src/demo/web/log-figure-layout.ts';
-import { findStepStart, recordSection } from '../../../src/demo/web/recording.ts';
+import { findCauses, findClientCall, listLinks } from '../../../src/demo/web/pictures/causes.ts';
+import { MESSAGE_WIDTH, placeFault, placeMessage } from '../../../src/demo/web/essay/log-figure-layout.ts';
+import { findStepStart, recordSection } from '../../../src/demo/web/essay/recording.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { ServerState } from '../../../src/sim/time-travel/trace.ts';
 

@@ -1,7 +1,7 @@
 /** Draws the table of logs, and reads back from its markup what a student would see. */
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
-import { Logs } from '../../../src/demo/web/logs.tsx';
+import { Logs } from '../../../src/demo/web/pictures/logs.tsx';
 import type { LogEntry, Trace } from '../../../src/sim/time-travel/trace.ts';
 
 export interface DrawnLog {

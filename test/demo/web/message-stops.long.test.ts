@@ -5,8 +5,8 @@
 import { afterEach, describe, expect, test } from 'vitest';
 import { createLevelFragment } from '../../../src/demo/lessons/level-link.ts';
 import { parseLevel } from '../../../src/demo/lessons/level.ts';
-import { findFrameIndex } from '../../../src/demo/web/playback-speed.ts';
-import type { Player } from '../../../src/demo/web/player.ts';
+import { findFrameIndex } from '../../../src/demo/web/play/playback-speed.ts';
+import type { Player } from '../../../src/demo/web/play/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';

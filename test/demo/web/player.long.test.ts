@@ -5,7 +5,7 @@ import { afterEach, expect, test } from 'vitest';
 import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
-import { listOfferedCommands } from '../../../src/demo/web/tools.ts';
+import { listOfferedCommands } from '../../../src/demo/web/play/tools.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { formatAction } from '../../../src/sim/script/action.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';

@@ -1,6 +1,6 @@
 /** Opens headless players for tests, and closes them. */
 import { expect } from 'vitest';
-import { Player } from '../../../src/demo/web/player.ts';
+import { Player } from '../../../src/demo/web/play/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 
 const players: Player[] = [];

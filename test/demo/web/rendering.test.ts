@@ -2,11 +2,16 @@
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
-import { Client } from '../../../src/demo/web/client.tsx';
-import { layOutRing, MESSAGE_SPACING, placeLabel, placeMessages } from '../../../src/demo/web/cluster-layout.ts';
+import { Client } from '../../../src/demo/web/pictures/client-corner.tsx';
+import {
+  layOutRing,
+  MESSAGE_SPACING,
+  placeLabel,
+  placeMessages,
+} from '../../../src/demo/web/pictures/cluster-layout.ts';
 import { findLeader } from '../../../src/demo/lessons/run-history.ts';
-import { Inspector } from '../../../src/demo/web/inspector.tsx';
-import { findSplitVote } from '../../../src/demo/web/votes.tsx';
+import { Inspector } from '../../../src/demo/web/pictures/inspector.tsx';
+import { findSplitVote } from '../../../src/demo/web/pictures/votes.tsx';
 import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
 

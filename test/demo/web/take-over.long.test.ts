@@ -1,10 +1,10 @@
 /** Checks the pace of the essay's figures, and the runs in which a reader continues them. */
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/demo/lessons/essay.ts';
-import { CrashRun, describeAvailability } from '../../../src/demo/web/crash-run.ts';
-import { findFrameIndex } from '../../../src/demo/web/playback-speed.ts';
-import type { Player } from '../../../src/demo/web/player.ts';
-import { createStillFragment, recordSection, STILL_MS } from '../../../src/demo/web/recording.ts';
+import { CrashRun, describeAvailability } from '../../../src/demo/web/essay/crash-run.ts';
+import { findFrameIndex } from '../../../src/demo/web/play/playback-speed.ts';
+import type { Player } from '../../../src/demo/web/play/player.ts';
+import { createStillFragment, recordSection, STILL_MS } from '../../../src/demo/web/essay/recording.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
 import { closePlayers, openPlayer } from './players.ts';

@@ -1,0 +1,34 @@
+/** Keeps the student's solved levels, uncovered sections and predictions in the browser's storage, if there is one. */
+import { encodeReport, parseReport, type ProgressReport } from '../../lessons/classroom.ts';
+
+const fallbackStorage = new Map<string, string>();
+
+/**
+ * Stores `value` if it is given, and returns the stored value. If the browser denies access to `localStorage`, values
+ * are kept in memory until the page is closed.
+ */
+export function getOrSetStoredValue(name: 'progress' | 'student' | 'teacher', value?: string): string | undefined {
+  try {
+    if (value !== undefined) localStorage.setItem(`oxide-kv.${name}`, value);
+    return fallbackStorage.get(name) ?? localStorage.getItem(`oxide-kv.${name}`) ?? undefined;
+  } catch {
+    if (value !== undefined) fallbackStorage.set(name, value);
+    return fallbackStorage.get(name);
+  }
+}
+
+/**
+ * Adds the result of one lesson to the stored progress, and returns all progress. Damaged parts of the storage are
+ * dropped.
+ */
+export function recordProgress(lessonName: string, isSolved: boolean, answer: string | undefined): ProgressReport {
+  const storedReport = parseReport(new URLSearchParams(getOrSetStoredValue('progress')));
+  const solved = new Set(storedReport.solvedLessons);
+  const answers = new Map(storedReport.answers);
+  if (isSolved) solved.add(lessonName);
+  // Only the first prediction counts, since afterwards the student knows the correct answer.
+  if (answer !== undefined && !answers.has(lessonName)) answers.set(lessonName, answer);
+  const report = { currentLesson: lessonName, solvedLessons: [...solved], answers };
+  getOrSetStoredValue('progress', encodeReport(report));
+  return report;
+}

@@ -1,0 +1,58 @@
+/**
+ * Renders the minimal markup that lesson texts use. Texts may come from an untrusted link, so they are never treated as
+ * HTML.
+ */
+import type { ReactNode } from 'react';
+import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
+import { createTermStyle } from '../pictures/glyphs.tsx';
+
+const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
+const THESIS = { href: 'https://github.com/ongardie/dissertation', title: 'Consensus: Bridging Theory and Practice' };
+const MARKUP =
+  /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b|(?:thesis )?§\d+(?:\.\d+)*|Figure \d+|In Search of [\w ]+ Algorithm)/;
+
+/** Names the paper that the page cites. */
+export function PaperReference(): ReactNode {
+  const text = `§ and Figure refer to the Raft paper, ${PAPER.title} (Ongaro and Ousterhout).`;
+  return <small className="paper">{formatText(text)}</small>;
+}
+
+/**
+ * Renders a text inline. It formats `code` and **bold**, shows a phrase such as "term 3" in the colour of that Raft
+ * term, and links a citation such as "§5.2" to its source.
+ */
+export function formatText(text: string): ReactNode {
+  return text.split(MARKUP).map((part, i) => {
+    if (i % 2 === 0) return part;
+    if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
+    if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
+    if (!/^term/i.test(part)) {
+      return (
+        <a key={i} target="_blank" rel="noreferrer" {...(part.startsWith('thesis') ? THESIS : PAPER)}>
+          {part}
+        </a>
+      );
+    }
+    return (
+      <span key={i} className="term" style={createTermStyle(Number(part.slice('term '.length)))}>
+        {part}
+      </span>
+    );
+  });
+}
+
+/** Renders one paragraph for each text, and skips texts that are empty or undefined. */
+export function Paragraphs({ texts }: { readonly texts: readonly (string | undefined)[] }): ReactNode {
+  return texts.map((text = '', i) => text !== '' && <p key={i}>{formatText(text)}</p>);
+}
+
+/** Lists the five safety properties of Figure 3. */
+export function SafetyProperties(): ReactNode {
+  return (
+    <ol className="prose">
+      {SAFETY_PROPERTIES.map(([name, [paperSection, text]]) => (
+        <li key={name}>{formatText(`**${name}** (${paperSection}). ${text}`)}</li>
+      ))}
+    </ol>
+  );
+}

@@ -1,0 +1,89 @@
+/** Continues the run of the first figure, in which the reader crashes and restarts servers. It does not use the DOM. */
+import { defined } from '../../../lib/assert.ts';
+import type { Frame, ServerState } from '../../../sim/time-travel/trace.ts';
+import { parseStudentCommand, Run } from '../play/run.ts';
+import { parseUrlFragment } from '../play/scene.ts';
+
+/** This much virtual time is enough for several split votes. */
+const SETTLE_MS_MAX = 3000;
+/** Without a majority, the servers get the time to try an election. More would only raise their terms. */
+const STALLED_MS = 400;
+
+/** Time passes only during a call. Calls take effect in their order, and each resolves with the state after it. */
+export class CrashRun {
+  readonly #run: Promise<Run>;
+  #queue: Promise<unknown> = Promise.resolve();
+
+  /** Starts at the end of the shared run in `fragment`. */
+  constructor(fragment: string) {
+    this.#run = parseUrlFragment(fragment).then(({ scene, sharedPlaythrough }) =>
+      Run.start(scene, defined(sharedPlaythrough, 'shared run'), new AbortController().signal),
+    );
+  }
+
+  /** Crashes a running server, or restarts a crashed one. */
+  toggle(id: number): Promise<Frame> {
+    return this.#enqueue(async (run) => {
+      const isRunning = listRunning(getFrame(run)).some((server) => server.id === id);
+      const action = parseStudentCommand(`${isRunning ? 'crash' : 'restart'} n${id}`);
+      await run.runCommand(action);
+      await run.advanceToEffect(action, () => false);
+    });
+  }
+
+  /** Lets the servers react, until they agree on a leader or have failed to. */
+  settle(): Promise<Frame> {
+    return this.#enqueue(async (run) => {
+      const ms = hasMajority(getFrame(run)) ? SETTLE_MS_MAX : STALLED_MS;
+      await run.advance(ms, () => isSettled(getFrame(run)));
+    });
+  }
+
+  async close(): Promise<void> {
+    // A run that has failed to start has closed itself, and the first call has reported that.
+    await Promise.allSettled([this.#enqueue((run) => run.close())]);
+  }
+
+  #enqueue(task: (run: Run) => Promise<void>): Promise<Frame> {
+    const result = this.#queue.then(async () => {
+      const run = await this.#run;
+      await task(run);
+      return getFrame(run);
+    });
+    this.#queue = Promise.allSettled([result]);
+    return result;
+  }
+}
+
+/**
+ * Says whether the cluster can work. A leader that has lost its majority keeps its crown, so the picture cannot tell.
+ */
+export function describeAvailability(frame: Frame): string {
+  const running = listRunning(frame);
+  const leader = running.find(({ role }) => role === 'leader');
+  const count = `${running.length} of ${frame.servers.length} ${running.length === 1 ? 'is' : 'are'} running`;
+  if (hasMajority(frame)) {
+    return leader === undefined ? 'There is no leader.' : `${count}. n${leader.id} leads, and the cluster works.`;
+  }
+
+  const consequence = leader === undefined ? 'nobody can be elected' : `n${leader.id} can finish no write`;
+  return `**The cluster has stopped.** ${count}: without a majority, ${consequence}.`;
+}
+
+function getFrame({ executor }: Run): Frame {
+  return defined(executor.time.trace().at(-1), 'frame');
+}
+
+function listRunning({ servers }: Frame): readonly ServerState[] {
+  return servers.filter(({ status }) => status !== 'crashed');
+}
+
+function hasMajority(frame: Frame): boolean {
+  return listRunning(frame).length > frame.servers.length / 2;
+}
+
+function isSettled(frame: Frame): boolean {
+  const running = listRunning(frame);
+  const leader = running.find(({ role }) => role === 'leader');
+  return running.every(({ role, currentTerm }) => role !== 'candidate' && currentTerm === leader?.currentTerm);
+}

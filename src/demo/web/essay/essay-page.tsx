@@ -1,0 +1,310 @@
+/** The front page: an essay in sections, each with one figure and one action. */
+import { type ReactNode, useEffect, useRef, useState } from 'react';
+import { at } from '../../../lib/assert.ts';
+import { ESSAY, type Section, SECTIONS } from '../../lessons/essay.ts';
+import type { Question } from '../../lessons/lesson.ts';
+import { LECTURE_FRAGMENT } from '../../lessons/slides.ts';
+import { SHEET_NAME } from '../../lessons/sheet.ts';
+import { useClassroom } from '../common/classroom-client.tsx';
+import { Dialog, LevelList } from '../common/dialogs.tsx';
+import { Figure, useIsInView } from './figure.tsx';
+import { FollowTeacher, isSectionCentered, LevelInvitation } from '../common/follow-teacher.tsx';
+import { Icon } from '../pictures/glyphs.tsx';
+import { Navigation, ThemeButton } from '../common/header.tsx';
+import { recordProgress } from '../common/progress.ts';
+import { formatText, PaperReference, SafetyProperties } from '../common/prose.tsx';
+import { Rules } from './sheet-page.tsx';
+
+/** A section counts as the reader's place once it has been in the middle of the screen for this long. */
+const SETTLE_MS = 300;
+const NAMES = ESSAY.map(({ name }) => name);
+
+export function Essay({ initialName }: { readonly initialName: string }): ReactNode {
+  const [place, setPlace] = useState(initialName);
+  const [progress, setProgress] = useState(() => recordProgress(place, false, undefined));
+  const [dialog, setDialog] = useState<'levels' | 'contents'>();
+  // The essay keeps asking, because a teacher may begin a class or go to another section at any time.
+  const { classState, getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
+  const isInClass = NAMES.some((name) => getQuestionState(name).isWithheld);
+
+  const onVote = (name: string, key: string): void => setProgress(recordProgress(name, false, key));
+  const onUncover = (name: string): void => {
+    if (!progress.solvedLessons.includes(name)) setProgress(recordProgress(name, true, undefined));
+  };
+  const uncoverAll = (): void => {
+    for (const { name } of SECTIONS) onUncover(name);
+  };
+
+  return (
+    <div className="essay">
+      <header>
+        <Navigation current="essay" onShowLevels={() => setDialog('levels')} />
+        <span className="grow" />
+        <DownloadLink className="button quiet wide-only">Download</DownloadLink>
+        {!isInClass && (
+          <a className="button quiet" href={`#${LECTURE_FRAGMENT}`} title="Show the essay as slides for a projector">
+            Lecture
+          </a>
+        )}
+        <ThemeButton />
+      </header>
+      <FollowTeacher classState={classState} place={place} onFollow={setPlace} />
+      <LevelInvitation classState={classState} place={place} />
+      <main>
+        {NAMES.map((name, i) => (
+          <Place key={name} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>
+            {SECTIONS[i] ? (
+              <Experiment
+                section={SECTIONS[i]}
+                vote={progress.answers.get(name)}
+                isUncovered={progress.solvedLessons.includes(name)}
+                isWithheld={getQuestionState(name).isWithheld}
+                onVote={onVote}
+                onUncover={onUncover}
+              />
+            ) : (
+              <Ending />
+            )}
+          </Place>
+        ))}
+        <Rules isWithheld={isInClass}>
+          <h2>The rules on one sheet</h2>
+          <a className="button primary" href={`#${SHEET_NAME}`}>
+            Open for printing, with exam questions
+          </a>
+        </Rules>
+      </main>
+      {dialog === 'levels' && (
+        <Dialog name="levels" onClose={() => setDialog(undefined)}>
+          <LevelList solvedLessons={progress.solvedLessons} />
+        </Dialog>
+      )}
+      {dialog === 'contents' && (
+        <Dialog name="contents" onClose={() => setDialog(undefined)}>
+          {!isInClass && (
+            <button className="close" onClick={uncoverAll}>
+              Show all explanations
+            </button>
+          )}
+          <Contents place={place} />
+        </Dialog>
+      )}
+    </div>
+  );
+}
+
+function Contents({ place }: { readonly place: string }): ReactNode {
+  return (
+    <nav aria-label="Sections">
+      {ESSAY.map(({ name, title }, i) => (
+        <a key={name} className={name === place ? 'here' : ''} aria-current={name === place} href={`#${name}`}>
+          <small>{i + 1}</small>
+          {title}
+        </a>
+      ))}
+      <a href={`#${SHEET_NAME}`}>
+        <small />
+        The rules on one sheet
+      </a>
+    </nav>
+  );
+}
+
+/**
+ * Draws the frame and the text of a section. The address follows the reader, so that Back returns here from a level.
+ */
+function Place(props: {
+  index: number;
+  onEnter: (name: string) => void;
+  onShowContents: () => void;
+  children: ReactNode;
+}): ReactNode {
+  const { index, onEnter } = props;
+  const { name, title, text } = at(ESSAY, index);
+  const ref = useRef<HTMLElement>(null);
+  const isHere = useIsInView(ref, '-50% 0px');
+
+  useEffect(() => {
+    const enter = (): void => {
+      // A link may have been followed a moment ago, before the page has reacted to it.
+      if (!isSectionCentered(name)) return;
+
+      const mayRewriteAddress = location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1));
+      if (mayRewriteAddress) history.replaceState(null, '', `#${name}`);
+      onEnter(name);
+    };
+
+    const timer = isHere ? setTimeout(enter, SETTLE_MS) : undefined;
+    return () => clearTimeout(timer);
+  }, [isHere, name, onEnter]);
+
+  const Title = index === 0 ? 'h1' : 'h2';
+  return (
+    <section ref={ref} id={name} aria-label={title}>
+      <hgroup>
+        <p className="eyebrow">
+          {index === 0 ? 'An interactive guide to Raft' : `${index + 1} of ${ESSAY.length}`}
+          <button className="quiet" aria-haspopup="dialog" onClick={props.onShowContents}>
+            Contents
+            <Icon name="down" />
+          </button>
+        </p>
+        <Title>{title}</Title>
+      </hgroup>
+      <p>{formatText(text)}</p>
+      {props.children}
+    </section>
+  );
+}
+
+interface ExperimentProps {
+  readonly section: Section;
+  /** The key of the reader's prediction, which may be from an earlier visit. */
+  readonly vote: string | undefined;
+  readonly isUncovered: boolean;
+  /** Whether the teacher has yet to reveal the answer. That hides even an explanation that was uncovered before. */
+  readonly isWithheld: boolean;
+  readonly onVote: (name: string, key: string) => void;
+  readonly onUncover: (name: string) => void;
+}
+
+/** The figure of a section, its question or button, and the explanation, whose room is reserved from the start. */
+function Experiment(props: ExperimentProps): ReactNode {
+  const { section, vote, isUncovered, isWithheld, onVote, onUncover } = props;
+  const { name, question, action, explanation } = section;
+  const [hasActedInThisVisit, setActedInThisVisit] = useState(false);
+  const outcomeRef = useRef<HTMLDivElement>(null);
+  // A reader who has skipped the prediction can still vote when a class comes to the question.
+  const hasActed = vote !== undefined || (!isWithheld && (hasActedInThisVisit || isUncovered));
+  const isDone = isUncovered && !isWithheld;
+
+  // The key is empty if the reader starts the run without a prediction.
+  const choose = (key: string): void => {
+    if (hasActed) return;
+    setActedInThisVisit(true);
+    // "Show me" is about to disappear, and the keyboard must not lose its place.
+    if (key === '') outcomeRef.current?.focus({ preventScroll: true });
+    else onVote(name, key);
+  };
+
+  const correctChoice = question?.choices.get(question.correctKey);
+  const verdict = vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
+  const waitingText = isWithheld ? 'Your teacher will reveal the answer.' : 'Watch what happens.';
+
+  return (
+    <>
+      <Figure
+        section={section}
+        isOpen={hasActed && !isWithheld}
+        startsAtEnd={isUncovered && !hasActedInThisVisit}
+        onEnd={() => onUncover(name)}
+      />
+      {question === undefined ? (
+        <button className={hasActed ? '' : 'primary'} disabled={hasActed} onClick={() => choose('')}>
+          {action}
+        </button>
+      ) : (
+        <Prediction {...{ question, vote, hasActed, isDone, isWithheld }} onChoose={choose} />
+      )}
+      <div
+        ref={outcomeRef}
+        className="outcome"
+        data-solved={isDone}
+        data-withheld={isWithheld}
+        tabIndex={-1}
+        aria-live="polite"
+      >
+        <div key={`${isDone}`}>
+          {question && <b>{isDone ? verdict : '…'}</b>}
+          <p>{formatText(explanation)}</p>
+        </div>
+        {!isDone && (
+          <small>
+            {hasActed ? waitingText : 'The explanation appears here after the run.'}
+            {question && !hasActed && !isWithheld && <button onClick={() => choose('')}>Show me</button>}
+          </small>
+        )}
+      </div>
+    </>
+  );
+}
+
+/** A question and its choices. The right one is marked on the screen after the run, and on paper unless it is withheld. */
+function Prediction(props: {
+  question: Question;
+  vote: string | undefined;
+  hasActed: boolean;
+  isDone: boolean;
+  isWithheld: boolean;
+  onChoose: (key: string) => void;
+}): ReactNode {
+  const { question, vote, hasActed, isDone, isWithheld, onChoose } = props;
+  const choices = [...question.choices].map(([key, choice]) => {
+    const isRight = isDone && key === question.correctKey;
+    const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
+    return (
+      <button
+        key={key}
+        {...state}
+        data-printed-right={!isWithheld && key === question.correctKey}
+        onClick={() => onChoose(key)}
+      >
+        {choice}
+        {isDone && (isRight || key === vote) && <Icon name={isRight ? 'check' : 'cross'} />}
+      </button>
+    );
+  });
+
+  return (
+    <div className="prediction" role="group" aria-label="Prediction">
+      <b>{formatText(question.text)}</b>
+      {choices}
+    </div>
+  );
+}
+
+/** Lists the safety properties of Figure 3, and the ways to go on. */
+function Ending(): ReactNode {
+  return (
+    <>
+      <SafetyProperties />
+      <nav className="ways" aria-label="Where to go next">
+        <div>
+          <h3>Break the rules</h3>
+          <p>In the levels you cause the faults yourself, and see what goes wrong when a rule is switched off.</p>
+          <a className="button primary" href="#crash-the-leader">
+            Play level 1
+          </a>
+          <a className="button" href="#figure-8">
+            Switch the last rule off
+          </a>
+        </div>
+        <div>
+          <h3>Run a real cluster</h3>
+          <p>The same servers in your terminal, with real threads and disks, and keys that crash them.</p>
+          <pre>npx oxide-kv demo</pre>
+        </div>
+        <div>
+          <h3>Write your own Raft</h3>
+          <p>The lab gives you the skeleton of a server, and attacks your code with crashes and partitions.</p>
+          <pre>{'npx oxide-kv lab init\nnpx oxide-kv lab'}</pre>
+        </div>
+      </nav>
+      <PaperReference />
+      <DownloadLink className="download">Download this page: one file that works offline</DownloadLink>
+    </>
+  );
+}
+
+/**
+ * Saves the page under a name that says what it is. A static web server ignores the query, and the classroom server
+ * answers it with a copy that belongs to no class. A page that was opened from a file needs no such link.
+ */
+function DownloadLink({ className, children }: { className: string; children: ReactNode }): ReactNode {
+  if (location.protocol === 'file:') return undefined;
+  return (
+    <a className={className} href="?download" download="raft.html">
+      {children}
+    </a>
+  );
+}

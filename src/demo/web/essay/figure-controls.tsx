@@ -1,0 +1,157 @@
+/** The controls below a figure, with which the reader moves through its run or takes it over. */
+import { type KeyboardEvent, type ReactNode, useCallback, useEffect, useRef, useState } from 'react';
+import { getErrorMessage } from '../../../lib/errors.ts';
+import type { Frame } from '../../../sim/time-travel/trace.ts';
+import type { Section } from '../../lessons/essay.ts';
+import { CrashRun, describeAvailability } from './crash-run.ts';
+import { Icon } from '../pictures/glyphs.tsx';
+import type { Playback } from './playback.tsx';
+import { computeReadingMs, type Step } from './recording.ts';
+
+/** The buttons and the slider that move through the steps of a run. They are disabled while there are no steps. */
+export function Transport(props: {
+  section: Section;
+  steps: readonly Step[];
+  caption: string;
+  playback: Playback;
+  /** Is called before each move. */
+  onUse: () => void;
+  children: ReactNode;
+}): ReactNode {
+  const { section, steps, caption, playback, onUse } = props;
+  const { index, isPlaying } = playback;
+  const lastIndex = steps.at(-1)?.restIndex ?? 0;
+  const disabled = lastIndex === 0;
+  const marks = disabled ? [] : [{ caption: section.caption, restIndex: 0 }, ...steps];
+  const pausedIcon = index > 0 && index === lastIndex ? 'restart' : 'play';
+
+  const show = (newIndex: number): void => {
+    onUse();
+    playback.show(newIndex);
+  };
+  const showPrevious = (): void => show(steps.filter(({ firstIndex }) => firstIndex <= index).at(-2)?.restIndex ?? 0);
+  const playNext = (): void => {
+    onUse();
+    const step = steps.find(({ restIndex }) => restIndex > index);
+    if (step !== undefined) playback.playStep(step);
+  };
+  const toggle = (): void => {
+    onUse();
+    if (isPlaying) playback.show(index);
+    else playback.play(index === lastIndex ? 0 : index, lastIndex);
+  };
+  // A still is too small a step for a key, so the arrows move from rest to rest.
+  const skip = (event: KeyboardEvent): void => {
+    if (event.key !== 'ArrowLeft' && event.key !== 'ArrowRight') return;
+    event.preventDefault();
+    if (event.key === 'ArrowLeft') showPrevious();
+    else playNext();
+  };
+
+  return (
+    <div className="transport">
+      <button className="quiet" disabled={disabled} aria-label="Previous caption" onClick={showPrevious}>
+        <Icon name="back" />
+      </button>
+      <button className="quiet" disabled={disabled} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
+        <Icon name={isPlaying ? 'pause' : pausedIcon} />
+      </button>
+      <button className="quiet" disabled={disabled} aria-label="Next caption" onClick={playNext}>
+        <Icon name="step" />
+      </button>
+      <label>
+        {marks.map((step) => (
+          <i key={step.restIndex} style={{ left: `${(100 * step.restIndex) / lastIndex}%` }}>
+            {/\((\w)\)\*/.exec(step.caption)?.[1]}
+          </i>
+        ))}
+        <input
+          type="range"
+          aria-label="Time"
+          aria-valuetext={caption.replaceAll(/[`*]/g, '')}
+          disabled={disabled}
+          max={lastIndex}
+          value={index}
+          onChange={({ target }) => show(target.valueAsNumber)}
+          onKeyDown={skip}
+        />
+      </label>
+      {props.children}
+    </div>
+  );
+}
+
+/** The link to free play. It leads nowhere until the run has been recorded. */
+export function TakeOverLink(props: {
+  section: Section;
+  fragment: string | undefined;
+  onLeave: () => void;
+}): ReactNode {
+  const { section, fragment, onLeave } = props;
+  const leave = (): void => {
+    onLeave();
+    // Back must return here, but the address names the section in the middle of the screen, which may be a neighbour.
+    history.replaceState(null, '', `#${section.name}`);
+  };
+
+  return (
+    <a className="button" href={fragment && `#${fragment}`} title="Open this moment in free play" onClick={leave}>
+      Take over
+    </a>
+  );
+}
+
+/** One button for each server, which crashes or restarts it. */
+export function ServerSwitches(props: { frame: Frame | undefined; onToggle: (id: number) => void }): ReactNode {
+  return (
+    <div className="server-switches" role="group" aria-label="Crash or restart a server">
+      {props.frame?.servers.map(({ id, status }) => (
+        <button key={id} className={status} onClick={() => props.onToggle(id)}>
+          {`${status === 'crashed' ? 'Restart' : 'Crash'} n${id}`}
+        </button>
+      ))}
+    </div>
+  );
+}
+
+interface ReaderRun {
+  /** What the figure shows instead of its recording. Both are undefined until the reader's first move. */
+  readonly frame: Frame | undefined;
+  readonly caption: string | undefined;
+  /** Crashes or restarts a server. The first move continues the shared run in `fragment`. */
+  readonly toggle: (id: number, fragment: string) => void;
+  readonly discard: () => void;
+}
+
+/** Shows each crash or restart at once, and the reaction of the other servers when its caption has been read. */
+export function useCrashRun(): ReaderRun {
+  const runRef = useRef<CrashRun>(undefined);
+  const timerRef = useRef<ReturnType<typeof setTimeout>>(undefined);
+  const [shown, setShown] = useState<{ frame?: Frame; caption?: string }>({});
+
+  const show = async (run: CrashRun, step: Promise<Frame>, isMove: boolean): Promise<void> => {
+    const next = await step.then(
+      (frame) => ({ frame, caption: describeAvailability(frame) }),
+      (error: unknown) => ({ caption: getErrorMessage(error) }),
+    );
+    if (runRef.current !== run) return;
+    setShown((old) => ({ ...old, ...next }));
+    if (!isMove) return;
+    clearTimeout(timerRef.current);
+    timerRef.current = setTimeout(() => void show(run, run.settle(), false), computeReadingMs(next.caption));
+  };
+
+  const toggle = (id: number, fragment: string): void => {
+    runRef.current ??= new CrashRun(fragment);
+    void show(runRef.current, runRef.current.toggle(id), true);
+  };
+  const discard = useCallback((): void => {
+    clearTimeout(timerRef.current);
+    void runRef.current?.close();
+    runRef.current = undefined;
+    setShown({});
+  }, []);
+  useEffect(() => discard, [discard]);
+
+  return { frame: shown.frame, caption: shown.caption, toggle, discard };
+}

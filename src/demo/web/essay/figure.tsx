@@ -1,0 +1,158 @@
+/** The figure of a section of the essay: one picture, a caption, and a slider that moves through the recorded run. */
+import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useRef, useState } from 'react';
+import { flushSync } from 'react-dom';
+import { at } from '../../../lib/assert.ts';
+import { getErrorMessage } from '../../../lib/errors.ts';
+import type { Frame } from '../../../sim/time-travel/trace.ts';
+import type { Section } from '../../lessons/essay.ts';
+import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
+import { useMedia } from '../pictures/glyphs.tsx';
+import { finishWithoutYielding } from '../node-shims.ts';
+import { type Playback, usePlayback } from './playback.tsx';
+import { formatText } from '../common/prose.tsx';
+import { createStillFragment, type Recording, recordSection, recordSectionForPrint, type Still } from './recording.ts';
+import { StillPicture } from './still-picture.tsx';
+
+/** The still at which the reader has left a figure for free play, so that Back returns to it. */
+const departureIndexes = new Map<Section, number>();
+
+/**
+ * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the
+ * figure comes near the screen. `onEnd` is called when the reader has reached the end of the run, or has taken it over.
+ * With `startsAtEnd`, it opens at the end of the run and does not play.
+ */
+export function Figure(props: {
+  section: Section;
+  isOpen: boolean;
+  startsAtEnd?: boolean;
+  onEnd?: () => void;
+}): ReactNode {
+  const { section, isOpen, startsAtEnd = false, onEnd } = props;
+  const ref = useRef<HTMLElement>(null);
+  // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking
+  // at.
+  const isWanted = useIsInView(ref, '0px 0px 50%') || (isOpen && !startsAtEnd);
+  const { recording, error } = useRecording(section, isWanted);
+
+  const stills = recording?.stills ?? [];
+  const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
+  const playback = useAutoplay(section, lastIndex, useIsInView(ref, '0px'), startsAtEnd, onEnd);
+  const { index } = playback;
+  const fragment = recording && createStillFragment(recording, at(stills, index));
+
+  // The reader's own run replaces the recording, until the section's button or the transport plays that again.
+  const { discard, ...ownRun } = useCrashRun();
+  useEffect(() => {
+    if (isOpen) discard();
+  }, [isOpen, discard]);
+  const takeOver = (): void => {
+    playback.show(index);
+    if (lastIndex > 0) onEnd?.();
+  };
+  const toggleServer = (id: number): void => {
+    takeOver();
+    if (fragment !== undefined) ownRun.toggle(id, fragment);
+  };
+  const toggleClickedServer = ({ target }: MouseEvent): void => {
+    const server = target instanceof Element ? target.closest('[data-server]') : null;
+    if (server !== null) toggleServer(Number(server.getAttribute('data-server')));
+  };
+  const leave = (): void => {
+    takeOver();
+    if (isOpen) departureIndexes.set(section, index);
+  };
+
+  const shown = recording && chooseShown(recording, index, ownRun.frame);
+  const caption = error ?? ownRun.caption ?? shown?.still.caption ?? section.caption;
+  const { hasSwitches } = section;
+  return (
+    <figure ref={ref} className="figure" aria-busy={shown === undefined}>
+      <StillPicture
+        section={section}
+        recording={shown?.recording}
+        still={shown?.still}
+        onClick={hasSwitches && toggleClickedServer}
+      />
+      <figcaption aria-live={isOpen || hasSwitches ? 'polite' : 'off'}>{formatText(caption)}</figcaption>
+      {hasSwitches && <ServerSwitches frame={shown?.recording.trace[shown.still.frameIndex]} onToggle={toggleServer} />}
+      <Transport steps={isOpen ? (recording?.steps ?? []) : []} {...{ section, caption, playback }} onUse={discard}>
+        {!hasSwitches && <TakeOverLink {...{ section, fragment }} onLeave={leave} />}
+      </Transport>
+    </figure>
+  );
+}
+
+/** Records a section as soon as it is wanted, or the page is about to be printed. */
+function useRecording(section: Section, isWanted: boolean): { recording?: Recording; error?: string } {
+  const [result, setResult] = useState<{ recording?: Recording; error?: string }>({});
+  useEffect(() => {
+    const showError = (cause: unknown): void => setResult({ error: getErrorMessage(cause) });
+    const load = (): void => void recordSection(section).then((recording) => setResult({ recording }), showError);
+    if (isWanted) load();
+
+    // The browser prints right after this listener and its microtasks, so neither the run nor React may wait for the
+    // event loop. `load` adds the link to free play afterwards.
+    const draw = (recording: Recording): void => flushSync(() => setResult({ recording }));
+    const loadForPrint = (): void => {
+      void finishWithoutYielding(recordSectionForPrint(section).then(draw, showError));
+      load();
+    };
+    addEventListener('beforeprint', loadForPrint);
+    return () => removeEventListener('beforeprint', loadForPrint);
+  }, [section, isWanted]);
+  return result;
+}
+
+/** Returns the still at `index`. If the reader has made moves, their result stands in as a recording of one frame. */
+function chooseShown(
+  recording: Recording,
+  index: number,
+  ownFrame: Frame | undefined,
+): { recording: Recording; still: Still } {
+  if (ownFrame === undefined) return { recording, still: at(recording.stills, index) };
+  const still = { ...at(recording.stills, 0), frameIndex: 0, nowMs: ownFrame.atMs };
+  return { recording: { ...recording, trace: [ownFrame], stills: [still] }, still };
+}
+
+/** Whether an element is within `rootMargin` of the screen. */
+export function useIsInView(ref: { readonly current: Element | null }, rootMargin: string): boolean {
+  const [isInView, setInView] = useState(false);
+  useEffect(() => {
+    const observer = new IntersectionObserver((all) => setInView(all.at(-1)?.isIntersecting === true), { rootMargin });
+    if (ref.current !== null) observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, [ref, rootMargin]);
+  return isInView;
+}
+
+/**
+ * Plays from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. It calls
+ * `onEnd` whenever `lastIndex` is reached.
+ */
+function useAutoplay(
+  section: Section,
+  lastIndex: number,
+  isInView: boolean,
+  startsAtEnd: boolean,
+  onEnd: (() => void) | undefined,
+): Playback {
+  const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
+  const playback = usePlayback(isInView);
+
+  const begin = useEffectEvent(() => {
+    if (lastIndex === 0) return playback.show(0);
+    const restingIndex = departureIndexes.get(section) ?? (prefersReducedMotion || startsAtEnd ? lastIndex : undefined);
+    departureIndexes.delete(section);
+    return restingIndex === undefined ? playback.play(0, lastIndex) : playback.show(restingIndex);
+  });
+  // This runs before the browser paints, or a figure that opens at a later still would flash its first one.
+  useLayoutEffect(() => begin(), [lastIndex]);
+
+  const isAtEnd = lastIndex > 0 && playback.index === lastIndex;
+  const end = useEffectEvent(() => onEnd?.());
+  useEffect(() => {
+    if (isAtEnd) end();
+  }, [isAtEnd]);
+
+  return { ...playback, index: Math.min(playback.index, lastIndex) };
+}

@@ -1,0 +1,73 @@
+/** The picture of one still of a section's run. */
+import type { MouseEventHandler, ReactNode } from 'react';
+import { at } from '../../../lib/assert.ts';
+import type { ServerState, Trace } from '../../../sim/time-travel/trace.ts';
+import type { Section } from '../../lessons/essay.ts';
+import { Cluster } from '../pictures/cluster-picture.tsx';
+import { LogFigure } from './log-figure.tsx';
+import type { Recording, Still } from './recording.ts';
+
+/**
+ * Draws the ring or the logs, with only the parts that the section shows. The CSS variable `--picture` sets the height.
+ * The picture is empty while there is no recording yet.
+ */
+export function StillPicture(props: {
+  section: Section;
+  recording: Recording | undefined;
+  still: Still | undefined;
+  /** Whether to fill a box that is about two and a half times as wide as high, with text for a projector. */
+  isWide?: boolean;
+  onClick?: MouseEventHandler | undefined;
+}): ReactNode {
+  const { section, recording, still, isWide = false, onClick } = props;
+  const { shows } = section;
+  const attributes = { className: 'picture', role: 'img', 'data-shows': shows.join(' '), 'data-wide': isWide };
+  if (recording === undefined || still === undefined) return <div {...attributes} aria-label="Loading" />;
+
+  return (
+    <div {...attributes} aria-label={describeStill(section, recording, still)} onClick={onClick}>
+      {shows.includes('ring') ? (
+        <RingFigure {...{ shows, still, isWide }} trace={recording.trace} />
+      ) : (
+        <LogFigure {...{ shows, recording, still }} />
+      )}
+    </div>
+  );
+}
+
+function RingFigure(props: { shows: Section['shows']; trace: Trace; still: Still; isWide: boolean }): ReactNode {
+  const { shows, trace, still, isWide } = props;
+  const frame = at(trace, still.frameIndex);
+  const pending = frame.pending.filter(({ message, status }) => shows.includes(message.rpc) && status !== 'lost');
+  // The ring prints `faults` below a role. No server in a ring has any, so that line is free for the votes.
+  const servers = frame.servers.map((each) => ({
+    ...each,
+    faults: shows.includes('RequestVote') ? describeVote(each) : [],
+  }));
+  return <Cluster trace={trace} frame={{ ...frame, servers, pending }} nowMs={still.nowMs} isWide={isWide} />;
+}
+
+/** Says how many votes a candidate has, or for whom a follower has voted. The list has at most one line. */
+function describeVote({
+  status,
+  role,
+  votes,
+  votedFor,
+}: Pick<ServerState, 'status' | 'role' | 'votes' | 'votedFor'>): string[] {
+  if (status === 'crashed' || role === 'leader') return [];
+  if (role === 'candidate') return [`votes: ${votes.length}`];
+  return votedFor === undefined ? [] : [`voted for n${votedFor}`];
+}
+
+/** Gives a screen reader the facts that the picture shows. */
+function describeStill({ shows }: Section, { trace }: Recording, { frameIndex, nowMs }: Still): string {
+  const facts = at(trace, frameIndex).servers.map(({ electionTimer: timer, log, ...server }) => [
+    `n${server.id} ${server.status === 'crashed' ? 'crashed' : server.role}`,
+    shows.includes('terms') && `term ${server.currentTerm}`,
+    shows.includes('ring') && shows.includes('RequestVote') && describeVote(server).join(),
+    shows.includes('timers') && timer !== undefined && `${Math.round(timer.deadlineMs - nowMs)} ms left`,
+    shows.includes('logs') && `log: ${log.map((each) => `${each.command} of term ${each.term}`).join(', ') || 'empty'}`,
+    shows.includes('commitment') && `knows of ${server.commitIndex} committed`,
+  ]);
+  return facts.map((each) => each.filter(Boolean).join(', ')).join('. ');
+}

@@ -1,0 +1,93 @@
+/** What `oxide-kv learn` adds to the lecture: the way to join, the votes, and the progress of the levels. */
+import { type ReactNode, useState } from 'react';
+import { type ClassSummary, isLoopbackUrl } from '../../lessons/classroom.ts';
+import { SECTIONS } from '../../lessons/essay.ts';
+import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
+import { LEVELS } from '../../lessons/levels.ts';
+import { type Slide, tellsAnswer } from '../../lessons/slides.ts';
+import { hasServer, useClassroom, usePolling, useSectionAnnouncement } from '../common/classroom-client.tsx';
+
+export interface LectureClass {
+  /** The state of the class. It is undefined unless the server has accepted this browser as the teacher's. */
+  readonly summary: ClassSummary | undefined;
+  /** Why this browser may not show the slides, which contain the answers. */
+  readonly obstacle: string | undefined;
+  /** What is wrong with the teacher's connection to the server. */
+  readonly alert: string | undefined;
+  readonly revealAll: () => void;
+}
+
+/** Keeps the class in step with the slide: phones follow its section, and get an answer once a slide has told it. */
+export function useLectureClass(token: string, slide: Slide): LectureClass {
+  const [revealedLessons, setRevealedLessons] = useState<readonly string[]>([]);
+  const { name, lesson } = slide.chapter;
+  if (tellsAnswer(slide) && !revealedLessons.includes(name)) setRevealedLessons([...revealedLessons, name]);
+
+  const viewUrl = encodeURIComponent(location.origin + location.pathname);
+  // A run shows the outcome before the answer does.
+  const closedLesson = slide.kind === 'step' ? name : '';
+  const url = [`class?token=${token}&view=${viewUrl}&close=${closedLesson}`, ...revealedLessons].join('&reveal=');
+  const isClaimed = hasServer() && token !== '';
+  const { body: summary, failureCount, isDenied } = usePolling<ClassSummary>(isClaimed ? url : undefined, () => true);
+  useSectionAnnouncement(summary === undefined ? '' : token, lesson?.name);
+
+  // Everybody else counts as a student, and keeps asking, because a class may begin while the lecture is open.
+  const currentLesson = summary === undefined ? FREE_PLAY_NAME : '';
+  const report = { currentLesson, solvedLessons: [], answers: new Map<string, string>() };
+  const { classState, getQuestionState } = useClassroom(report, () => true);
+  const isWithheld = summary === undefined && SECTIONS.some((section) => getQuestionState(section.name).isWithheld);
+
+  const obstacle = classState ? 'The lecture opens when your teacher has revealed its answers.' : 'Connecting…';
+  const alert = isDenied ? 'Open the teacher’s latest link' : '“oxide-kv learn” does not respond';
+  return {
+    summary,
+    obstacle: isWithheld ? obstacle : undefined,
+    alert: failureCount > 0 ? alert : undefined,
+    revealAll: () => setRevealedLessons(summary?.withheldLessons ?? []),
+  };
+}
+
+/** Shows the address of the class and its QR code. */
+export function JoinPanel({ summary: { join, studentCount } }: { summary: ClassSummary }): ReactNode {
+  if (join === undefined) return undefined;
+  const { url, qrCode } = join;
+  return (
+    <section className="lecture-join" aria-label="Join the class">
+      <svg viewBox={`0 0 ${qrCode.size} ${qrCode.size}`} role="img" aria-label={`QR code of ${url}`}>
+        <path d={qrCode.path} shapeRendering="crispEdges" />
+      </svg>
+      <div>
+        <h1>Join the class</h1>
+        <code>{url.replace(/^http:\/\/|\/$/g, '')}</code>
+        {isLoopbackUrl(url) && <p>Only this machine can open this address. For a class, add --host 0.0.0.0.</p>}
+        <b role="status">{studentCount} joined</b>
+        <p>Q shows this code on any slide, and P the progress of the levels.</p>
+      </div>
+    </section>
+  );
+}
+
+/** Shows for each level how many students are playing it, and the share of the class that has solved it. */
+export function ProgressPanel({ summary, onRevealAll }: { summary: ClassSummary; onRevealAll: () => void }): ReactNode {
+  const { openCountByLesson, solvedCountByLesson, studentCount, withheldLessons } = summary;
+  return (
+    <section className="lecture-progress" aria-label="Levels">
+      <div>
+        <h1>Solved levels</h1>
+        <p className="grow">{`${studentCount} joined, ${openCountByLesson[FREE_PLAY_NAME] ?? 0} in free play`}</p>
+        {withheldLessons.length > 0 && <button onClick={onRevealAll}>Stop withholding answers</button>}
+      </div>
+      <ol>
+        {LEVELS.map(({ name, title }, i) => (
+          <li key={name}>
+            <small>{i + 1}</small>
+            <span className="grow">{title}</span>
+            {name in openCountByLesson && <strong>{openCountByLesson[name]} here</strong>}
+            <progress aria-hidden="true" value={solvedCountByLesson[name] ?? 0} max={studentCount} />
+            <b>{solvedCountByLesson[name]}</b>
+          </li>
+        ))}
+      </ol>
+    </section>
+  );
+}

@@ -1,0 +1,159 @@
+/** One slide of the lecture: a figure that fills the screen, and one large sentence below it. */
+import { type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useState } from 'react';
+import { at } from '../../../lib/assert.ts';
+import { getErrorMessage } from '../../../lib/errors.ts';
+import type { ClassSummary } from '../../lessons/classroom.ts';
+import { type Section, SECTIONS } from '../../lessons/essay.ts';
+import type { Question } from '../../lessons/lesson.ts';
+import { LEVELS } from '../../lessons/levels.ts';
+import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
+import type { Slide } from '../../lessons/slides.ts';
+import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
+import { usePlayback } from '../essay/playback.tsx';
+import { formatText } from '../common/prose.tsx';
+import { createStillFragment, type Recording, recordSection, type Still } from '../essay/recording.ts';
+import { StillPicture } from '../essay/still-picture.tsx';
+
+/** What the figure of a slide shows at present. All fields are undefined while its run is being recorded. */
+interface SlideFigure {
+  readonly recording: Recording | undefined;
+  readonly still: Still | undefined;
+  /** The URL fragment that opens the still in free play. */
+  readonly fragment: string | undefined;
+  readonly error: string | undefined;
+  readonly isPlaying: boolean;
+}
+
+/** Plays the step of a slide that was reached forwards. Any other slide shows its figure at rest. */
+export function useSlideFigure(slide: Slide, isReachedForwards: boolean): SlideFigure {
+  const { recording, error } = useRecording(slide.chapter.section);
+  const { index, isPlaying, show, playStep } = usePlayback();
+
+  const enter = useEffectEvent(() => {
+    if (recording === undefined) return show(0);
+    const lastStepIndex = recording.steps.length - 1;
+    const answerStepIndex = slide.chapter.section?.answerStepIndex ?? lastStepIndex;
+    if (slide.kind === 'answer') return show(at(recording.steps, answerStepIndex).restIndex);
+    if (slide.kind === 'rule') return show(at(recording.steps, lastStepIndex).restIndex);
+    if (slide.kind !== 'step') return show(0);
+    const step = at(recording.steps, slide.index);
+    return isReachedForwards ? playStep(step) : show(step.restIndex);
+  });
+  // This runs before the browser paints, or the new sentence would flash under the picture of the previous slide.
+  useLayoutEffect(() => enter(), [slide, recording]);
+
+  const still = recording?.stills[index];
+  const fragment = recording && still && createStillFragment(recording, still);
+  return { recording, still, fragment, error, isPlaying };
+}
+
+/** Records the run of a section, and then that of the next one, so that the class does not wait for it. */
+function useRecording(section: Section | undefined): { recording?: Recording; error?: string } {
+  const [result, setResult] = useState<{ section: Section; recording?: Recording; error?: string }>();
+  useEffect(() => {
+    let isCurrent = true;
+    if (section !== undefined) {
+      recordSection(section).then(
+        (recording) => isCurrent && setResult({ section, recording }),
+        (cause: unknown) => isCurrent && setResult({ section, error: getErrorMessage(cause) }),
+      );
+    }
+
+    const nextSection = SECTIONS[SECTIONS.findIndex((each) => each === section) + 1];
+    // A failure is reported when the lecture comes to that section.
+    if (nextSection !== undefined) recordSection(nextSection).catch(() => undefined);
+    return () => {
+      isCurrent = false;
+    };
+  }, [section]);
+  return result !== undefined && result.section === section ? result : {};
+}
+
+interface SlideProps {
+  readonly slide: Slide;
+  readonly figure: SlideFigure;
+  readonly lectureClass: LectureClass;
+}
+
+export function SlideView(props: SlideProps): ReactNode {
+  const { slide, figure, lectureClass } = props;
+  const { summary, revealAll } = lectureClass;
+  if (slide.kind === 'end' && summary !== undefined) {
+    return (
+      <main className="lecture-panel">
+        <ProgressPanel summary={summary} onRevealAll={revealAll} />
+      </main>
+    );
+  }
+
+  const { section, lesson } = slide.chapter;
+  const isLoading = section !== undefined && figure.still === undefined;
+  const question = ['question', 'tally', 'answer'].includes(slide.kind) ? lesson?.question : undefined;
+  return (
+    <main>
+      <figure data-kind={slide.kind} aria-busy={isLoading || figure.isPlaying}>
+        <div className="lecture-stage">
+          <Stage {...props} />
+        </div>
+        <figcaption aria-live="polite">
+          <p>{formatText(figure.error ?? slide.sentence)}</p>
+          {question !== undefined && <Poll {...{ slide, question, summary }} />}
+        </figcaption>
+      </figure>
+    </main>
+  );
+}
+
+/** Draws the figure of a section, or what stands in its place on the other slides. */
+function Stage({ slide, figure: { recording, still }, lectureClass: { summary } }: SlideProps): ReactNode {
+  const { section, level, title } = slide.chapter;
+  if (section !== undefined) return <StillPicture {...{ section, recording, still }} isWide />;
+  if (level !== undefined) return <p>{formatText(level.text)}</p>;
+  if (slide.kind === 'start') return summary === undefined ? <h1>{title}</h1> : <JoinPanel summary={summary} />;
+  if (slide.kind === 'end') {
+    return (
+      <>
+        <h1>{title}</h1>
+        <a className="button primary" href={`#${at(LEVELS, 0).name}`}>
+          Play level 1
+        </a>
+      </>
+    );
+  }
+
+  return (
+    <ol className="lecture-properties">
+      {SAFETY_PROPERTIES.map(([name], i) => (
+        <li key={name} aria-current={slide.kind === 'property' && i === slide.index}>
+          {name}
+        </li>
+      ))}
+    </ol>
+  );
+}
+
+/** Shows the choices of a question. The votes appear with the tally, so that the projector sways nobody before it. */
+function Poll(props: { slide: Slide; question: Question; summary: ClassSummary | undefined }): ReactNode {
+  const { slide, question, summary } = props;
+  const { name } = slide.chapter;
+  const voteCount = summary?.voteCountByLesson[name] ?? 0;
+  const votes = summary === undefined || slide.kind === 'question' ? undefined : (summary.votes[name] ?? {});
+  const isAnswered = slide.kind === 'answer';
+
+  return (
+    <section className="lecture-poll" aria-label="Votes">
+      <ul>
+        {[...question.choices].map(([key, choice]) => (
+          <li key={key}>
+            <span className="grow">{formatText(choice)}</span>
+            {isAnswered && key === question.correctKey && <strong>✓ Correct</strong>}
+            {votes !== undefined && <b>{votes[key] ?? 0}</b>}
+            {votes !== undefined && <progress aria-hidden="true" value={votes[key] ?? 0} max={voteCount} />}
+          </li>
+        ))}
+      </ul>
+      {summary !== undefined && <small>{`${voteCount} of ${summary.studentCount} have answered`}</small>}
+      {summary === undefined && !isAnswered && <small>Vote by a show of hands.</small>}
+    </section>
+  );
+}

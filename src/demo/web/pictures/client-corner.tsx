@@ -1,0 +1,55 @@
+/** The client in the corner of the cluster picture: its latest request, and the outcome of that request. */
+import { type ReactNode, useMemo } from 'react';
+import { REQUEST_TIMEOUT_MS } from '../../../sim/script/executor.ts';
+import { isSentForClient } from '../../../sim/time-travel/trace-messages.ts';
+import type { Frame, Trace } from '../../../sim/time-travel/trace.ts';
+import { PositionedGroup, Box } from './glyphs.tsx';
+
+/** Draws the request whose sending or response is the latest client event up to `frame`. */
+export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {
+  const events = useMemo(
+    () =>
+      trace
+        .slice(0, trace.lastIndexOf(frame) + 1)
+        .flatMap(({ atMs, events: occurrences }) => occurrences.map((each) => ({ ...each, atMs })))
+        .filter((each) => each.kind !== 'command'),
+    [frame],
+  );
+  const lastEvent = events.at(-1);
+  const request = events.find(({ id }) => id === lastEvent?.id);
+  if (request === undefined) return undefined;
+
+  const response = lastEvent?.kind === 'response' ? lastEvent : undefined;
+  // The trace has only the responses of servers. The client may have timed out before the response was sent.
+  const hasTimedOut = (response?.atMs ?? nowMs) >= request.atMs + REQUEST_TIMEOUT_MS;
+  const responseText = hasTimedOut ? 'timed out' : (response?.text ?? 'waiting…');
+  const label = `The client sent ${request.text} to n${request.server}: ${responseText}`;
+
+  return (
+    <PositionedGroup point={[71, 30]} role="img" aria-label={label}>
+      <title>{label}</title>
+      <Box width={134} height={52} rx={8} fill="var(--raised)" stroke="var(--wire)" />
+      <text y={-15}>{`client → n${request.server}`}</text>
+      <text className="request">{shorten(request.text)}</text>
+      <text y={15} className={hasTimedOut ? 'unknown' : response?.outcome}>
+        {shorten(responseText)}
+      </text>
+    </PositionedGroup>
+  );
+}
+
+/**
+ * Says how the servers differ from the paper if a follower in `frame` has turned to the leader since the latest
+ * request.
+ */
+export function findForwardingNote(trace: Trace, frame: Frame): string | undefined {
+  const frames = trace.slice(0, trace.lastIndexOf(frame) + 1);
+  const requestIndex = frames.findLastIndex(({ events }) => events.some(({ kind }) => kind === 'request'));
+  const [message] = frames.slice(requestIndex).flatMap(({ sent }) => sent.filter(isSentForClient));
+  const sender = frame.servers.find(({ id }) => id === message?.from);
+  return sender?.role === 'follower' ? `n${sender.id} got a request as a follower. ${message?.note}` : undefined;
+}
+
+function shorten(text: string): string {
+  return text.length > 16 ? `${text.slice(0, 15)}…` : text;
+}

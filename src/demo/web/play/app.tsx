@@ -1,0 +1,256 @@
+/** The layout of the page (header, lesson, cluster, side panel and timeline) and its global keyboard shortcuts. */
+import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
+import { previewDelivery } from '../../lessons/delivery-preview.ts';
+import { type DiagramContent, buildDiagramContent } from '../../lessons/diagram-content.ts';
+import { FIGURE_8_NAME, listFigureSteps } from '../../lessons/figure-8.ts';
+import { runsOnAfterViolation } from '../../lessons/level.ts';
+import { findLeader } from '../../lessons/run-history.ts';
+import { useClassroom } from '../common/classroom-client.tsx';
+import { Cluster } from '../pictures/cluster-picture.tsx';
+import { type DialogName, Dialogs, type PanelProps } from '../common/dialogs.tsx';
+import { FigureSteps } from './figure-8-logs.tsx';
+import { LevelInvitation } from '../common/follow-teacher.tsx';
+import type { Selection } from '../pictures/glyphs.tsx';
+import { Header } from '../common/header.tsx';
+import { Inspector } from '../pictures/inspector.tsx';
+import { LessonPanel } from './lesson-panel.tsx';
+import { Logs } from '../pictures/logs.tsx';
+import { findFrameIndex } from './playback-speed.ts';
+import type { Player, PlayerView } from './player.ts';
+import { recordProgress } from '../common/progress.ts';
+import { listHiddenParts } from './scene.ts';
+import { ViolationSummary, SpaceTimeDiagram } from '../pictures/space-time.tsx';
+import { Timeline } from '../pictures/timeline-bar.tsx';
+import { type ToolAction, isAllowed, isBehindMore, listMessageActions, listServerActions } from './tools.ts';
+
+export function App({ player }: { readonly player: Player }): ReactNode {
+  const view = useSyncExternalStore(player.subscribe, () => player.view);
+  const { scene, trace, nowMs, isPlaying } = view;
+  const [dialog, setDialog] = useState<DialogName>();
+
+  const { answer } = view;
+  const lessonName = scene?.name ?? '';
+  const isSolved = view.isSolved && view.isOwnRun;
+  const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
+  // During a class, the page keeps asking, because the teacher may put the question of any level to the vote.
+  const { classState, getQuestionState } = useClassroom(progress, ({ withheldLessons }) => withheldLessons.length > 0);
+  const { isWithheld, vote } = getQuestionState(lessonName);
+  useEffect(() => {
+    player.setAnswerWithheld(isWithheld);
+    if (vote !== undefined) void player.predict(vote);
+  }, [player, lessonName, isWithheld, vote]);
+
+  const [diagram, setDiagramShown] = useDiagram(player, view);
+  // Playing, stepping and seeking close the space-time diagram, because it is not animated.
+  const playOrPause = (): void => {
+    setDiagramShown(false);
+    player.setPlaying(!isPlaying);
+  };
+  const step = (direction: -1 | 1): void => {
+    setDiagramShown(false);
+    void player.step(direction);
+  };
+  const seek = (atMs: number): void => {
+    setDiagramShown(false);
+    player.seek(atMs);
+  };
+  useKeys({
+    ' ': playOrPause,
+    ArrowLeft: () => step(-1),
+    ArrowRight: () => step(1),
+    '[': () => player.setSpeed(view.speed / 2),
+    ']': () => player.setSpeed(view.speed * 2),
+    u: () => void player.undo(),
+    v: () => setDiagramShown(diagram === undefined),
+    '?': () => setDialog('glossary'),
+  });
+
+  const frameIndex = findFrameIndex(trace, nowMs);
+  const frame = trace[frameIndex];
+  if (scene === undefined || frame === undefined) return <Placeholder errorMessage={view.notice} />;
+
+  const panelProps = { player, view, scene, frame, solvedLessons: progress.solvedLessons, onDialogChange: setDialog };
+  const viewToggle = (
+    <button className="view-toggle" onClick={() => setDiagramShown(diagram === undefined)}>
+      {diagram === undefined ? 'Diagram' : 'Show cluster'}
+    </button>
+  );
+  const hiddenParts = listHiddenParts(scene).join(' ');
+
+  return (
+    <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
+      <title>{`${scene.lesson.title} · Oxide-KV`}</title>
+      <Header {...panelProps} />
+      <LevelInvitation classState={classState} place={lessonName} />
+      <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />
+      {diagram === undefined ? (
+        <ClusterPane
+          key={`picture ${scene.urlFragment}`}
+          {...panelProps}
+          frameIndex={frameIndex}
+          viewToggle={viewToggle}
+        />
+      ) : (
+        <DiagramPane {...panelProps} diagram={diagram} viewToggle={viewToggle} />
+      )}
+      <Timeline {...view} onSeek={seek} onPlayPause={playOrPause} onStep={step} onSpeed={player.setSpeed} />
+      {dialog !== undefined && <Dialogs name={dialog} {...panelProps} />}
+    </div>
+  );
+}
+
+/**
+ * Returns the content of the space-time diagram (undefined while the diagram is hidden), and a function that shows or
+ * hides the diagram.
+ */
+function useDiagram(player: Player, view: PlayerView): [DiagramContent | undefined, (isShown: boolean) => void] {
+  const { scene, trace, violation, isPlaying } = view;
+  // A violation opens the diagram automatically, unless the level goes on. If the student opens or closes the diagram,
+  // that choice applies until the scene or the violation changes.
+  const isRunningOn = scene !== undefined && runsOnAfterViolation(scene.lesson) && !view.isSolved;
+  const finalViolation = isRunningOn ? undefined : violation;
+  const sceneAndViolationKey = `${scene?.urlFragment} ${finalViolation?.text}`;
+  const [choice, setChoice] = useState({ sceneAndViolationKey, isShown: false });
+  const shouldShow =
+    choice.sceneAndViolationKey === sceneAndViolationKey ? choice.isShown : finalViolation !== undefined;
+  const isVisible = shouldShow && !isPlaying && trace.length > 0;
+
+  const mutantName = scene?.lesson.mutantName;
+  const diagram = useMemo(
+    () => (isVisible ? buildDiagramContent(trace, violation, mutantName) : undefined),
+    [isVisible, trace, violation, mutantName],
+  );
+  const setDiagramShown = (isShown: boolean): void => {
+    if (isShown) player.setPlaying(false);
+    setChoice({ sceneAndViolationKey, isShown });
+  };
+  return [diagram, setDiagramShown];
+}
+
+/** This component is shown instead of a scene while its setup commands run, or if the scene failed to open. */
+function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
+  if (errorMessage === '') return <main className="placeholder">Starting the servers…</main>;
+  return (
+    <main className="placeholder">
+      <h1>This link cannot be opened</h1>
+      <p role="alert">{errorMessage}</p>
+      <a className="button primary" href="#tour-1">
+        Go to the start page
+      </a>
+    </main>
+  );
+}
+
+/**
+ * The space-time diagram. In Figure 8, the logs at each step and the cause stand above it, and it has no final logs.
+ */
+function DiagramPane(props: PanelProps & { diagram: DiagramContent; viewToggle: ReactNode }): ReactNode {
+  const isFigure8 = props.scene.name === FIGURE_8_NAME;
+  return (
+    <main className="stage wide">
+      {isFigure8 && <FigureSteps steps={listFigureSteps(props.view.trace)} />}
+      {isFigure8 && <ViolationSummary content={props.diagram} />}
+      {props.viewToggle}
+      <SpaceTimeDiagram content={props.diagram} hasFinalLogs={!isFigure8} />
+      {!isFigure8 && <ViolationSummary content={props.diagram} />}
+    </main>
+  );
+}
+
+/** The cluster and the side panel, which share the selection. */
+function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: ReactNode }): ReactNode {
+  const { player, view, scene, frame } = props;
+  const { trace, nowMs } = view;
+  const isOffered = ({ command }: ToolAction): boolean => isAllowed(scene, command);
+  // A scene opens with the leader selected, unless only other servers offer a move.
+  const [selection, setSelection] = useState((): Selection => {
+    const servers = [findLeader(frame) ?? [], frame.servers].flat();
+    const movable = servers.find((each) => listServerActions(scene, frame, each, 0).some(isOffered));
+    return { kind: 'server', id: (movable ?? servers[0])?.id ?? 1 };
+  });
+
+  // A stop at a message selects that message. When playback continues, the selection moves on to its receiver.
+  const [stop, setStop] = useState<PlayerView['stop']>();
+  if (stop !== view.stop) {
+    setStop(view.stop);
+    if (view.stop !== undefined) setSelection({ kind: 'message', id: view.stop.message.id });
+    else if (stop !== undefined && selection?.kind === 'message') setSelection({ kind: 'server', id: stop.message.to });
+  }
+  const select = (newSelection: Selection): void => {
+    // Time is paused, because the message would otherwise be delivered before the student has read its fields.
+    if (newSelection?.kind === 'message') player.setPlaying(false);
+    setSelection(newSelection);
+  };
+
+  const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
+  // The key `m` selects held messages first, because they wait for the student.
+  const messages = frame.pending
+    .toSorted((a, b) => Number(b.status === 'held') - Number(a.status === 'held'))
+    .map(({ message }) => message);
+  const message = messages.find(({ id }) => selection?.kind === 'message' && id === selection.id);
+  const actions: readonly ToolAction[] = [
+    ...(server === undefined ? [] : listServerActions(scene, frame, server, view.moveCount)),
+    ...(message === undefined ? [] : listMessageActions(frame, message.id)),
+  ].filter(isOffered);
+  const moreActions = actions.filter(({ command }) => isBehindMore(scene, frame, command));
+
+  const nextMessage = messages[(messages.findIndex((each) => each === message) + 1) % messages.length];
+  useKeys({
+    ...Object.fromEntries(frame.servers.map(({ id }) => [id, () => select({ kind: 'server', id })])),
+    ...Object.fromEntries(actions.map(({ key = '', command }) => [key, () => void player.runCommand(command)])),
+    m: () => nextMessage && select({ kind: 'message', id: nextMessage.id }),
+  });
+
+  return (
+    <>
+      <main className="stage">
+        {props.viewToggle}
+        <Cluster trace={trace} frame={frame} nowMs={nowMs} selection={selection} onSelect={select} />
+      </main>
+      <aside>
+        <section aria-label="Logs">
+          <Logs trace={trace} frameIndex={props.frameIndex} selection={selection} onSelect={select} />
+        </section>
+        <section aria-label="Selection">
+          <Inspector
+            hasPreVote={scene.lesson.extensions?.includes('pre-vote') ?? true}
+            frame={frame}
+            selection={selection}
+            deliveryPreview={message && previewDelivery(message, frame, scene.lesson)}
+            actions={actions.filter((action) => !moreActions.includes(action))}
+            moreActions={moreActions}
+            onCommand={(command) => void player.runCommand(command)}
+          />
+        </section>
+      </aside>
+    </>
+  );
+}
+
+/**
+ * Registers keyboard shortcuts. Keys are identified by the character that they type, so that every keyboard layout
+ * works.
+ */
+export function useKeys(handlers: Readonly<Record<string, () => void>>): void {
+  const onKey = useEffectEvent((event: KeyboardEvent) => {
+    const { key, target, ctrlKey, altKey, metaKey } = event;
+    // Windows reports AltGr as Ctrl and Alt together, and macOS types brackets with Alt alone.
+    const isModifierForTyping = event.getModifierState('AltGraph') || (altKey && /^[^\w ]$/.test(key));
+    if (event.defaultPrevented || metaKey || ((ctrlKey || altKey) && !isModifierForTyping)) return;
+
+    const spaceConsumers = key === ' ' ? ', button, summary, [role=button]' : '';
+    const keyConsumerSelector = `dialog, select, input:not([type=range])${spaceConsumers}`;
+    const handler = Object.hasOwn(handlers, key) ? handlers[key] : undefined;
+    const isConsumed = target instanceof Element && target.closest(keyConsumerSelector) !== null;
+    if (key === '' || handler === undefined || isConsumed) return;
+
+    event.preventDefault();
+    handler();
+  });
+
+  useEffect(() => {
+    const listener = (event: KeyboardEvent): void => onKey(event);
+    addEventListener('keydown', listener);
+    return () => removeEventListener('keydown', listener);
+  }, []);
+}

@@ -1,0 +1,199 @@
+/** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
+import { type ReactNode, useEffect, useRef } from 'react';
+import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
+import { parseGoals, type Question } from '../../lessons/lesson.ts';
+import { isLevel, type Level, countSolutionActions, describeTask } from '../../lessons/level.ts';
+import { LEVELS } from '../../lessons/levels.ts';
+import type { DiagramContent } from '../../lessons/diagram-content.ts';
+import { findForwardingNote } from '../pictures/client-corner.tsx';
+import type { PanelProps } from '../common/dialogs.tsx';
+import { Icon } from '../pictures/glyphs.tsx';
+import { formatText, Paragraphs } from '../common/prose.tsx';
+import type { Scene } from './scene.ts';
+import { DiagramSteps } from '../pictures/space-time.tsx';
+import { Toolbox } from './toolbox.tsx';
+
+/**
+ * Draws the lesson. While the space-time diagram is shown, the lettered steps of `diagram` replace the lesson's task.
+ */
+export function LessonPanel(props: PanelProps & { diagram: DiagramContent | undefined }): ReactNode {
+  const { view, scene, diagram, solvedLessons } = props;
+  const { isSolved, notice, lastOutcome, hintCount } = view;
+  const forwardingNote = findForwardingNote(view.trace, props.frame);
+  // The outcome belongs to the end of the run, so it is hidden while the past is shown.
+  const outcome = view.nowMs < view.endMs ? '' : lastOutcome;
+  const isDiagramShown = diagram !== undefined;
+  const isWon = isSolved && scene.kind === 'level';
+
+  const feedbackRef = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    // New feedback is scrolled into view, but it must not push away the explanation of a lesson that has just been
+    // solved.
+    if (isSolved && notice === '') {
+      scrollTo(0, 0);
+    } else if (!isDiagramShown && (notice !== '' || hintCount > 0)) {
+      feedbackRef.current?.scrollIntoView({ block: 'nearest' });
+    }
+  }, [notice, hintCount, isSolved, isDiagramShown]);
+
+  const { kind, lesson } = scene;
+  const { question, hints, explanation } = lesson;
+  const isDone = isSolved || scene.isRuleRestored === true;
+  const hint = isDone || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
+  const hintLabel = view.moveCount > 0 ? 'Hint, from the start of the level' : 'Hint';
+  const solvedText = view.isAnswerWithheld
+    ? 'The explanation appears when your teacher reveals the answer.'
+    : explanation;
+  const task = isLevel(lesson) ? describeTask(lesson) : lesson.text.split('\n\n');
+  const paragraphs = isDone && explanation !== '' ? solvedText.split('\n\n') : task;
+  const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
+  const hasTools = !isDiagramShown && (kind === 'free' || !isDone);
+  const solvedCount = LEVELS.filter(({ name }) => solvedLessons.includes(name)).length;
+
+  return (
+    <article className={`lesson ${kind}`} aria-label="Lesson">
+      <hgroup>
+        {isWon && isLevel(lesson) ? (
+          <Goal {...props} level={lesson} />
+        ) : (
+          <p className="eyebrow">{formatText(describeScene(scene, diagram))}</p>
+        )}
+        <h1>{diagram?.title ?? lesson.title}</h1>
+      </hgroup>
+      <div key={`${isDiagramShown} ${isWon}`} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
+        {(isWon || !isDiagramShown) && (
+          <div className="prose" aria-live="polite">
+            <Paragraphs texts={paragraphs} />
+          </div>
+        )}
+        {!isDiagramShown && isLevel(lesson) && !isDone && <Goal {...props} level={lesson} />}
+        {question !== undefined && shouldShowQuestion && <Prediction {...props} question={question} />}
+        {isDiagramShown && <DiagramSteps content={diagram} />}
+        <div className="feedback" role="status" ref={feedbackRef}>
+          {!isDiagramShown && (
+            <Paragraphs texts={[hint && `**${hintLabel}:** ${hint}`, notice, outcome, forwardingNote]} />
+          )}
+        </div>
+      </div>
+      {hasTools && <Toolbox {...props} />}
+      {kind === 'level' && !isDiagramShown && (
+        <div className="level-progress wide-only">
+          <small>{`${solvedCount} of ${LEVELS.length} levels solved`}</small>
+          <LevelProgressMarks {...props} />
+        </div>
+      )}
+      <div className="actions">{listButtons(props).map(renderButton)}</div>
+    </article>
+  );
+}
+
+function describeScene({ lesson }: Scene, diagram: DiagramContent | undefined): string {
+  if (diagram !== undefined) {
+    return diagram.violatedProperty === undefined
+      ? 'Space-time diagram'
+      : `Safety check failed · Raft ${diagram.violatedProperty.section}`;
+  }
+  if (isLevel(lesson)) return [lesson.chapter, lesson.paperSection.split(':')[0]].filter(Boolean).join(' · ');
+  return 'A simulated cluster';
+}
+
+function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Level }): ReactNode {
+  const goal = parseGoals(level)
+    .map(({ description }) => description)
+    .join(', and ');
+  const solutionMoveCount = countSolutionActions(level);
+  return (
+    <p className="goal">
+      <small>
+        <b>{isSolved ? 'Solved' : 'Goal'}</b>
+        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${solutionMoveCount === 0 ? '' : ` · solvable in ${solutionMoveCount}`}`}
+      </small>
+      {!isSolved && formatText(`Reach a state in which ${goal}.`)}
+    </p>
+  );
+}
+
+/**
+ * Shows all choices until the student picks one, and then only the picked choice. Once the scene is solved, it also
+ * shows the correct choice.
+ */
+function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
+  const { answer, isAnswerWithheld } = view;
+  const isSolved = view.isSolved && !isAnswerWithheld;
+  const waitingText = isAnswerWithheld
+    ? 'Your teacher will reveal the answer. You can wait here, or go on.'
+    : 'The answer appears when you have solved the level.';
+  const { text, choices, correctKey } = question;
+  const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
+  const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
+
+  return (
+    <div className="prediction" role="group" aria-label="Prediction">
+      <b>{formatText(text)}</b>
+      {shownChoices.map(([key, choice]) => (
+        <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
+          {isSolved && <Icon name={key === correctKey ? 'check' : 'cross'} />}
+          <span>{formatText(choice)}</span>
+        </button>
+      ))}
+      <small role="status">{answer !== undefined && formatText(isSolved ? verdict : waitingText)}</small>
+    </div>
+  );
+}
+
+function LevelProgressMarks({ scene, solvedLessons }: PanelProps): ReactNode {
+  const getClassName = (name: string): string => {
+    if (name === scene.name) return 'here';
+    return solvedLessons.includes(name) ? 'done' : '';
+  };
+
+  return (
+    <span className="progress-marks">
+      {LEVELS.map(({ name }) => (
+        <i key={name} className={getClassName(name)} />
+      ))}
+    </span>
+  );
+}
+
+/** A button below the lesson. Its target is the URL fragment to navigate to, or the function to call. */
+type LessonButton = readonly [label: string, target: string | (() => unknown)];
+
+/** Returns the buttons of a scene, the main one first. */
+function listButtons({ player, view, scene, onDialogChange }: PanelProps): readonly LessonButton[] {
+  const { isSolved, isPlaying, hintCount } = view;
+  const { kind, name, lesson } = scene;
+  const index = LEVELS.findIndex((level) => level.name === name);
+  const next = index === -1 ? undefined : LEVELS[index + 1]?.name;
+
+  const reset: LessonButton = ['Reset', () => player.reset()];
+  const undo: LessonButton = ['Undo', () => player.undo()];
+  const share: LessonButton = ['Share', () => onDialogChange('share')];
+  const play: LessonButton = [isPlaying ? 'Pause' : 'Run', () => player.setPlaying(!isPlaying)];
+  if (kind === 'free') return [share, undo, reset];
+
+  const nextButton: LessonButton = next === undefined ? ['Free play', FREE_PLAY_NAME] : ['Next level', next];
+  if (scene.isRuleRestored === true) return [nextButton, play, reset];
+  if (!isSolved) {
+    const canRevealMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
+    const hint: LessonButton = [canRevealMoves ? 'Reveal' : 'Hint', () => player.showNextHint()];
+    return [play, hint, undo, reset, share];
+  }
+  if (lesson.mutantName === undefined) return [nextButton, reset, share];
+  return [['Replay with the rule on', () => player.replayWithRuleOn()], nextButton, reset, share];
+}
+
+/** The buttons are keyed by position, so that the main button keeps the focus when its label and action change. */
+function renderButton([label, target]: LessonButton, i: number): ReactNode {
+  return (
+    <button
+      key={i}
+      className={i === 0 ? 'primary' : ''}
+      data-hint={label === 'Hint' || label === 'Reveal' ? '' : undefined}
+      title={label === 'Reveal' ? 'Start again, and play one more move of the solution' : undefined}
+      onClick={() => (typeof target === 'string' ? location.assign(`#${target}`) : void target())}
+    >
+      {label}
+    </button>
+  );
+}

@@ -1,0 +1,514 @@
+/**
+ * Holds the state of the page and implements all of the student's actions, without using the DOM. The player has no
+ * clock of its own. Its owner calls `tick` for every animation frame during playback, so a paused page does no work at
+ * all.
+ */
+import { at, defined } from '../../../lib/assert.ts';
+import { getErrorMessage, OxideError } from '../../../lib/errors.ts';
+import { type Action, formatAction } from '../../../sim/script/action.ts';
+import type { Executor } from '../../../sim/script/executor.ts';
+import { describeOutcome } from '../../../sim/script/script.ts';
+import type { Trace, Violation } from '../../../sim/time-travel/trace.ts';
+import { parseAction, parseGoals } from '../../lessons/lesson.ts';
+import { isLevel, runsOnAfterViolation } from '../../lessons/level.ts';
+import { findMessageStop, type MessageStop } from '../../lessons/message-stops.ts';
+import { findRuleEffect } from '../../lessons/rule-effect.ts';
+import { findFeedback, getPauseText, RETRY_HINT, watchForPause } from '../../lessons/pauses.ts';
+import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
+import { parseStudentCommand, Run, EVENT_MARGIN_MS } from './run.ts';
+import {
+  COMMANDS_MAX,
+  parseUrlFragment,
+  type Playthrough,
+  RUN_MS_MAX,
+  RUN_SEPARATOR,
+  type Scene,
+  restoreDisabledRule,
+} from './scene.ts';
+import { isAllowed } from './tools.ts';
+
+/** The state that the page draws. */
+export interface PlayerView {
+  /**
+   * The scene is undefined until the first scene has been opened. It is also undefined if a link cannot be opened, in
+   * which case `notice` gives the reason.
+   */
+  readonly scene: Scene | undefined;
+  readonly trace: Trace;
+  readonly violation: Violation | undefined;
+  /** `nowMs` is the virtual time that is shown, and `endMs` is the latest time that the run has reached. */
+  readonly nowMs: number;
+  readonly endMs: number;
+  readonly speed: number;
+  readonly isPlaying: boolean;
+  readonly isBusy: boolean;
+  readonly isSolved: boolean;
+  /** Whether the student ran the commands, as opposed to opening a link that contains them. */
+  readonly isOwnRun: boolean;
+  /** The number of moves so far. A move is a command that the student has run, such as a crash or a write. */
+  readonly moveCount: number;
+  /**
+   * The number of hints shown. Once the level's hints are used up, each revealed move of the solution counts as one
+   * more.
+   */
+  readonly hintCount: number;
+  /** The key of the choice that the student picked in the lesson's prediction question. */
+  readonly answer: string | undefined;
+  /** Whether a teacher has yet to reveal the correct answer. */
+  readonly isAnswerWithheld: boolean;
+  /** Says why playback has paused or why a move was rejected, or gives the level's feedback on the moves so far. */
+  readonly notice: string;
+  /** The message at which playback has stopped, because the lesson is about it. The page selects that message. */
+  readonly stop: MessageStop | undefined;
+  /** The outcome of the student's latest client request or membership change. */
+  readonly lastOutcome: string;
+}
+
+/** The page pauses after this much real time without input. */
+export const IDLE_MS = 60_000;
+/** A replay that takes more real time than this is aborted. */
+const LOAD_MS_MAX = 30_000;
+/** A slow animation frame counts as at most this much real time. */
+const TICK_MS_MAX = 100;
+/**
+ * Playback advances in slices of this much virtual time, and recomputes its speed after each. A slice is shorter than
+ * any message delay.
+ */
+const SLICE_MS = 1.5;
+const SPEED_MIN = DEFAULT_SPEED / 8;
+/** A single step simulates at most this much virtual time while it looks for a notable frame. */
+const STEP_MS_MAX = 1000;
+const EMPTY_PLAYTHROUGH: Playthrough = { commands: [], endMs: 0 };
+const NO_SCENE = { scene: undefined, trace: [], violation: undefined } as const;
+const INITIAL_RUN_STATE = {
+  isSolved: false,
+  isOwnRun: true,
+  isPlaying: false,
+  notice: '',
+  stop: undefined,
+  lastOutcome: '',
+} as const;
+
+export class Player {
+  view: PlayerView = {
+    ...INITIAL_RUN_STATE,
+    ...NO_SCENE,
+    nowMs: 0,
+    endMs: 0,
+    speed: DEFAULT_SPEED,
+    isBusy: true,
+    moveCount: 0,
+    hintCount: 0,
+    answer: undefined,
+    isAnswerWithheld: false,
+  };
+  readonly #listeners: Set<() => void> = new Set();
+  #run: Run | undefined;
+  #queue: Promise<unknown> = Promise.resolve();
+  #loadController = new AbortController();
+  #findPauseReason: ReturnType<typeof watchForPause> | undefined;
+  /** The lesson's events at which playback has not stopped since the last move. */
+  #stopEvents: readonly string[] = [];
+  #idleMs = 0;
+
+  /** The executor of the current run, with which `lesson check` evaluates conditions. */
+  get executor(): Executor {
+    return defined(this.#run, 'run').executor;
+  }
+
+  /** Calls the listener after each change of {@link view}. Returns a function that unsubscribes it. */
+  readonly subscribe = (listener: () => void): (() => void) => {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  };
+
+  /**
+   * Opens the scene that a URL fragment names. Like all methods here, it reports a failure in the view and does not
+   * reject.
+   */
+  open(fragment: string, canAutoplay = true): Promise<void> {
+    this.#loadController.abort(new OxideError('closed', 'Another page was opened'));
+    return this.#enqueue(async () => {
+      try {
+        const { scene, sharedPlaythrough } = await parseUrlFragment(fragment);
+        const isPlaying = canAutoplay && sharedPlaythrough === undefined && scene.kind === 'free';
+        const isOwnRun = sharedPlaythrough === undefined;
+        await this.#load(scene, sharedPlaythrough ?? EMPTY_PLAYTHROUGH, {
+          hintCount: 0,
+          answer: undefined,
+          isPlaying,
+          isOwnRun,
+        });
+      } catch (error) {
+        await this.#closeRun();
+        this.#update({ ...INITIAL_RUN_STATE, ...NO_SCENE, notice: getErrorMessage(error) });
+      }
+    });
+  }
+
+  /**
+   * Restarts the scene. If `replayWithRuleOn` has restored the Raft rule that the level disables, the rule is disabled
+   * again. The hints are kept, and so is the prediction.
+   */
+  reset(): Promise<void> {
+    return this.#withRun(async (_, { urlFragment }) => {
+      const { scene, sharedPlaythrough } = await parseUrlFragment(urlFragment);
+      await this.#load(scene, sharedPlaythrough ?? EMPTY_PLAYTHROUGH);
+    });
+  }
+
+  /**
+   * Executes a command at the moment that is shown. If that moment is in the past, the rest of the run is discarded.
+   */
+  runCommand(command: string): Promise<void> {
+    return this.#withRun(async (currentRun, scene) => {
+      const action = parseStudentCommand(command);
+      const { nowMs, isPlaying } = this.view;
+      if (!isAllowed(scene, command)) {
+        throw new OxideError('bad_request', 'That command is not available in this lesson');
+      }
+      if (nowMs < currentRun.preludeEndMs) {
+        this.#update({ nowMs: currentRun.preludeEndMs });
+        throw new OxideError(
+          'bad_request',
+          'You cannot act during the setup of the lesson. Time has moved to the end of the setup',
+        );
+      }
+
+      const commands = currentRun.commands.filter(({ atMs }) => atMs <= nowMs);
+      if (commands.length >= COMMANDS_MAX) {
+        throw new OxideError('too_large', 'This run has reached its limit of moves. Reset it to continue');
+      }
+      const run = nowMs < currentRun.nowMs ? await this.#load(scene, { commands, endMs: nowMs }) : currentRun;
+      this.#update({ lastOutcome: '' });
+
+      const level = isLevel(scene.lesson) && !this.view.isSolved ? scene.lesson : undefined;
+      const oldFeedback = (level && findFeedback(level, run.executor, run.commands)?.text) ?? '';
+      await this.#perform(run, action);
+      this.#findPauseReason = level && watchForPause(level, run.executor, run.commands, oldFeedback);
+
+      const notice = isPlaying ? '' : await this.#advanceToEffect(run, scene, action);
+      // The student may have pressed Run while the move was being simulated.
+      this.#showLatestState(run, isPlaying || this.view.isPlaying ? { isPlaying: true, notice: '' } : { notice });
+    });
+  }
+
+  undo(): Promise<void> {
+    return this.#withRun(async ({ commands }, scene) => {
+      const lastMove = commands.at(-1);
+      if (lastMove === undefined) throw new OxideError('bad_request', 'There is no move to undo');
+      const playthrough = { commands: commands.slice(0, -1), endMs: lastMove.atMs };
+      await this.#load(scene, playthrough, { notice: `Undone: \`${lastMove.text}\`` });
+    });
+  }
+
+  /** Records the student's prediction. Only the first one counts. */
+  predict(answer: string): Promise<void> {
+    return this.#withRun(() => {
+      if (this.view.answer === undefined && !this.view.isSolved) this.#update({ answer });
+    });
+  }
+
+  setAnswerWithheld(isAnswerWithheld: boolean): void {
+    this.#update({ isAnswerWithheld });
+  }
+
+  /** Shows the next hint. After the last hint, each call restarts the scene and plays one more move of the solution. */
+  showNextHint(): Promise<void> {
+    return this.#withRun(async (_, scene) => {
+      const { hints, solution } = scene.lesson;
+      const hintCount = this.view.hintCount + 1;
+      if (hintCount <= hints.length || solution.length === 0) return this.#update({ hintCount, notice: '' });
+
+      const { scene: originalScene } = await parseUrlFragment(scene.urlFragment);
+      const run = await this.#load(originalScene, EMPTY_PLAYTHROUGH, { hintCount });
+
+      const hasMetGoals = (): boolean => this.#meetsGoals(run, scene);
+      for (const action of [...solution, 'run 3s'].map(parseAction)) {
+        if (hasMetGoals() || (action.kind !== 'runFor' && run.commands.length >= hintCount - hints.length)) break;
+        if (action.kind !== 'runFor') {
+          await this.#perform(run, action);
+        } else {
+          await run.advance(
+            action.ms,
+            () => hasMetGoals() || (action.until !== undefined && run.executor.isConditionMet(action.until)),
+          );
+        }
+      }
+
+      const moves = run.commands.map(({ text }) => `\`${text}\``).join(', ');
+      this.#showLatestState(run, { notice: `The solution begins: ${moves}.` });
+    });
+  }
+
+  /**
+   * Replays the moves with the Raft rule that the level disables switched back on, and shows the first moment at which
+   * the rule changes the run.
+   */
+  replayWithRuleOn(): Promise<void> {
+    return this.#withRun(async ({ commands, nowMs, executor }, scene) => {
+      if (!isLevel(scene.lesson)) return;
+      const ruleEffect = await findRuleEffect(scene.lesson, commands, executor);
+      const endMs = Math.max(nowMs, ruleEffect?.atMs ?? 0) + EVENT_MARGIN_MS;
+      const notice = `**With the rule on:** ${ruleEffect?.text ?? 'no single step explains the difference. Step through the run to compare it.'}`;
+      await this.#load(restoreDisabledRule(scene), { commands, endMs }, { notice, isOwnRun: false });
+      // The student may have made a move `EVENT_MARGIN_MS` after the event that the notice describes, and that move
+      // would hide the event's effect. The view therefore stops halfway between the event and the move.
+      if (ruleEffect !== undefined) {
+        this.#update({ nowMs: Math.min(this.view.endMs, ruleEffect.atMs + EVENT_MARGIN_MS / 2) });
+      }
+    });
+  }
+
+  /** Returns the fragment of a link that opens this scene with this run, or undefined if the run cannot be shared. */
+  async share(): Promise<string | undefined> {
+    let fragment: string | undefined;
+    await this.#withRun(async ({ executor }, { urlFragment, recording }) => {
+      const text = await executor.time.share();
+      fragment = recording === undefined ? `${urlFragment}${RUN_SEPARATOR}${text}` : text;
+    });
+    return fragment;
+  }
+
+  setPlaying(isPlaying: boolean): void {
+    if (this.view.scene === undefined) return;
+    // The step that follows a stop at a message has been simulated already, and may itself be a reason to pause.
+    if (this.view.stop === undefined) this.#findPauseReason = undefined;
+    this.resetIdleTimer();
+    this.#update(isPlaying ? { isPlaying, notice: '' } : { isPlaying });
+  }
+
+  readonly setSpeed = (speed: number): void => {
+    this.#update({ speed: Math.max(SPEED_MIN, Math.min(1, speed)) });
+  };
+
+  /** Postpones the automatic pause that follows `IDLE_MS` without user input. */
+  resetIdleTimer(): void {
+    this.#idleMs = 0;
+  }
+
+  /** Pauses, and shows an earlier moment. This only reads the trace and simulates nothing. */
+  seek(atMs: number): void {
+    const { trace, endMs } = this.view;
+    const nowMs = Math.max(trace[0]?.atMs ?? 0, Math.min(endMs, atMs));
+    // A notice describes the moment at which it appeared.
+    this.#update({ isPlaying: false, nowMs, ...(nowMs !== this.view.nowMs && { notice: '' }) });
+  }
+
+  /** Steps to the next or the previous frame that contains more than routine heartbeats. */
+  step(direction: -1 | 1): Promise<void> {
+    return this.#withRun(async (run, scene) => {
+      const { nowMs, endMs } = this.view;
+      const findStopMs = (): number | undefined => {
+        const trace = run.executor.time.trace();
+        for (let i = findFrameIndex(trace, nowMs); i >= 0 && i < trace.length; i += direction) {
+          const frame = at(trace, i);
+          const isInStepDirection = direction === 1 ? frame.atMs > nowMs : frame.atMs < nowMs - 2 * EVENT_MARGIN_MS;
+          if (isInStepDirection && isNotable(frame, trace[i - 1])) return frame.atMs + EVENT_MARGIN_MS;
+        }
+        return undefined;
+      };
+      const stopMs = findStopMs();
+      if (direction === -1 || stopMs !== undefined) return this.seek(stopMs ?? 0);
+
+      this.#update({ nowMs: endMs, notice: '' });
+      const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
+      this.#showLatestState(run, {
+        isPlaying: false,
+        notice: this.#describePause(run, scene, isFound ? '' : 'A second has passed without an event.'),
+      });
+    });
+  }
+
+  /**
+   * Plays for the length of one animation frame, given in real time. It falls behind rather than compute for more than
+   * `budgetMs`.
+   */
+  tick(elapsedMs: number, budgetMs = TICK_MS_MAX / 4): Promise<void> {
+    return this.#withRun(async (run, scene) => {
+      this.#idleMs += elapsedMs;
+      if (this.#idleMs >= IDLE_MS) {
+        return this.#update({ isPlaying: false, notice: 'Paused after a minute without input.' });
+      }
+      const deadlineMs = performance.now() + budgetMs;
+      for (let remainingMs = Math.min(elapsedMs, TICK_MS_MAX); remainingMs > 0.01 && this.view.isPlaying;) {
+        const speed = chooseSpeed(this.view.trace, this.view.nowMs, this.view.speed);
+        const ms = Math.min(remainingMs * speed, Math.max(SLICE_MS, speed * 10));
+        remainingMs = performance.now() > deadlineMs ? 0 : remainingMs - ms / speed;
+        await this.#advance(run, scene, ms);
+      }
+    }, false);
+  }
+
+  async close(): Promise<void> {
+    this.#loadController.abort(new OxideError('closed', 'The page was closed'));
+    await this.#enqueue(() => this.#closeRun());
+  }
+
+  /**
+   * Advances by `ms`. If the view has been rewound, this only moves the view through the recorded trace. Otherwise it
+   * continues the simulation.
+   */
+  async #advance(run: Run, scene: Scene, ms: number): Promise<void> {
+    const { nowMs, endMs, isSolved } = this.view;
+    if (nowMs < endMs) return this.#update({ nowMs: Math.min(endMs, nowMs + ms) });
+    if (nowMs + STEP_MS_MAX >= RUN_MS_MAX) {
+      return this.#update({ isPlaying: false, notice: 'This run has reached its time limit. Reset it to continue.' });
+    }
+
+    if (isLevel(scene.lesson) && !isSolved) {
+      this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
+    }
+    let reason: string | undefined;
+    // Evaluating goals is slow. They were unmet when the present state was shown, unless a stop has held that state
+    // back.
+    const mayBeSolved = (): boolean => !isSolved && (run.nowMs > endMs || this.view.stop !== undefined);
+    await run.advance(ms, () => {
+      reason ??= this.#findPauseReason?.();
+      return (
+        reason !== undefined || (mayBeSolved() && this.#meetsGoals(run, scene)) || this.#findStop(run) !== undefined
+      );
+    });
+
+    const hasStopped = this.#stopAtMessage(run);
+    if (hasStopped) return;
+    this.#showLatestState(
+      run,
+      reason === undefined ? {} : { isPlaying: false, notice: this.#describePause(run, scene, reason) },
+    );
+  }
+
+  /**
+   * Shows the effect of a move that was made while time is paused. Returns the feedback on the state that this leads
+   * to.
+   */
+  async #advanceToEffect(run: Run, scene: Scene, action: Action): Promise<string> {
+    const findPauseReason = this.#findPauseReason;
+    await run.advanceToEffect(action, () => findPauseReason !== undefined && this.#meetsGoals(run, scene));
+    const reason = findPauseReason?.();
+    return reason === undefined ? '' : this.#describePause(run, scene, reason);
+  }
+
+  /** Searches the frames that the view does not have yet for a message that the lesson is about. */
+  #findStop({ executor }: Run): MessageStop | undefined {
+    const { scene, endMs, isSolved } = this.view;
+    if (scene === undefined || isSolved || this.#stopEvents.length === 0) return undefined;
+    return findMessageStop(executor.time.trace(), endMs, this.#stopEvents, scene.lesson);
+  }
+
+  /**
+   * Pauses if a message that the lesson is about has just arrived, and returns whether it did. The view goes back to
+   * just before the arrival. A win or a violation that the message causes is therefore published only when playback
+   * continues.
+   */
+  #stopAtMessage(run: Run): boolean {
+    const stop = this.#findStop(run);
+    if (stop === undefined) return false;
+    this.#stopEvents = this.#stopEvents.filter((event) => event !== stop.event);
+    const timeline = { nowMs: stop.atMs, endMs: run.nowMs, trace: run.executor.time.trace() };
+    this.#update({ ...timeline, stop, isPlaying: false, notice: stop.text });
+    return true;
+  }
+
+  async #perform(run: Run, action: Action): Promise<void> {
+    const { result } = await run.runCommand(action);
+    this.#stopEvents = this.view.scene?.lesson.stopEvents ?? [];
+    if (action.kind !== 'request' && action.kind !== 'change') return;
+    const showOutcome = (outcome: string): void => {
+      if (this.#run === run) this.#update({ lastOutcome: `\`${formatAction(action)}\` → ${outcome}` });
+    };
+    showOutcome(action.kind === 'request' ? 'sent, no response yet' : 'waiting');
+    void describeOutcome(result).then((outcome) =>
+      showOutcome(outcome.startsWith('unknown') ? 'no response, so it may or may not take effect' : outcome),
+    );
+  }
+
+  /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
+  #describePause({ executor, commands }: Run, { lesson }: Scene, reason: string): string {
+    if (!isLevel(lesson) || this.view.isSolved) return reason;
+    return getPauseText(lesson, executor, commands, reason);
+  }
+
+  #meetsGoals({ executor }: Run, { lesson }: Scene): boolean {
+    return lesson.goals.length > 0 && parseGoals(lesson).every((goal) => executor.isConditionMet(goal));
+  }
+
+  /** Publishes the newest state of the run. Time stops when the scene is solved or a safety property is violated. */
+  #showLatestState(run: Run, changes: Partial<PlayerView> = {}): void {
+    const view = { ...this.view, ...changes };
+    const { scene } = view;
+    if (scene === undefined) return;
+
+    const isSolved = view.isSolved || this.#meetsGoals(run, scene);
+    const violation = run.executor.time.violation();
+    const isNewViolation = violation !== undefined && view.violation === undefined;
+    const shouldPause = isSolved !== view.isSolved || (isNewViolation && !runsOnAfterViolation(scene.lesson));
+    const isPlaying = view.isPlaying && !shouldPause;
+    if (!isPlaying) this.#findPauseReason = undefined;
+
+    const timeline = { nowMs: run.nowMs, endMs: run.nowMs, trace: run.executor.time.trace() };
+    const isOtherViolation = !isSolved && scene.kind === 'level';
+    const pauseNotice = isOtherViolation
+      ? `${violation?.property} is violated, but that is not the goal. ${RETRY_HINT}`
+      : '';
+    const notice = shouldPause && changes.scene === undefined ? pauseNotice : view.notice;
+    this.#update({
+      ...view,
+      ...timeline,
+      violation,
+      isSolved,
+      isPlaying,
+      notice,
+      stop: undefined,
+      moveCount: run.commands.length,
+    });
+  }
+
+  /** Replaces the current run with a new one. The current run is kept if the new one cannot be played. */
+  async #load(scene: Scene, playthrough: Playthrough, changes: Partial<PlayerView> = {}): Promise<Run> {
+    const loadController = new AbortController();
+    this.#loadController = loadController;
+    const timeoutError = new OxideError('too_large', 'This run takes too long to play in a browser');
+    const watchdog = setTimeout(() => loadController.abort(timeoutError), LOAD_MS_MAX);
+    const run = await Run.start(scene, playthrough, loadController.signal).finally(() => clearTimeout(watchdog));
+    await this.#closeRun();
+    this.#run = run;
+    this.#stopEvents = scene.lesson.stopEvents ?? [];
+    this.resetIdleTimer();
+    this.#showLatestState(run, { ...INITIAL_RUN_STATE, scene, violation: undefined, ...changes });
+    return run;
+  }
+
+  async #closeRun(): Promise<void> {
+    const run = this.#run;
+    this.#run = undefined;
+    this.#findPauseReason = undefined;
+    await run?.close();
+  }
+
+  #withRun(task: (run: Run, scene: Scene) => Promise<void> | void, shouldShowBusy = true): Promise<void> {
+    return this.#enqueue(async () => {
+      if (this.#run !== undefined && this.view.scene !== undefined) await task(this.#run, this.view.scene);
+    }, shouldShowBusy);
+  }
+
+  /** Runs one task at a time, since every task may advance the clock of the run. */
+  #enqueue(task: () => Promise<void>, shouldShowBusy = true): Promise<void> {
+    const completion = this.#queue.then(async () => {
+      if (shouldShowBusy) this.#update({ isBusy: true });
+      await task().catch((error: unknown) => this.#update({ isPlaying: false, notice: `${getErrorMessage(error)}.` }));
+      if (shouldShowBusy) this.#update({ isBusy: false });
+      for (const listener of this.#listeners) listener();
+      return undefined;
+    });
+    this.#queue = completion;
+    return completion;
+  }
+
+  #update(changes: Partial<PlayerView>): void {
+    const isAnimating = this.view.isPlaying && changes.nowMs !== undefined && changes.isPlaying !== false;
+    this.view = { ...this.view, ...changes };
+    // A tick moves time in several slices, and is drawn once at its end.
+    if (!isAnimating) for (const listener of this.#listeners) listener();
+  }
+}

@@ -1,0 +1,214 @@
+/**
+ * A run is one simulated cluster that plays a scene. The student changes the run with commands such as `crash n1`.
+ *
+ * To undo a command, to insert a command in the past or to open a shared link, the page starts a new run and replays
+ * the commands. Replaying also restores the clients that were waiting for a response.
+ */
+import { at } from '../../../lib/assert.ts';
+import { OxideError } from '../../../lib/errors.ts';
+import { mutantRegistry } from '../../../sim/mutants/index.ts';
+import { type Action, isOmittedFromCommandLog, performAction } from '../../../sim/script/action.ts';
+import { parseCommand } from '../../../sim/script/commands.ts';
+import { Executor } from '../../../sim/script/executor.ts';
+import { waitForNextLine } from '../../../sim/script/script.ts';
+import type { TimedCommand } from '../../../sim/time-travel/api.ts';
+import type { Trace } from '../../../sim/time-travel/trace.ts';
+import { VirtualCluster } from '../../../sim/time-travel/virtual-cluster.ts';
+import { startLesson } from '../../lessons/lesson.ts';
+import type { Playthrough, Scene } from './scene.ts';
+
+/**
+ * When a run pauses at an event, it advances this much further. Otherwise, a command given during the pause could be
+ * replayed before that event, because times are rounded.
+ */
+export const EVENT_MARGIN_MS = 0.001;
+/** A replay checks whether it was aborted each time this much virtual time has passed. */
+const REPLAY_SLICE_MS = 250;
+
+/**
+ * A move gets this much virtual time to show its effect. That is enough for a follower to forward a write to the
+ * leader.
+ */
+const EFFECT_MS_MAX = 10;
+/** A server takes longer than that to start, or to write a snapshot. */
+const SLOW_EFFECT_MS_MAX = 100;
+const EFFECT_SLICE_MS = 0.5;
+
+/** Parses a command that changes the run. @throws OxideError for any other text */
+export function parseStudentCommand(text: string): Action {
+  const parsed = parseCommand(text);
+  if (parsed.kind === 'error') throw new OxideError('bad_request', parsed.message);
+  if (isOmittedFromCommandLog(parsed.action)) {
+    throw new OxideError(
+      'bad_request',
+      'Only commands that change the cluster are allowed here. Use the timeline to control time',
+    );
+  }
+  return parsed.action;
+}
+
+type RunSource = Pick<Scene, 'lesson' | 'recording'>;
+
+export class Run {
+  readonly executor: Executor;
+  /** The student's commands that took effect, oldest first. */
+  commands: readonly TimedCommand[] = [];
+  /**
+   * The time at which the prelude (the lesson's setup script) ended. The student can view earlier moments, but cannot
+   * run commands at those moments.
+   */
+  preludeEndMs = 0;
+  readonly #cluster: VirtualCluster;
+
+  private constructor(cluster: VirtualCluster) {
+    this.#cluster = cluster;
+    this.executor = new Executor(cluster);
+  }
+
+  /**
+   * Plays the prelude of a scene, and then the commands of `playthrough`. Rejects with the signal's reason if the
+   * signal is aborted.
+   */
+  static async start(scene: RunSource, playthrough: Playthrough, signal: AbortSignal): Promise<Run> {
+    const setup = { engine: 'memory', ...scene.lesson } as const;
+    // `isForReplay` creates the cluster without starting its servers, because the prelude or the recording starts them.
+    const run = new Run(
+      await VirtualCluster.start({
+        ...setup,
+        mutantRegistry,
+        isForReplay: true,
+        isTraced: true,
+        isManual: true,
+      }),
+    );
+
+    const stop = (): void => void run.#cluster.stop();
+    signal.addEventListener('abort', stop);
+    try {
+      await run.#replay(scene, playthrough, signal);
+      signal.throwIfAborted();
+      return run;
+    } catch (error) {
+      await run.close();
+      throw signal.aborted ? signal.reason : error;
+    } finally {
+      signal.removeEventListener('abort', stop);
+    }
+  }
+
+  get nowMs(): number {
+    return this.executor.time.nowMs();
+  }
+
+  /**
+   * Executes a student's command. The response to the command may arrive later.
+   *
+   * @throws OxideError if the command is not possible in the current state
+   */
+  async runCommand(action: Action): Promise<{ readonly result: ReturnType<Executor['perform']> }> {
+    const { result: pendingResult } = await this.executor.begin(action);
+    await waitForNextLine(action, pendingResult);
+    this.commands = [...this.commands, ...this.executor.time.commands().slice(-1)];
+    return { result: pendingResult };
+  }
+
+  /**
+   * Advances virtual time by `ms`, or until `isDone` returns true. Returns true if it stopped early because of
+   * `isDone`.
+   */
+  async advance(ms: number, isDone: () => boolean = () => false): Promise<boolean> {
+    const hasStopped = await this.executor.time.runFor(ms, isDone);
+    if (hasStopped) await this.executor.time.runFor(EVENT_MARGIN_MS, () => false);
+    return hasStopped;
+  }
+
+  /**
+   * Advances until the trace shows the effect of the command that was just executed, or until `isDone` returns true.
+   */
+  async advanceToEffect(action: Action, isDone: () => boolean): Promise<void> {
+    const { time } = this.executor;
+    const isSlow = action.kind === 'restart' || action.kind === 'restartAll' || action.kind === 'change';
+    const endMs = this.nowMs + (isSlow ? SLOW_EFFECT_MS_MAX : EFFECT_MS_MAX);
+    const shouldStop = (): boolean => {
+      const frames = time.trace().slice(time.trace().findLastIndex(({ events }) => events[0]?.kind === 'command'));
+      return isDone() || showsEffect(action, frames);
+    };
+    // The clock does not call `shouldStop` after routine steps, such as the heartbeats for a read, so it advances in
+    // slices.
+    do await this.advance(EFFECT_SLICE_MS, shouldStop);
+    while (!shouldStop() && this.nowMs < endMs);
+  }
+
+  async close(): Promise<void> {
+    await this.executor.close();
+    await this.#cluster.stop();
+  }
+
+  async #replay({ lesson, recording }: RunSource, playthrough: Playthrough, signal: AbortSignal): Promise<void> {
+    if (recording === undefined) {
+      await startLesson(lesson, this.executor, (action, executor) => {
+        signal.throwIfAborted();
+        return performAction(action, executor);
+      });
+      this.preludeEndMs = this.nowMs;
+    } else {
+      const atMs = Math.min(recording.position.atMs, playthrough.commands[0]?.atMs ?? playthrough.endMs);
+      const actions = recording.actions.filter((each) => each.position.atMs <= atMs);
+      const hash = atMs === recording.position.atMs ? recording.position.hash : '';
+      await this.#cluster.playRecordedRun({
+        ...recording,
+        actions,
+        position: { ...recording.position, atMs, hash },
+      });
+    }
+
+    const advanceTo = async (atMs: number): Promise<void> => {
+      while (atMs - this.nowMs > EVENT_MARGIN_MS / 2 && !signal.aborted) {
+        await this.advance(Math.min(REPLAY_SLICE_MS, atMs - this.nowMs));
+      }
+      signal.throwIfAborted();
+    };
+    for (const { atMs, text } of playthrough.commands) {
+      const action = parseStudentCommand(text);
+      await advanceTo(atMs);
+      // A replayed command may fail. A link also contains the commands that were rejected, and a command may become
+      // impossible once the disabled Raft rule is enabled again.
+      await this.runCommand(action).catch((error: unknown) => {
+        if (!(error instanceof OxideError)) throw error;
+      });
+    }
+    await advanceTo(playthrough.endMs);
+  }
+}
+
+/** Whether the frames show the effect of a command. The first frame is the one in which the command was given. */
+function showsEffect(action: Action, frames: Trace): boolean {
+  const start = at(frames, 0);
+  const { servers, pending } = at(frames, frames.length - 1);
+  const { kind } = action;
+
+  if (kind === 'restartAll') return servers.every(({ status }) => status !== 'crashed');
+  if (kind === 'restart') {
+    const isUp = (id: number): boolean => servers.some((server) => server.id === id && server.status !== 'crashed');
+    // Until the server has reconnected, it would ignore a held message that the student delivers next.
+    const unconnected = pending.filter(({ status, lacksHandshake }) => status === 'held' && lacksHandshake === true);
+    return isUp(action.node) && !unconnected.some(({ message }) => message.to === action.node && isUp(message.from));
+  }
+  if (kind === 'timeout') return servers.some((server, i) => server.id === action.node && server !== start.servers[i]);
+  // A message that is delivered by hand is due at once, and stays pending until its receiver has processed it.
+  if (kind === 'message') {
+    return !pending.some(({ status, message }) => status === 'inFlight' && (message.dueMs ?? 0) <= start.atMs);
+  }
+  if (kind !== 'request' && kind !== 'change') return true;
+
+  if (frames.some(({ events }) => events[0]?.kind === 'response')) return true;
+  // A read adds no entry. The server asks the leader, or the leader asks the followers.
+  if (kind === 'request' && action.request.kind === 'get') {
+    return frames.some(({ sent }) => sent.some((message) => message.kind === 'request'));
+  }
+  return servers.some(({ role, log, snapshot }, i) => {
+    const before = start.servers[i];
+    const hasNewSnapshot = snapshot?.lastIncludedIndex !== before?.snapshot?.lastIncludedIndex;
+    return role !== before?.role || hasNewSnapshot || (role === 'leader' && log.length > before.log.length);
+  });
+}

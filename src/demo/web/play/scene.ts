@@ -1,0 +1,148 @@
+/** Resolves the fragment of the page's URL to the scene that it names. The fragment is untrusted input. */
+import { OxideError } from '../../../lib/errors.ts';
+import type { TimedCommand } from '../../../sim/time-travel/api.ts';
+import { decodeRun, type RecordedRun } from '../../../sim/time-travel/run-text.ts';
+import { NO_TASK, SECTIONS } from '../../lessons/essay.ts';
+import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../../lessons/lesson-names.ts';
+import type { LessonSetup } from '../../lessons/lesson.ts';
+import { isLevelFragment, parseLevelFragment } from '../../lessons/level-link.ts';
+import { LEVELS } from '../../lessons/levels.ts';
+
+/** What the player shows: a level, or free play (`free`), which has no goals. */
+export interface Scene {
+  readonly kind: 'level' | 'free';
+  /** The name under which the student's progress is stored. */
+  readonly name: string;
+  /** The URL fragment that opens this scene. */
+  readonly urlFragment: string;
+  /** Whether this scene replays a solved level with its disabled Raft rule enabled again. */
+  readonly isRuleRestored?: true;
+  readonly lesson: LessonSetup;
+  /**
+   * A run that belongs to no lesson, such as one from the dashboard. It is played instead of the lesson's prelude (its
+   * setup script).
+   */
+  readonly recording?: RecordedRun;
+}
+
+/** The student's commands, and how long the run lasts. Together with a scene they determine the run. */
+export interface Playthrough {
+  readonly commands: readonly TimedCommand[];
+  readonly endMs: number;
+}
+
+/** The maximum number of commands and the maximum duration of a run. They limit how long a replay can take. */
+export const COMMANDS_MAX = 500;
+export const RUN_MS_MAX = 900_000;
+
+/**
+ * Separates the scene from the run in a shared link, as in `figure-8&okv1.….…`. A moment may follow as a third part.
+ */
+export const RUN_SEPARATOR = '&';
+
+const FREE_PLAY: LessonSetup = {
+  ...NO_TASK,
+  name: FREE_PLAY_NAME,
+  title: 'Free play',
+  nodes: 5,
+  seed: 27,
+  timeoutOrder: [],
+  extensions: [],
+  prelude: ['run until leader', 'run 20ms'],
+  text: 'Select a server or a message to act on it. Drag the timeline back to try something else from there.',
+};
+
+/**
+ * Returns the scene that a fragment names, and the recorded run if the fragment contains one.
+ *
+ * @throws OxideError that says what is wrong with the link
+ */
+export async function parseUrlFragment(fragment: string): Promise<{ scene: Scene; sharedPlaythrough?: Playthrough }> {
+  const isRunWithoutScene = /^okv\d+\./.test(fragment);
+  const [sceneFragment = '', runText, moment] = isRunWithoutScene
+    ? [FREE_PLAY_NAME, fragment]
+    : fragment.split(RUN_SEPARATOR, 3);
+  const scene = await findScene(sceneFragment);
+  if (runText === undefined) return { scene };
+
+  const recordedRun = await decodeRun(runText);
+  const commands = recordedRun.actions.flatMap(({ action, position }) =>
+    action.kind === 'command' ? [{ atMs: position.atMs, text: action.text }] : [],
+  );
+  const endMs = recordedRun.position.atMs;
+  if (commands.length > COMMANDS_MAX || endMs > RUN_MS_MAX) {
+    throw new OxideError('too_large', 'This run is too long for the page. Open it with "oxide-kv replay"');
+  }
+
+  if (!isRunWithoutScene) {
+    return {
+      scene: recordedRun.mutantName === undefined ? restoreDisabledRule(scene) : scene,
+      sharedPlaythrough: cutPlaythrough({ commands, endMs }, moment),
+    };
+  }
+
+  const { extensions: _, ...freePlay } = FREE_PLAY;
+  const { position: _end, ...runSetup } = recordedRun;
+  const lesson = { ...freePlay, ...runSetup, title: 'A shared run' };
+  return {
+    scene: { ...scene, urlFragment: fragment, lesson, recording: recordedRun },
+    sharedPlaythrough: { commands: [], endMs },
+  };
+}
+
+/** Names a moment of a shared run, as in `2-350.5`. The time alone would not do, because a command takes no time. */
+export function formatMoment(commandCount: number, atMs: number): string {
+  return `${commandCount}-${atMs}`;
+}
+
+/** Ends a playthrough at a moment from {@link formatMoment}, if one is given. */
+function cutPlaythrough(playthrough: Playthrough, moment: string | undefined): Playthrough {
+  if (moment === undefined) return playthrough;
+  const match = /^(\d+)-(\d+(?:\.\d+)?)$/.exec(moment);
+  const endMs = Number(match?.[2]);
+  const commandCount = Number(match?.[1]);
+  const commands = playthrough.commands.slice(0, commandCount);
+
+  const areCommandsPast = commands.length === commandCount && commands.every(({ atMs }) => atMs <= endMs);
+  if (match === null || endMs > playthrough.endMs || !areCommandsPast) {
+    throw new OxideError('bad_request', `This run has no moment "${moment.slice(0, 40)}"`);
+  }
+  return { commands, endMs };
+}
+
+/**
+ * Returns the fields of a leader that a scene hides, because neither its text nor that of an earlier level has
+ * introduced them. Free play and a teacher's level hide nothing.
+ */
+export function listHiddenParts({ kind, name }: Scene): readonly string[] {
+  if (kind === 'free' || name === LINKED_LEVEL_NAME) return [];
+  const levelsSoFar = LEVELS.slice(0, LEVELS.findIndex((level) => level.name === name) + 1);
+  return ['nextIndex', 'matchIndex'].filter((field) => !levelsSoFar.some(({ text }) => text.includes(`\`${field}\``)));
+}
+
+/** Returns the same scene with all Raft rules enabled. */
+export function restoreDisabledRule(scene: Scene): Scene {
+  const { mutantName, ...lesson } = scene.lesson;
+  return mutantName === undefined ? scene : { ...scene, lesson, isRuleRestored: true };
+}
+
+async function findScene(urlFragment: string): Promise<Scene> {
+  if (urlFragment === FREE_PLAY_NAME) return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson: FREE_PLAY };
+  if (isLevelFragment(urlFragment)) {
+    return { kind: 'level', name: LINKED_LEVEL_NAME, urlFragment, lesson: await parseLevelFragment(urlFragment) };
+  }
+
+  const section = SECTIONS.find(({ name }) => name === urlFragment);
+  if (section !== undefined) {
+    const { question: _, ...setup } = section;
+    const text = `This is the cluster of “${section.title}”. ${FREE_PLAY.text}`;
+    const lesson = { ...setup, ...NO_TASK, title: FREE_PLAY.title, text };
+    return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson };
+  }
+
+  const lesson = LEVELS.find(({ name }) => name === urlFragment);
+  if (lesson === undefined) {
+    throw new OxideError('bad_request', `There is no page or level "${urlFragment.slice(0, 40)}"`);
+  }
+  return { kind: 'level', name: lesson.name, urlFragment: lesson.name, lesson };
+}

@@ -1,0 +1,86 @@
+/** Starts the page, and connects the player to the browser's URL, animation frames and input events. */
+import { flushSync } from 'react-dom';
+import { createRoot } from 'react-dom/client';
+import { defined } from '../../lib/assert.ts';
+import { ESSAY } from '../lessons/essay.ts';
+import { SHEET_NAME } from '../lessons/sheet.ts';
+import { App } from './play/app.tsx';
+import { Essay } from './essay/essay-page.tsx';
+import { LabView } from './lab/lab-view.tsx';
+import { Lecture } from './lecture/lecture.tsx';
+import { parseLectureFragment, rememberLecturePlace } from './lecture/lecture-address.ts';
+import { Player } from './play/player.ts';
+import { Sheet } from './essay/sheet-page.tsx';
+
+const rootElement = defined(document.querySelector('#root') ?? undefined, 'root element');
+const root = createRoot(rootElement);
+const player = new Player();
+let isAnimating = false;
+/** This is the key of the lecture, so that an address that is typed into an open lecture replaces its place. */
+let lectureOpenCount = 0;
+
+/**
+ * Returns the fragment of the URL. In a page from the classroom server, the `data-address` attribute provides a
+ * default.
+ */
+function readFragment(): string {
+  // Some chat programs escape the characters of a fragment.
+  const fragment = location.hash.slice(1).replaceAll('%26', '&').replaceAll(/%3d/gi, '=');
+  return fragment || (rootElement.getAttribute('data-address') ?? '');
+}
+
+function openCurrentUrl(): void {
+  player.setPlaying(false);
+  const fragment = readFragment();
+  const lectureProps = parseLectureFragment(fragment);
+  if (lectureProps !== undefined) {
+    rememberLecturePlace(undefined);
+    root.render(<Lecture key={++lectureOpenCount} {...lectureProps} />);
+    return;
+  }
+
+  // The lab embeds a failing run in a copy of this page.
+  const failureJson = rootElement.getAttribute('data-failure');
+  if (failureJson !== null && fragment === '') {
+    root.render(<LabView failure={JSON.parse(failureJson)} />);
+    return;
+  }
+
+  if (fragment === SHEET_NAME) {
+    root.render(<Sheet />);
+    scrollTo(0, 0);
+    return;
+  }
+
+  const section = ESSAY.find(({ name }) => name === fragment || fragment === '');
+  if (section !== undefined) {
+    flushSync(() => root.render(<Essay initialName={section.name} />));
+    document.querySelector(`#${section.name}`)?.scrollIntoView();
+    return;
+  }
+
+  root.render(<App player={player} />);
+  void player.open(fragment, !matchMedia('(prefers-reduced-motion: reduce)').matches);
+  scrollTo(0, 0);
+}
+
+/** Requests animation frames for as long as the player is playing. */
+async function animate(): Promise<void> {
+  isAnimating = true;
+  for (let lastMs = performance.now(); player.view.isPlaying;) {
+    await new Promise(requestAnimationFrame);
+    const nowMs = performance.now();
+    await player.tick(nowMs - lastMs);
+    lastMs = nowMs;
+  }
+  isAnimating = false;
+}
+
+player.subscribe(() => {
+  if (player.view.isPlaying && !isAnimating) void animate();
+});
+for (const event of ['pointerdown', 'pointermove', 'keydown', 'wheel']) {
+  addEventListener(event, () => player.resetIdleTimer(), { passive: true });
+}
+addEventListener('hashchange', openCurrentUrl);
+openCurrentUrl();
