@@ -1,6 +1,6 @@
 /** A scripted student who takes the tour on a simulated cluster. */
 import { expect, onTestFinished } from 'vitest';
-import { wrapPage } from '../../../src/demo/tui/components/tour.tsx';
+import { wrapPage } from '../../../src/demo/tui/components/tour-panel.tsx';
 import { Tour, type TourPage } from '../../../src/demo/tui/tour.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
