@@ -68,7 +68,7 @@ function findLargestValid(createOptions: (value: number) => ClusterOptions): num
 }
 
 test('each row of the table of limits has the numbers of the code', () => {
-  const [, table = ''] = /^## Limits\n\n.*\n.*\n((?:\|.*\n)+)/m.exec(readPage('src/node/README.md')) ?? [];
+  const [, table = ''] = /^## Limits\n\n.*\n.*\n((?:\|.*\n)+)/m.exec(readPage('src/guides/operations.md')) ?? [];
   const rows = table
     .trimEnd()
     .split('\n')

@@ -17,7 +17,7 @@ import { findCodeBlocks, readPage } from './support/readme.ts';
 import { requireLinux, requirePrograms } from './support/requirements.ts';
 import { startEtcd } from './support/transports.ts';
 
-const GUIDE = readPage('src/node/README.md');
+const GUIDE = readPage('src/guides/operations.md');
 
 /** The blocks that this file does not run, each with the reason. */
 const OTHER_BLOCKS = {

@@ -17,7 +17,7 @@ import {
 } from './support/packed-package.ts';
 
 const ALLOWED_FILE =
-  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|bin\/(?:oxide-\w+|check-node)\.mjs|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/[\w/]+\/README\.md|src\/\w+\.(?:cjs|d\.cts))$/;
+  /^(?:package\.json|README\.md|LICENSE|CHANGELOG\.md|bin\/(?:oxide-\w+|check-node)\.mjs|dist\/oxide-kv\.html|dist\/THIRD-PARTY-LICENSES\.txt|dist\/(?:bin|src|threads)\/[\w/-]+\.(?:js|d\.ts)|src\/guides\/[\w-]+\.md|src\/\w+\.(?:cjs|d\.cts))$/;
 
 /** Matches a static import of a package, and captures its name. */
 const PACKAGE_IMPORT = /^(?:import|export) (?:[^'"\n]* from )?['"]((?:@[\w-]+\/)?\w[\w:-]*)/gm;
@@ -71,7 +71,7 @@ describe('the published package', () => {
       'dist/src/index.js',
       'dist/src/index.d.ts',
       'dist/threads/node.js',
-      'src/demo/lessons/README.md',
+      'src/guides/workshops.md',
     ]) {
       expect(packedFiles).toContain(name);
     }

@@ -33,7 +33,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
  * Jest, and the third is for `node:test`.
  */
 const globalSetups = Array.from(
-  readPage('src/cluster/README.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
+  readPage('src/guides/cluster-in-tests.md').matchAll(/`(export \{[^`]+\.mjs';)`/g),
   ([, code = '']) => code,
 );
 for (const [index, code] of globalSetups.entries()) writeFileSync(join(folder, `global-${index}.mjs`), code);

@@ -11,18 +11,17 @@ import { at } from '../../src/lib/assert.ts';
 
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 
-/** The folders below src/ that have a README.md of their own. */
-const README_FOLDERS = [
-  'demo/tui',
-  'demo/lessons',
-  'demo/lab',
-  'cluster',
+/** The guides in src/guides/. Tests refer to examples by their position, so the order matters. */
+const GUIDES = [
+  'dashboard',
+  'workshops',
+  'lab',
+  'cluster-in-tests',
   'client',
-  'node',
-  'server',
-  'sim/harness',
-  'sim/fuzz',
-  'sim/script',
+  'operations',
+  'protocols',
+  'simulate',
+  'etcd-for-tests',
 ];
 
 export function readPage(path: string): string {
@@ -32,7 +31,8 @@ export function readPage(path: string): string {
 export const README: string = readPage('README.md');
 export const PAGES: readonly string[] = [
   README,
-  ...README_FOLDERS.map((folder) => readPage(`src/${folder}/README.md`)),
+  ...GUIDES.map((name) => readPage(`src/guides/${name}.md`)),
+  readPage('src/sim/fuzz/README.md'),
 ];
 
 /**

@@ -11,7 +11,7 @@ import { temporaryDirectory } from '../../cluster/support.ts';
 import { findCodeBlocks, readPage } from '../../support/readme.ts';
 import { requireLinux } from '../../support/requirements.ts';
 
-const PAGE = readPage('src/demo/lessons/README.md');
+const PAGE = readPage('src/guides/workshops.md');
 /** A subnet of its own lets the test use the ports of the text. Only Linux answers at every loopback address. */
 const SUBNET = `127.${randomInt(1, 255)}.${randomInt(1, 255)}`;
 const LAPTOPS = [1, 2, 3, 4, 5];

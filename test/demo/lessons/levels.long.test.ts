@@ -39,9 +39,9 @@ test('a level whose leaders append a no-op introduces it in its task', () => {
   expect(silentLevels.map(({ name }) => name)).toEqual([]);
 });
 
-test('the example level in README.md passes all checks', async () => {
+test('the example level in the guide passes all checks', async () => {
   const executor = await openExecutor();
-  const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
+  const readme = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
   const level = parseLevel(/```text level\n(.*?)```/s.exec(readme)?.[1] ?? '');
   const findings: LevelCheckResult[] = [];
   for await (const finding of checkLevel(level, executor)) findings.push(finding);

@@ -209,8 +209,8 @@ test('an old leader that commits after the new one has committed the same index 
   expect(player.view.isSolved).toBe(true);
 });
 
-test('a student of the example level in README.md reads no false statement', async () => {
-  const readme = readFileSync(new URL('../../../src/demo/lessons/README.md', import.meta.url), 'utf8');
+test('a student of the example level in the guide reads no false statement', async () => {
+  const readme = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
   const source = /```text level\n(.*?)```/s.exec(readme)?.[1] ?? '';
   expect(await findProblems(parseLevel(source), 0, await createLevelFragment(source))).toBe('');
 });

@@ -63,7 +63,7 @@ async function checkCronRecipe({ spawn }: Simulation): Promise<void> {
   expect(executedSlots.length).toBeGreaterThan(0);
 }
 
-/** Buys apples one by one, as in README.md, until none are left. */
+/** Buys apples one by one, as in the guide, until none are left. */
 async function buyApples({ name, client }: ProcessContext): Promise<void> {
   for (let i = 1; i <= 5; i++) {
     await sleep(500 * Math.random());

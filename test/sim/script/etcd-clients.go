@@ -1,5 +1,5 @@
 // Four well-known bugs in clients of etcd, each with its fix and with a test that tells the two apart.
-// The tests need oxide-etcd; src/sim/script/README.md explains its commands.
+// The tests need oxide-etcd; src/guides/etcd-for-tests.md explains its commands.
 //
 // Usage: etcd-clients ADDRESS watch|retry|keep-alive|expiry faulty|correct KEY
 //

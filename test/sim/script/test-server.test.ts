@@ -105,7 +105,7 @@ test('POST /do reports which script line is invalid or has failed, and rejects c
   expect(store.cluster.node(1).state).toBe('running');
 });
 
-test('the commands in the README can be executed', async () => {
+test('the commands in the guide can be executed', async () => {
   const matches = findCodeBlocks('tests')
     .join('')
     .matchAll(/curl -d '([^']+)' localhost:2379\/do/g);

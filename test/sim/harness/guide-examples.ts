@@ -1,4 +1,4 @@
-/** Runs the examples in src/sim/harness/README.md. */
+/** Runs the examples in src/guides/simulate.md. */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -7,13 +7,13 @@ import { OxideError } from '../../../src/client.ts';
 import { type SimulateOptions, type Simulation, simulate } from '../../../src/simulate.ts';
 import { findCodeBlocks, compileExample } from '../../support/readme.ts';
 
-const README = readFileSync(new URL('../../../src/sim/harness/README.md', import.meta.url), 'utf8');
+const GUIDE = readFileSync(new URL('../../../src/guides/simulate.md', import.meta.url), 'utf8');
 
 const requireModule = createRequire(import.meta.url);
 
-/** Runs the test in the README's code blocks that carry these markers. */
+/** Runs the test in the guide's code blocks that carry these markers. */
 export async function runExample(markers: readonly string[], seeds: number): Promise<void> {
-  const code = ['common', ...markers].map((marker) => findCodeBlocks(marker, README)[0]).join('\n');
+  const code = ['common', ...markers].map((marker) => findCodeBlocks(marker, GUIDE)[0]).join('\n');
   const tests: (() => unknown)[] = [];
   await compileExample(code)({
     // The wrapper looks up `sleep` at each call, as an import would, and so gets the simulated version.
@@ -35,8 +35,8 @@ function formatReport(error: unknown): string {
   return text.replace(' // Object.is equality', '');
 }
 
-/** Checks that the example fails with the report that the README shows. */
+/** Checks that the example fails with the report that the guide shows. */
 export async function expectBugReport(marker: string): Promise<void> {
   const error: unknown = await runExample([marker], 100).catch((reason: unknown) => reason);
-  expect(`${formatReport(error)}\n`).toBe(findCodeBlocks(marker, README)[1]);
+  expect(`${formatReport(error)}\n`).toBe(findCodeBlocks(marker, GUIDE)[1]);
 }
