@@ -3,11 +3,25 @@ import { unreachable } from '../lib/assert.ts';
 import type { Event, Role, VoteRejection } from '../raft/messages.ts';
 import type { RoleCause } from '../raft/role-cause.ts';
 
+/** The verbosity levels of events. Listeners get the number, so that they can compare levels. */
+export const EVENT_LEVELS = {
+  /** What a user has done. */
+  action: 0,
+  /** Role changes, term changes, crashes and warnings. */
+  notice: 1,
+  /** Commits and truncations. */
+  detail: 2,
+  /** Pre-votes, rejections and dropped messages. */
+  debug: 3,
+} as const;
+
+export type EventLevelName = keyof typeof EVENT_LEVELS;
+
 /**
  * The verbosity level of an event. Level 0 is for user actions, level 1 for role changes, term changes and crashes,
  * level 2 for commits and truncations, and level 3 for pre-votes, rejections and dropped messages.
  */
-export type EventLevel = 0 | 1 | 2 | 3;
+export type EventLevel = (typeof EVENT_LEVELS)[EventLevelName];
 
 /** What happened on a node, as plain data. */
 export type NodeEventDetail =
@@ -91,7 +105,7 @@ export interface NodeEvent {
 /** The interface through which the components of a node log their events. */
 export interface EventSink {
   /** `text` is a sentence without its subject, which is the node. `detail` defaults to {@link NOTICE}. */
-  logEvent(level: EventLevel, kind: string, text: string, detail?: NodeEventDetail): void;
+  logEvent(level: EventLevelName, kind: string, text: string, detail?: NodeEventDetail): void;
 }
 
 /**
@@ -122,33 +136,33 @@ const ROLE_LABELS: Readonly<Record<Role, string>> = {
   leader: 'leader',
 };
 
-const LEVELS: Readonly<Record<Event['kind'], EventLevel>> = {
-  role: 1,
-  term: 1,
-  noQuorum: 1,
-  vote: 1,
-  commit: 2,
-  config: 2,
-  transfer: 1,
-  quiesce: 2,
-  stall: 1,
-  logLoss: 1,
-  corruption: 1,
-  logRestored: 1,
-  truncate: 2,
-  reject: 3,
-  snapshot: 2,
-  drop: 3,
+const LEVELS: Readonly<Record<Event['kind'], EventLevelName>> = {
+  role: 'notice',
+  term: 'notice',
+  noQuorum: 'notice',
+  vote: 'notice',
+  commit: 'detail',
+  config: 'detail',
+  transfer: 'notice',
+  quiesce: 'detail',
+  stall: 'notice',
+  logLoss: 'notice',
+  corruption: 'notice',
+  logRestored: 'notice',
+  truncate: 'detail',
+  reject: 'debug',
+  snapshot: 'detail',
+  drop: 'debug',
 };
 
 /**
  * Returns the level of an event of the Raft core. A membership change is more important on the leader, which reports it
  * on behalf of the whole cluster.
  */
-export function getEventLevel(event: Event, isLeader: boolean): EventLevel {
-  if (event.kind === 'config' && isLeader) return 1;
+export function getEventLevel(event: Event, isLeader: boolean): EventLevelName {
+  if (event.kind === 'config' && isLeader) return 'notice';
   // A pre-vote is not binding, and the candidate reports its result.
-  return event.kind === 'vote' && event.isPreVote ? 3 : LEVELS[event.kind];
+  return event.kind === 'vote' && event.isPreVote ? 'debug' : LEVELS[event.kind];
 }
 
 /**

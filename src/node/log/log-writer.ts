@@ -164,7 +164,7 @@ export class LogWriter {
 
     const problem = this.slowSyncProblem;
     if (problem !== undefined && !this.#hasLoggedSlowSync) {
-      this.#node.logEvent(1, 'disk', `knows no leader: ${problem}`);
+      this.#node.logEvent('notice', 'disk', `knows no leader: ${problem}`);
     }
     this.#hasLoggedSlowSync = problem !== undefined;
   }
@@ -207,6 +207,6 @@ export class LogWriter {
 
   #logChange(text: string, isBlocked: boolean): void {
     const isAboutSpace = this.#node.quota.waitReason === 'space';
-    this.#node.logEvent(1, 'disk', text, isAboutSpace ? { kind: 'diskSpace', isLow: isBlocked } : undefined);
+    this.#node.logEvent('notice', 'disk', text, isAboutSpace ? { kind: 'diskSpace', isLow: isBlocked } : undefined);
   }
 }

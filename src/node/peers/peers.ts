@@ -61,7 +61,7 @@ export class Peers {
       getConfig: () => this.config,
       getNowMs: () => node.nowMs,
       send: (to, message) => node.outbox.add(to, message),
-      report: (text) => node.logEvent(1, 'corruptionCheck', text),
+      report: (text) => node.logEvent('notice', 'corruptionCheck', text),
     });
   }
 
@@ -198,7 +198,7 @@ export class Peers {
   /** Handles a message in which a peer reports that it has stopped permanently. */
   onAlarm(from: NodeId, reason: string): void {
     if (this.#node.handshakes.recordAlarm(from, reason)) {
-      this.#node.logEvent(1, 'alarm', `hears that n${from} has stopped: ${reason}`);
+      this.#node.logEvent('notice', 'alarm', `hears that n${from} has stopped: ${reason}`);
     }
   }
 
@@ -223,7 +223,7 @@ export class Peers {
   recordRejectedConnection(text: string, nowMs: number): void {
     const isNew = nowMs - this.#rejectedConnection.atMs > REJECTED_CONNECTION_MS;
     this.#rejectedConnection = { text, atMs: nowMs };
-    if (isNew) this.#node.logEvent(1, 'rejectPeer', `refuses ${text}`);
+    if (isNew) this.#node.logEvent('notice', 'rejectPeer', `refuses ${text}`);
   }
 
   #sendHello(ids: readonly NodeId[]): void {

@@ -26,10 +26,10 @@ export class RejectionLog {
     if (this.#lines.has(line) || this.#lines.size >= LINES_MAX) return;
 
     this.#lines.add(line);
-    this.#sink.logEvent(1, kind, line);
+    this.#sink.logEvent('notice', kind, line);
     if (this.#lines.size === LINES_MAX) {
       this.#sink.logEvent(
-        1,
+        'notice',
         kind,
         'logs no more refusals for up to a minute; "oxide-kv status" shows the current ones',
       );

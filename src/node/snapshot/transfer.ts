@@ -118,7 +118,7 @@ export class SnapshotTransfer {
     this.#trySending(() => {
       const hasStarted = this.sender.start(peer, term, snapshot, nowMs);
       if (hasStarted) {
-        this.#node.logEvent(2, 'snapshot', `sends n${peer} its snapshot at ${position.index}`, {
+        this.#node.logEvent('detail', 'snapshot', `sends n${peer} its snapshot at ${position.index}`, {
           kind: 'snapshotSent',
           to: peer,
           index: position.index,
@@ -196,7 +196,7 @@ export class SnapshotTransfer {
     } catch (error) {
       if (!(error instanceof SnapshotDamageError)) throw error;
       snapshotter.isNewestDamaged = true;
-      this.#node.logEvent(1, 'storage', `writes a new snapshot to replace a damaged one: ${error.message}`);
+      this.#node.logEvent('notice', 'storage', `writes a new snapshot to replace a damaged one: ${error.message}`);
     }
 
     this.sender.clear();
@@ -222,7 +222,7 @@ export class SnapshotTransfer {
     } catch (error) {
       if (!(error instanceof CorruptionError)) throw error;
       this.#sendEnd(this.receiver.endTransfer('damaged'));
-      return this.#node.logEvent(1, 'snapshot', `rejects the snapshot from n${from}: ${error.message}`);
+      return this.#node.logEvent('notice', 'snapshot', `rejects the snapshot from n${from}: ${error.message}`);
     }
 
     this.#node.raft.step(nowMs, {
@@ -237,7 +237,12 @@ export class SnapshotTransfer {
 
   #finishTransfer({ peer, ok, position, reason }: EndedTransfer, nowMs: number): void {
     if (ok) this.#retention.recordSnapshotInstalled(peer, position.index, nowMs);
-    else this.#node.logEvent(1, 'snapshot', `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`);
+    else
+      this.#node.logEvent(
+        'notice',
+        'snapshot',
+        `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`,
+      );
     this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
   }
 

@@ -275,7 +275,7 @@ export class DiskQuota {
   }
 
   #logEvent(text: string, detail?: NodeEventDetail): void {
-    this.#node.logEvent(1, 'disk', text, detail);
+    this.#node.logEvent('notice', 'disk', text, detail);
   }
 }
 

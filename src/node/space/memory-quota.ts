@@ -108,9 +108,9 @@ export class MemoryQuota {
   #logChange(previousLevel: QuotaUsage['level']): void {
     const { level } = this.usage;
     if (level === previousLevel) return;
-    if (level === 'full') this.#node.logEvent(1, 'disk', `refuses writes, ${this.#reason}`);
-    else if (previousLevel === 'full') this.#node.logEvent(1, 'disk', 'is below its memory quota again');
-    if (level === 'nearlyFull') this.#node.logEvent(1, 'disk', `warns that ${this.#reason}`);
+    if (level === 'full') this.#node.logEvent('notice', 'disk', `refuses writes, ${this.#reason}`);
+    else if (previousLevel === 'full') this.#node.logEvent('notice', 'disk', 'is below its memory quota again');
+    if (level === 'nearlyFull') this.#node.logEvent('notice', 'disk', `warns that ${this.#reason}`);
   }
 
   /**
