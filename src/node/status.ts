@@ -29,7 +29,7 @@ interface StatusContext {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
-  readonly quota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'failureReason' | 'problem'>;
+  readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'failureReason' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
@@ -38,9 +38,10 @@ interface StatusContext {
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
-  const { raft, machine, peers, quota, memoryQuota, logStore, checkpoints, options } = node;
+  const { raft, machine, peers, diskQuota, memoryQuota, logStore, checkpoints, options } = node;
   // The status reports whichever quota is closer to its limit.
-  const { usedBytes, limitBytes } = memoryQuota.usage.ratio > quota.usage.ratio ? memoryQuota.usage : quota.usage;
+  const { usedBytes, limitBytes } =
+    memoryQuota.usage.ratio > diskQuota.usage.ratio ? memoryQuota.usage : diskQuota.usage;
 
   return {
     version: VERSION,
@@ -51,12 +52,12 @@ export function buildStatus(node: StatusContext): NodeStatus {
     client: peers.getClientAddress(raft.status.id),
     keys: machine.store.keyCount,
     dataBytes: checkpoints.fileBytes,
-    freeBytes: Number.isFinite(quota.freeBytes) ? quota.freeBytes : undefined,
+    freeBytes: Number.isFinite(diskQuota.freeBytes) ? diskQuota.freeBytes : undefined,
     quotaUsedBytes: Math.ceil(usedBytes),
     quotaBytes: Number.isFinite(limitBytes) ? Math.ceil(limitBytes) : undefined,
     walBytes: logStore.walBytes,
     snapshotIndex: checkpoints.position.index,
-    storage: quota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : quota.state,
+    storage: diskQuota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : diskQuota.state,
     isDisputed: peers.corruptionCheck.disputeReason !== undefined,
     problems: listProblems(node),
     revision: machine.store.revision,
@@ -73,7 +74,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
  */
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
   const local = {
-    failure: node.quota.failureReason,
+    failure: node.diskQuota.failureReason,
     slowSyncProblem: node.logWriter.slowSyncProblem,
     isRefused: node.handshakes.isRejected,
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
@@ -87,9 +88,9 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
 }
 
 function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTimer | undefined {
-  const { raft, quota, env, options } = node;
+  const { raft, diskQuota, env, options } = node;
   const { id, role } = raft.status;
-  const canCampaign = isVoter(raft.log.config, id) && raft.abstainReason === undefined && quota.state !== 'failed';
+  const canCampaign = isVoter(raft.log.config, id) && raft.abstainReason === undefined && diskQuota.state !== 'failed';
   if (role === 'leader' || !canCampaign || deadlineMs === Infinity) return undefined;
   const { electionMs } = resolveRaftConfig(options.raft ?? {});
   return { remainingMs: Math.max(0, deadlineMs - env.nowMs()), longestMs: 2 * electionMs };
@@ -116,9 +117,9 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   return summaries;
 }
 
-function listProblems({ raft, logWriter, quota, memoryQuota, peers, env }: StatusContext): readonly string[] {
-  const failureProblems = quota.failureReason === undefined ? [] : [`It has stopped: ${quota.failureReason}`];
-  const quotaProblems = [quota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
+function listProblems({ raft, logWriter, diskQuota, memoryQuota, peers, env }: StatusContext): readonly string[] {
+  const failureProblems = diskQuota.failureReason === undefined ? [] : [`It has stopped: ${diskQuota.failureReason}`];
+  const quotaProblems = [diskQuota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =
     abstainReason === undefined ? [] : [`It does not fully take part in elections: ${abstainReason}`];

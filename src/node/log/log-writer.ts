@@ -32,7 +32,7 @@ interface LogWriterContext extends EventSink {
   readonly metrics: Pick<Metrics, 'syncDurations'>;
   readonly logStore: Pick<LogStore, 'write' | 'sync'>;
   readonly raft: Pick<Raft, 'step' | 'leader'>;
-  readonly quota: Readonly<DiskQuota>;
+  readonly diskQuota: Readonly<DiskQuota>;
   /** Installs the snapshot that is part of a write. */
   readonly snapshots: { install(snapshot: SnapshotToInstall): void };
   /** The time of the current turn, which {@link LogWriter.reportPersisted} advances after a sync. */
@@ -114,12 +114,12 @@ export class LogWriter {
    * Throws any error that is not caused by an exhausted resource.
    */
   retry(nowMs: number): void {
-    const { quota } = this.#node;
-    quota.checkDirectory(nowMs);
+    const { diskQuota } = this.#node;
+    diskQuota.checkDirectory(nowMs);
     const durableSeq = this.#retryWaitingWrites(nowMs);
-    quota.checkSpace(nowMs);
+    diskQuota.checkSpace(nowMs);
 
-    const isExhausted = quota.writeBlockReason !== undefined;
+    const isExhausted = diskQuota.writeBlockReason !== undefined;
     if (durableSeq !== undefined || isExhausted !== this.#hasReportedExhaustion) this.#reportExhaustion(nowMs);
     if (durableSeq !== undefined) this.reportPersisted(durableSeq);
   }
@@ -131,8 +131,8 @@ export class LogWriter {
   }
 
   #tryWriteAndSync(writes: readonly Write[], nowMs: number): boolean {
-    const { logStore, snapshots, quota } = this.#node;
-    if (quota.isDirectoryMissing) {
+    const { logStore, snapshots, diskQuota } = this.#node;
+    if (diskQuota.isDirectoryMissing) {
       this.#retryAtMs = nowMs + RETRY_MS;
       return false;
     }
@@ -141,12 +141,12 @@ export class LogWriter {
       this.#node.recordOnlyVoter();
       for (const write of writes) {
         if (write.snapshot !== undefined) snapshots.install(write.snapshot);
-        logStore.write(write, Math.max(SEGMENT_BYTES_MIN, quota.spareBytes / SEGMENTS_MIN));
+        logStore.write(write, Math.max(SEGMENT_BYTES_MIN, diskQuota.spareBytes / SEGMENTS_MIN));
       }
     } catch (error) {
-      if (error instanceof IncompleteFileChangeError || !quota.isRetryableError(error)) throw error;
+      if (error instanceof IncompleteFileChangeError || !diskQuota.isRetryableError(error)) throw error;
       this.#retryAtMs = nowMs + RETRY_MS;
-      quota.recordBlockedWrite(error);
+      diskQuota.recordBlockedWrite(error);
       return false;
     }
 
@@ -170,9 +170,9 @@ export class LogWriter {
   }
 
   #enqueue(write: Write): void {
-    const { quota } = this.#node;
-    const { description, remedy } = BLOCK_REASON_TEXTS[quota.waitReason];
-    if (!quota.isWriteBlocked) {
+    const { diskQuota } = this.#node;
+    const { description, remedy } = BLOCK_REASON_TEXTS[diskQuota.waitReason];
+    if (!diskQuota.isWriteBlocked) {
       const consequence = 'it still serves reads, but acknowledges no writes for now';
       this.#logChange(`cannot write, ${description}: ${consequence}; ${remedy}`, true);
     }
@@ -201,12 +201,12 @@ export class LogWriter {
   }
 
   #reportExhaustion(nowMs: number): void {
-    this.#hasReportedExhaustion = this.#node.quota.writeBlockReason !== undefined;
+    this.#hasReportedExhaustion = this.#node.diskQuota.writeBlockReason !== undefined;
     this.#node.raft.step(nowMs, { kind: 'exhaustion', isOutOfResources: this.#hasReportedExhaustion });
   }
 
   #logChange(text: string, isBlocked: boolean): void {
-    const isAboutSpace = this.#node.quota.waitReason === 'space';
+    const isAboutSpace = this.#node.diskQuota.waitReason === 'space';
     this.#node.logEvent('notice', 'disk', text, isAboutSpace ? { kind: 'diskSpace', isLow: isBlocked } : undefined);
   }
 }

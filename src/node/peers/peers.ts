@@ -24,7 +24,7 @@ interface PeersContext extends EventSink {
   readonly handshakes: Handshakes;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
-  readonly quota: Pick<DiskQuota, 'ignoreExhaustion'>;
+  readonly diskQuota: Pick<DiskQuota, 'ignoreExhaustion'>;
   /** The time of the current turn (one iteration of the node's main loop). */
   readonly nowMs: number;
 }
@@ -141,12 +141,12 @@ export class Peers {
    * peers detect an old copy of the data directory. Call it in every turn.
    */
   advance(nowMs: number): void {
-    const { handshakes, raft, quota } = this.#node;
+    const { handshakes, raft, diskQuota } = this.#node;
     this.#sendHello(handshakes.takeDuePeers(nowMs));
 
     const lastIndex = raft.log.last.index;
     if (!handshakes.bootIds.shouldIncrementCounter(nowMs, lastIndex)) return;
-    quota.ignoreExhaustion(() => {
+    diskQuota.ignoreExhaustion(() => {
       handshakes.bootIds.incrementCounter(nowMs, lastIndex);
       this.#sendHello(handshakes.members);
     });
@@ -154,7 +154,7 @@ export class Peers {
 
   /** Handles a hello. If a resource is exhausted, the hello is ignored, and the peer will resend it. */
   onHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {
-    this.#node.quota.ignoreExhaustion(() => this.#handleHello(from, hello));
+    this.#node.diskQuota.ignoreExhaustion(() => this.#handleHello(from, hello));
   }
 
   #handleHello(from: NodeId, hello: EnvelopeOf<'hello'>): void {

@@ -20,7 +20,7 @@ export interface ExclusionContext {
 
 interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
-  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
+  readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly peers: Pick<Peers, 'corruptionCheck'>;
 }
@@ -60,11 +60,11 @@ export function findWatchError(node: ReadinessContext & { readonly catchUp: Catc
 
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */
 function findNotReadyReason(node: ReadinessContext): string | undefined {
-  const { raft, quota, logWriter, peers } = node;
+  const { raft, diskQuota, logWriter, peers } = node;
   const reason = findExclusionReason(node) ?? peers.corruptionCheck.disputeReason;
   if (reason !== undefined) return reason;
   if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
-  if (quota.isWriteBlocked) return quota.problem;
+  if (diskQuota.isWriteBlocked) return diskQuota.problem;
   if (logWriter.slowSyncProblem !== undefined) return `It knows no leader: ${logWriter.slowSyncProblem}`;
   return raft.leader === 0 ? (node.handshakes.firstRejectionText ?? 'It knows no leader') : undefined;
 }

@@ -134,7 +134,7 @@ export const STORAGE_FAILED_REPLY: ErrorReply = createErrorReply(
 
 interface RejectionContext extends AdditionContext {
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum'>;
-  readonly quota: Pick<DiskQuota, 'isWriteBlocked' | 'writeBlockReason' | 'describe'>;
+  readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'writeBlockReason' | 'describe'>;
   readonly peers: Pick<Peers, 'getClientAddress' | 'corruptionCheck'>;
 }
 
@@ -143,7 +143,7 @@ interface RejectionContext extends AdditionContext {
  * proceed.
  */
 export function findEarlyRejection(request: LeaderRequest, node: RejectionContext): ErrorReply | undefined {
-  const { raft, quota, peers } = node;
+  const { raft, diskQuota, peers } = node;
   const { disputeReason } = peers.corruptionCheck;
   if (disputeReason !== undefined && accessesData(request)) return createErrorReply('unavailable', disputeReason);
 
@@ -152,8 +152,9 @@ export function findEarlyRejection(request: LeaderRequest, node: RejectionContex
 
   if (!raft.isLeader || isRead(request) || request.kind === 'transferLeader') return undefined;
   // Requests that add no data are accepted as long as this node can still write to its disk.
-  if (raft.lacksWriteQuorum && (quota.isWriteBlocked || addsData(request))) return createCannotWriteReply(quota);
-  if (!quota.isWriteBlocked) return undefined;
+  if (raft.lacksWriteQuorum && (diskQuota.isWriteBlocked || addsData(request)))
+    return createCannotWriteReply(diskQuota);
+  if (!diskQuota.isWriteBlocked) return undefined;
   const message = 'The leader cannot write now, and another node is about to take over';
   return createErrorReply('overloaded', message);
 }
@@ -168,9 +169,9 @@ const NO_WRITE_QUORUM_REPLY: ErrorReply = createErrorReply(
  * Creates the reply to a write that fails because no majority can write. `quota` is this node's quota, or undefined if
  * only other nodes are affected.
  */
-function createCannotWriteReply(quota: RejectionContext['quota'] | undefined): ErrorReply {
-  const ownBlockReason = quota?.writeBlockReason;
-  if (quota === undefined || ownBlockReason === undefined) {
+function createCannotWriteReply(diskQuota: RejectionContext['diskQuota'] | undefined): ErrorReply {
+  const ownBlockReason = diskQuota?.writeBlockReason;
+  if (diskQuota === undefined || ownBlockReason === undefined) {
     const message =
       'Too few nodes can write now: their disks are full, or they have no free file descriptors; see "oxide-kv status"';
     return createErrorReply('storage_full', message);
@@ -178,7 +179,7 @@ function createCannotWriteReply(quota: RejectionContext['quota'] | undefined): E
 
   const isPermanent = ownBlockReason === 'directory';
   const resumeHint = isPermanent ? '' : ', and writes will resume by themselves';
-  const message = `Nothing can be written now, ${quota.describe(ownBlockReason)}. Reads still work${resumeHint}`;
+  const message = `Nothing can be written now, ${diskQuota.describe(ownBlockReason)}. Reads still work${resumeHint}`;
   return createErrorReply(ownBlockReason === 'space' || isPermanent ? 'storage_full' : 'overloaded', message);
 }
 

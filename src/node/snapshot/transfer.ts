@@ -34,7 +34,7 @@ interface TransferContext extends EventSink {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly quota: Pick<DiskQuota, 'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
+  readonly diskQuota: Pick<DiskQuota, 'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; isNewestDamaged: boolean };
@@ -58,7 +58,7 @@ export class SnapshotTransfer {
     switch (envelope.kind) {
       case 'snapshotPart':
         // The sender resends a part that is not acknowledged.
-        if (this.#node.quota.isBackgroundWorkPaused) return;
+        if (this.#node.diskQuota.isBackgroundWorkPaused) return;
         return this.#tryReceiving(() => this.#handlePart(from, envelope, nowMs));
       case 'snapshotAck':
         return this.sender.handleAck(from, envelope, nowMs);
@@ -129,8 +129,8 @@ export class SnapshotTransfer {
 
   /** Continues the outgoing transfers. It is called after all other messages of the turn have been sent. */
   continueSending(nowMs: number): void {
-    const { raft, quota } = this.#node;
-    if (quota.failureReason !== undefined) return;
+    const { raft, diskQuota } = this.#node;
+    if (diskQuota.failureReason !== undefined) return;
     if (!raft.isLeader) this.sender.clear();
     else if (!this.sender.isIdle) this.#trySending(() => this.#send(nowMs));
   }
@@ -158,13 +158,13 @@ export class SnapshotTransfer {
 
   /** Returns the index up to which the log may be compacted after a snapshot. */
   computeCompactionIndex(saved: SavedSnapshot): LogIndex {
-    const { raft, logStore, machine, quota } = this.#node;
+    const { raft, logStore, machine, diskQuota } = this.#node;
     this.sender.closeUnused(saved.snapshotIndex);
     const { peers } = raft.status;
     const bytes = {
       walBytes: logStore.walBytes,
       dataBytes: machine.store.liveBytes,
-      spareBytes: quota.spareBytes,
+      spareBytes: diskQuota.spareBytes,
     };
     return this.#retention.computeCompactionIndex({
       ...saved,
@@ -182,7 +182,7 @@ export class SnapshotTransfer {
 
   /** Runs a step of receiving a snapshot, and aborts the transfer if a resource is exhausted. */
   #tryReceiving(run: () => void): void {
-    if (!this.#node.quota.tryInBackground('receiving a snapshot', run)) this.receiver.discardUnverified();
+    if (!this.#node.diskQuota.tryInBackground('receiving a snapshot', run)) this.receiver.discardUnverified();
   }
 
   /**
@@ -190,9 +190,9 @@ export class SnapshotTransfer {
    * transfers end, and the core probes the followers again.
    */
   #trySending(run: () => void): void {
-    const { raft, quota, snapshotter, nowMs } = this.#node;
+    const { raft, diskQuota, snapshotter, nowMs } = this.#node;
     try {
-      if (!snapshotter.isNewestDamaged && quota.tryInBackground('sending a snapshot', run)) return;
+      if (!snapshotter.isNewestDamaged && diskQuota.tryInBackground('sending a snapshot', run)) return;
     } catch (error) {
       if (!(error instanceof SnapshotDamageError)) throw error;
       snapshotter.isNewestDamaged = true;

@@ -32,7 +32,7 @@ interface HistoryContext {
   readonly machine: Pick<StateMachine, 'store' | 'findDueCompaction'>;
   readonly raft: Pick<Raft, 'lacksWriteQuorum'>;
   readonly memoryQuota: Pick<MemoryQuota, 'spareBytes' | 'usage'>;
-  readonly quota: Pick<DiskQuota, 'writeBlockReason' | 'spareBytes' | 'usage'>;
+  readonly diskQuota: Pick<DiskQuota, 'writeBlockReason' | 'spareBytes' | 'usage'>;
 }
 
 export class HistoryCompaction {
@@ -58,12 +58,12 @@ export class HistoryCompaction {
 
   /** The size limit of the history. It is 0 in a full store, where the history is the first thing to be dropped. */
   get bytesMax(): number {
-    const { options, raft, quota, memoryQuota } = this.#node;
+    const { options, raft, diskQuota, memoryQuota } = this.#node;
     const heapBytesMax = computeHistoryBytes(memoryQuota.spareBytes);
     if (options.historyBytesMax !== undefined) return Math.min(options.historyBytesMax, heapBytesMax);
 
-    const areDisksFull = raft.lacksWriteQuorum && (quota.writeBlockReason ?? 'space') === 'space';
-    const diskBytesMax = areDisksFull ? 0 : Math.max(0, quota.spareBytes * SPARE_DISK_RATIO);
+    const areDisksFull = raft.lacksWriteQuorum && (diskQuota.writeBlockReason ?? 'space') === 'space';
+    const diskBytesMax = areDisksFull ? 0 : Math.max(0, diskQuota.spareBytes * SPARE_DISK_RATIO);
     return Math.min(this.#usualBytesMax, diskBytesMax, heapBytesMax);
   }
 
@@ -141,7 +141,7 @@ export class HistoryCompaction {
 
   /** Returns the revision up to which a leader should compact now, if any. Call {@link trackDeletions} first. */
   findDueRevision(nowMs: number): number | undefined {
-    const { machine, options, raft, quota, memoryQuota } = this.#node;
+    const { machine, options, raft, diskQuota, memoryQuota } = this.#node;
     const { revision, compactedRevision, historyBytes } = machine.store;
     const deletion = this.#largeDeletion;
     return chooseCompactionRevision({
@@ -154,7 +154,7 @@ export class HistoryCompaction {
       dataBytes: this.#dataBytes,
       isStoreFull: raft.lacksWriteQuorum || memoryQuota.usage.level === 'full',
       lacksWriteQuorum: raft.lacksWriteQuorum,
-      diskLevel: quota.usage.level,
+      diskLevel: diskQuota.usage.level,
       largeDeletion: deletion && {
         revision: deletion.revision,
         bytes: this.#deletedBytes,
