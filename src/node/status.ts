@@ -29,7 +29,8 @@ interface StatusContext {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
-  readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'failureReason' | 'problem'>;
+  readonly storageFailure: string | undefined;
+  readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
@@ -74,7 +75,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
  */
 export function buildLocalStatus(node: StatusContext, timerTotalMs: number, deadlineMs: number): Required<NodeStatus> {
   const local = {
-    failure: node.diskQuota.failureReason,
+    failure: node.storageFailure,
     slowSyncProblem: node.logWriter.slowSyncProblem,
     isRefused: node.handshakes.isRejected,
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
@@ -117,8 +118,9 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
   return summaries;
 }
 
-function listProblems({ raft, logWriter, diskQuota, memoryQuota, peers, env }: StatusContext): readonly string[] {
-  const failureProblems = diskQuota.failureReason === undefined ? [] : [`It has stopped: ${diskQuota.failureReason}`];
+function listProblems(node: StatusContext): readonly string[] {
+  const { raft, logWriter, storageFailure, diskQuota, memoryQuota, peers, env } = node;
+  const failureProblems = storageFailure === undefined ? [] : [`It has stopped: ${storageFailure}`];
   const quotaProblems = [diskQuota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =

@@ -34,7 +34,8 @@ interface TransferContext extends EventSink {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly diskQuota: Pick<DiskQuota, 'spareBytes' | 'failureReason' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
+  readonly storageFailure: string | undefined;
+  readonly diskQuota: Pick<DiskQuota, 'spareBytes' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; isNewestDamaged: boolean };
@@ -129,8 +130,8 @@ export class SnapshotTransfer {
 
   /** Continues the outgoing transfers. It is called after all other messages of the turn have been sent. */
   continueSending(nowMs: number): void {
-    const { raft, diskQuota } = this.#node;
-    if (diskQuota.failureReason !== undefined) return;
+    const { raft, storageFailure } = this.#node;
+    if (storageFailure !== undefined) return;
     if (!raft.isLeader) this.sender.clear();
     else if (!this.sender.isIdle) this.#trySending(() => this.#send(nowMs));
   }

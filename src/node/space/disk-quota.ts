@@ -72,6 +72,7 @@ interface DiskQuotaContext extends EventSink {
   readonly logWriter: { readonly hasWaitingWrites: boolean };
   /** The time of the current turn. */
   readonly nowMs: number;
+  readonly storageFailure: string | undefined;
 }
 
 export class DiskQuota {
@@ -94,8 +95,6 @@ export class DiskQuota {
    * the cluster's own writes.
    */
   spareBytes: number = Infinity;
-  /** The reason why the node has stopped using the disk, or undefined if it has not. */
-  failureReason: string | undefined;
 
   constructor(node: DiskQuotaContext) {
     this.#node = node;
@@ -103,7 +102,7 @@ export class DiskQuota {
 
   /** Whether writes can currently be made durable. */
   get canWrite(): boolean {
-    return this.failureReason === undefined && !this.isWriteBlocked;
+    return this.#node.storageFailure === undefined && !this.isWriteBlocked;
   }
 
   /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
@@ -119,7 +118,7 @@ export class DiskQuota {
 
   /** Periodically checks that the directory still exists. Throws StorageError if another process writes to it. */
   checkDirectory(nowMs: number): void {
-    if (nowMs < this.#nextDirectoryCheckMs || this.failureReason !== undefined) return;
+    if (nowMs < this.#nextDirectoryCheckMs || this.#node.storageFailure !== undefined) return;
     this.#nextDirectoryCheckMs = nowMs + DIRECTORY_CHECK_INTERVAL_MS;
 
     const isGone = this.#isDirectoryGone();
@@ -146,7 +145,7 @@ export class DiskQuota {
 
   /** Periodically measures the free space. */
   checkSpace(nowMs: number): void {
-    if (nowMs < this.#nextSpaceCheckMs || this.failureReason !== undefined) return;
+    if (nowMs < this.#nextSpaceCheckMs || this.#node.storageFailure !== undefined) return;
     this.#nextSpaceCheckMs = nowMs + SPACE_CHECK_INTERVAL_MS;
 
     const { fs, options, checkpoints, machine, snapshotter, logStore } = this.#node;
@@ -176,7 +175,7 @@ export class DiskQuota {
 
   /** See {@link NodeStatus}. */
   get state(): NodeStatus['storage'] {
-    if (this.failureReason !== undefined) return 'failed';
+    if (this.#node.storageFailure !== undefined) return 'failed';
     const reason = this.writeBlockReason ?? this.#exhaustedResource;
     if (reason === undefined) return 'ok';
     return reason === 'space' ? 'full' : 'exhausted';
@@ -187,7 +186,7 @@ export class DiskQuota {
    * resource.
    */
   get problem(): string | undefined {
-    if (this.failureReason !== undefined) return undefined;
+    if (this.#node.storageFailure !== undefined) return undefined;
     const reason = this.writeBlockReason ?? this.#exhaustedResource;
     if (reason !== undefined) return `It cannot complete its writes, ${this.describe(reason)}`;
     return this.usage.level === 'nearlyFull' ? `Its disk is nearly full: ${this.#warning}` : undefined;
@@ -204,9 +203,8 @@ export class DiskQuota {
     return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left): ${advice}`;
   }
 
-  /** Stops all writing permanently. */
-  fail(reason: string): void {
-    this.failureReason ??= reason;
+  /** Stops snapshots and compactions permanently, because the node's storage has failed. */
+  stopBackgroundWork(): void {
     this.#backgroundResumeAtMs = Infinity;
   }
 
