@@ -6,7 +6,8 @@
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
-import { MemoryEngine, VERSION_OVERHEAD_BYTES } from '../../storage/memory-engine.ts';
+import { VERSION_OVERHEAD_BYTES } from '../../storage/memory-engine.ts';
+import type { VersionEngine } from '../../storage/version-engine.ts';
 import type { BackPressure } from './back-pressure.ts';
 import { formatMebibytes } from './disk-quota.ts';
 import type { NodeOptions } from '../env.ts';
@@ -76,9 +77,9 @@ export class MemoryQuota {
     if (options.memoryBytesMax === undefined) return;
 
     const quotaBytes = this.#findSmallestQuota(options.memoryBytesMax);
-    const isInMemory = engine instanceof MemoryEngine;
+    const isInMemory = engine.isInMemory === true;
     // Of its data, the `lsm` engine keeps only the names of leased keys in the heap, so its history needs no limit.
-    const keyBytes = isInMemory ? engine.approximateBytes : machine.leases.keyBytes;
+    const keyBytes = engine.approximateBytes ?? machine.leases.keyBytes;
     const unusedBytes = quotaBytes - machine.leaseAndSessionBytes - keyBytes;
     if (isInMemory) this.spareBytes = unusedBytes;
 
@@ -94,13 +95,13 @@ export class MemoryQuota {
   }
 
   /** Returns how much may be added until writes stop. Versions that the engine is about to drop do not count. */
-  #measureWritableBytes(engine: MemoryEngine, quotaBytes: number, unusedBytes: number): number {
+  #measureWritableBytes(engine: VersionEngine, quotaBytes: number, unusedBytes: number): number {
     // The engine keeps the keys that the newest revision has deleted until there is a later revision. If they counted,
     // no write could create that revision.
     const { store, leaseAndSessionBytes } = this.#node.machine;
     const neededBytes = store.liveBytes + store.keyCount * VERSION_OVERHEAD_BYTES + store.historyBytes;
     const writableBytes = Math.max(unusedBytes, quotaBytes - leaseAndSessionBytes - neededBytes);
-    if (!engine.hasOpenIterators) return writableBytes;
+    if (engine.hasOpenIterators !== true) return writableBytes;
 
     return Math.min(writableBytes, unusedBytes + computeGarbageBytes(computeHeadroomBytes(quotaBytes)));
   }
