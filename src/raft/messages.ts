@@ -172,6 +172,8 @@ export type Input =
    * `transferred` once the target leads.
    */
   | { readonly kind: 'transfer'; readonly id: number; readonly to: NodeId }
+  /** Ends quiescence, because a client request on this node is waiting for the leader. */
+  | { readonly kind: 'wake' }
   /** Starts an election now, at the request of an operator or a lesson. */
   | { readonly kind: 'campaign' }
   /** Fires the election timer before its deadline. A leader has no election timer, and ignores this input. */

@@ -75,6 +75,7 @@ export function findReasonToWake(input: Input, isLeader: boolean, leader: NodeId
     case 'read':
     case 'changeMembers':
     case 'transfer':
+    case 'wake':
       return 'a client request';
     case 'campaign':
     case 'timeout':

@@ -82,6 +82,8 @@ export const READ_NEWEST_REVISION: ReadRequest = { kind: 'query', query: NEWEST_
 const STATUS_REQUESTS_MAX = 128;
 /** The minimum interval between two scans of the forwarded requests. */
 const RESEND_CHECK_MS = 100;
+/** How long a request that has just been parked waits before it is routed again. */
+const PARKED_RETRY_MS = 20;
 
 type RequestPhase = 'new' | 'throttled' | 'parked' | 'proposed' | 'reading' | 'forwarded' | 'replyHeld';
 
@@ -620,9 +622,9 @@ export class RequestTracker {
     this.#nextResendMs = Math.max(this.#nextResendMs, nowMs + RESEND_CHECK_MS);
   }
 
-  /** Wakes a quiesced follower with an empty read, so that its election timer runs in case the leader is gone. */
+  /** Wakes a quiesced follower, so that its election timer runs in case the leader is gone. */
   #unquiesce(nowMs: number): void {
-    this.#options.raft.step(nowMs, { kind: 'read', ids: [] });
+    this.#options.raft.step(nowMs, { kind: 'wake' });
   }
 
   #onLeaderChanged(nowMs: number, leader: NodeId): void {
@@ -657,7 +659,7 @@ export class RequestTracker {
     if (!hadNoEffect) pending.mayHaveTakenEffect = true;
     pending.phase = 'parked';
     pending.forwardedTo = 0;
-    if (this.#parkedRequests.length === 0) this.#parkedRetryAtMs = nowMs + 20;
+    if (this.#parkedRequests.length === 0) this.#parkedRetryAtMs = nowMs + PARKED_RETRY_MS;
     this.#parkedRequests.push(pending);
   }
 
