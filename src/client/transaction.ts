@@ -472,7 +472,9 @@ export async function runTransaction<T>(
 }
 
 async function runAttempt<T>(transaction: TransactionAttempt, run: () => T | Promise<T>): Promise<CommitResult<T>> {
-  const [outcome] = await Promise.allSettled([(async () => run())()]);
+  // The user's function may throw at once or reject later. Both become an outcome, so that the attempt always ends.
+  const runAsync = async (): Promise<T> => run();
+  const [outcome] = await Promise.allSettled([runAsync()]);
   const unawaitedKey = transaction.end();
   const hasFailed = outcome.status === 'rejected';
   if (unawaitedKey !== undefined && !hasFailed) {
