@@ -142,7 +142,7 @@ describe('the sources and the documentation', () => {
   test('contain no machine-specific paths', () => {
     const machinePathPattern = /(?<![\w.\]`}])\/(?:work|home|root|Users|tmp)(?=[/'"`\s])|[A-Z]:[\\/]+Users/;
     // The lock needs one directory whose path is short on every system.
-    const exemptionPattern = /^test\/tidy|^src\/cluster\/lock-socket.*SHORT_DIRECTORY =/;
+    const exemptionPattern = /^test\/tidy|^src\/cluster\/directory\/lock-socket.*SHORT_DIRECTORY =/;
     expect(findLines(machinePathPattern, texts).filter((line) => !exemptionPattern.test(line))).toEqual([]);
   });
 

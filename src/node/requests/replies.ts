@@ -152,8 +152,9 @@ export function findEarlyRejection(request: LeaderRequest, node: RejectionContex
 
   if (!raft.isLeader || isRead(request) || request.kind === 'transferLeader') return undefined;
   // Requests that add no data are accepted as long as this node can still write to its disk.
-  if (raft.lacksWriteQuorum && (diskQuota.isWriteBlocked || addsData(request)))
+  if (raft.lacksWriteQuorum && (diskQuota.isWriteBlocked || addsData(request))) {
     return createCannotWriteReply(diskQuota);
+  }
   if (!diskQuota.isWriteBlocked) return undefined;
   const message = 'The leader cannot write now, and another node is about to take over';
   return createErrorReply('overloaded', message);
@@ -166,8 +167,8 @@ const NO_WRITE_QUORUM_REPLY: ErrorReply = createErrorReply(
 );
 
 /**
- * Creates the reply to a write that fails because no majority can write. `quota` is this node's quota, or undefined if
- * only other nodes are affected.
+ * Creates the reply to a write that fails because no majority can write. `diskQuota` is this node's quota, or undefined
+ * if only other nodes are affected.
  */
 function createCannotWriteReply(diskQuota: RejectionContext['diskQuota'] | undefined): ErrorReply {
   const ownBlockReason = diskQuota?.writeBlockReason;

@@ -237,13 +237,15 @@ export class SnapshotTransfer {
   }
 
   #finishTransfer({ peer, ok, position, reason }: EndedTransfer, nowMs: number): void {
-    if (ok) this.#retention.recordSnapshotInstalled(peer, position.index, nowMs);
-    else
+    if (ok) {
+      this.#retention.recordSnapshotInstalled(peer, position.index, nowMs);
+    } else {
       this.#node.logEvent(
         'notice',
         'snapshot',
         `gives up sending n${peer} the snapshot at ${position.index}: ${reason}`,
       );
+    }
     this.#node.raft.step(nowMs, { kind: 'snapshotSent', peer, ok });
   }
 

@@ -24,7 +24,7 @@ class Leader {
       machine: { store: this.store, findDueCompaction: () => undefined },
       raft: { lacksWriteQuorum: false },
       memoryQuota: room,
-      quota: { ...room, writeBlockReason: undefined },
+      diskQuota: { ...room, writeBlockReason: undefined },
     });
   }
 
