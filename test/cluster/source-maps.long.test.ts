@@ -14,7 +14,7 @@ test('a stack trace from a node’s thread points to the line in the TypeScript 
   });
   const [error]: readonly unknown[] = await once(thread, 'error');
   const stack = error instanceof Error ? (error.stack ?? '') : '';
-  const [, path = '', line = '0'] = /\((\S+\/src\/cluster\/node-thread\.ts):(\d+):/.exec(stack) ?? [];
+  const [, path = '', line = '0'] = /\((\S+\/src\/cluster\/thread\/node-thread\.ts):(\d+):/.exec(stack) ?? [];
   expect(path, stack).not.toBe('');
   expect(readFileSync(path, 'utf8').split('\n')[Number(line) - 1]).toContain('config.reportPort.postMessage');
 });
