@@ -16,7 +16,7 @@ test('finished gRPC calls do not reach the old generation of the heap', async ()
   const service = new StoreService();
   // This service stores nothing, so whatever survives belongs to the connection.
   service.submit = (_request, _options, onReply) => {
-    setImmediate(() => onReply({ kind: 'done', result: { kind: 'put', revision: 1, previous: undefined } }));
+    setImmediate(() => onReply({ kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous: undefined } }));
   };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
   const connection = new LoadConnection(server.port, PUT.request);
