@@ -75,7 +75,7 @@ export interface NodeOptions {
   readonly cluster: string;
   /** The id of the data directory. A wiped directory gets a new id. */
   readonly dataDirectoryId: string;
-  /** The id of the restore that created the data directory, if one did (see restore-id.ts). */
+  /** The id of the restore that created the data directory, if one did (see peers/restore-id.ts). */
   readonly restoreId?: string | undefined;
   /** An existing data directory, locked by the caller. */
   readonly directory: string;
@@ -85,8 +85,8 @@ export interface NodeOptions {
   readonly safetyHooks?: SafetyHooks;
   /**
    * Whether the initial member with the lowest id starts an election in a new cluster as soon as a majority is
-   * connected, instead of after an election timeout. The others then wait their turn (see first-election.ts). Default
-   * false.
+   * connected, instead of after an election timeout. The others then wait their turn (see peers/first-election.ts).
+   * Default false.
    */
   readonly shouldCampaignOnBootstrap?: boolean;
   /**
@@ -119,8 +119,8 @@ export interface NodeOptions {
   /** A fixed size limit of the history. By default the limit depends on the size of the data and the free space. */
   readonly historyBytesMax?: number;
   /**
-   * The share of each turn for reads, in versions visited (read-queue.ts). Default 8,192. Only tests and the fuzzer set
-   * it.
+   * The share of each turn for reads, in versions visited (requests/read-queue.ts). Default 8,192. Only tests and the
+   * fuzzer set it.
    */
   readonly readWorkPerTurn?: number | undefined;
   readonly segmentBytesMax?: number;
@@ -129,6 +129,6 @@ export interface NodeOptions {
    * for a snapshot. Default 4 MiB. A value of 0 disables the check.
    */
   readonly reserveBytes?: number;
-  /** The quota of the memory engine (memory-quota.ts). By default there is none. */
+  /** The quota of the memory engine (space/memory-quota.ts). By default there is none. */
   readonly memoryBytesMax?: number | undefined;
 }

@@ -5,7 +5,7 @@
  * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","restoreId","crc32"}: written once
  * LOCK.…        the lock of the process that uses the directory, taken before this module is used:
  *               cluster/directory/directory-lock.ts
- * wal/          the write-ahead log: wal.ts
+ * wal/          the write-ahead log: wal/wal.ts
  * snapshots/    checkpoints of the engine `memory`: memory-store.ts
  * lsm/          the engine `lsm`: lsm/lsm-store.ts
  * ```

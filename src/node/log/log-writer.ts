@@ -1,6 +1,7 @@
 /**
  * Writes and syncs what the Raft core asks for, and tells the core when it is durable. While the disk or another
- * resource is exhausted (disk-quota.ts), the writes wait in order, and are retried. A failed sync is never retried.
+ * resource is exhausted (node/space/disk-quota.ts), the writes wait in order, and are retried. A failed sync is never
+ * retried.
  */
 import { IncompleteFileChangeError, StorageError } from '../../lib/errors.ts';
 import { RAFT_CONFIG } from '../../raft/config.ts';

@@ -419,7 +419,7 @@ export class RequestTracker {
 
   /**
    * Replies to the request, if any, whose entry was applied at `index` with this result. `ApplyQueue.apply` in
-   * replica.ts calls it for each command.
+   * node/replica.ts calls it for each command.
    */
   onApplied(index: LogIndex, result: Result): void {
     let next = this.#committedProposals.peek();
