@@ -2,7 +2,8 @@
  * The corruption alarm records on disk that the committed entries or the state of this node contradict those of other
  * replicas. After a restart, the log alone may not show the contradiction, and a node that had elected itself would
  * again act as leader on its own until a peer connects. So the node does not open the directory until an operator has
- * decided whose data to keep.
+ * decided whose data to keep. The node keeps its files even if a majority contradicts it, because the majority may be
+ * wrong.
  *
  * The alarm is the file `corruption-alarm.json`, which holds the reason.
  */

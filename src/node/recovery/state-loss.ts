@@ -2,13 +2,15 @@
  * Repairs a node from its peers after a table, a snapshot or the manifest fails its checksum (DiskDamageError). Both
  * the data and the log are quarantined, since the log alone is incomplete. The node restarts with only its term, its
  * vote, and the last index of its log. It abstains from elections until a leader has restored the log up to that index,
- * as after damage to the log (log-damage.ts). The data arrive in a snapshot (Alagappan et al., "Protocol-Aware Recovery
- * for Consensus-Based Storage", FAST 2018).
+ * as after damage to the log (node/log/log-damage.ts). The data arrive in a snapshot (Alagappan et al., "Protocol-Aware
+ * Recovery for Consensus-Based Storage", FAST 2018).
+ *
+ * The only voter of a cluster stops instead, because no peer is certain to have its data.
  *
  * ```text
  * damage.json     describes the damage, and exists until all files are quarantined
  * damaged-data/   the data files that were quarantined most recently
- * damaged/        the quarantined log, see log-damage.ts
+ * damaged/        the quarantined log, see node/log/log-damage.ts
  * only-voter      an empty file that forbids any quarantine, see `Replica.recordOnlyVoter`
  * ```
  */
@@ -20,7 +22,7 @@ import { type LogOptions, quarantineLog } from '../log/log-damage.ts';
 const DAMAGE_FILE = 'damage.json';
 export const ONLY_VOTER_FILE = 'only-voter';
 const QUARANTINE_DIRECTORY = 'damaged-data';
-/** The directories of the engines, see open-store.ts. */
+/** The directories of the engines, see storage/open-store.ts. */
 const ENGINE_DIRECTORIES = ['snapshots', 'lsm'] as const;
 
 /** Returns the description of the recorded damage, or undefined if none is recorded. */

@@ -1,7 +1,8 @@
 /**
  * Gives reads a limited share of each turn (event loop iteration), in the units of kv/work-meter.ts. A read runs in
  * slices. If its first slice does not finish it, it continues at the end of this turn and of later ones, in rotation
- * with other paused reads.
+ * with other paused reads. A long read therefore does not keep the node from sending heartbeats or serving other
+ * clients.
  */
 import { StaleReadError, type Steps, type WorkMeter } from '../../kv/work-meter.ts';
 import { Deque } from '../../lib/deque.ts';
@@ -126,8 +127,8 @@ export class ReadQueue<T extends { readonly kind: string }> {
   #runSlice(task: Task<T>, isNextInLine: boolean): 'done' | 'paused' | 'failed' {
     const meter = this.#getMeter();
     const startWork = meter.work;
-    // A scan also visits the keys that are appended while it pauses. It must be faster than the writers, or it would
-    // never end.
+    // A long scan pauses between turns. If a client keeps adding keys at the end of the range, the scan might never
+    // finish. So each slice may do extra work, twice as much as the puts since the previous slice.
     const catchUpWork = task.steps === undefined ? 0 : 2 * (meter.putWork - (task.putWork ?? 0));
     task.putWork = meter.putWork;
     meter.pauseAtWork = startWork + this.#workPerTurn / SLICES_PER_TURN + catchUpWork;

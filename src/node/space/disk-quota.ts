@@ -1,7 +1,7 @@
 /**
  * Handles the exhaustion of disk space, file descriptors and memory. The writes of the Raft core wait, in order, until
- * they succeed (log-writer.ts), and background work is aborted and restarted later. This module also monitors the free
- * space, and rejects client writes while there is still space for the cluster's own needs, such as votes.
+ * they succeed (node/log/log-writer.ts), and background work is aborted and restarted later. This module also monitors
+ * the free space, and rejects client writes while there is still space for the cluster's own needs, such as votes.
  *
  * A data directory that is deleted while the node runs is handled like an exhausted resource. New writes would be lost
  * when the process ends, but the keys in memory can still be read and exported.
@@ -92,7 +92,8 @@ export class DiskQuota {
   freeBytes: number = Infinity;
   /**
    * The free space that the log and the key history may still use. The rest is reserved for the next checkpoint and for
-   * the cluster's own writes.
+   * the cluster's own writes. The size limits of the log and the history shrink with this value, which postpones a full
+   * disk.
    */
   spareBytes: number = Infinity;
 

@@ -75,7 +75,11 @@ export function computeClientBytes(headroomBytes: number, limitBytes: number): n
   return Math.max(32 * MIB, Math.min(headroomBytes, limitBytes));
 }
 
-/** Nobody can delete abandoned sessions, so a nearly full store evicts those beyond this part of what it uses. */
+/**
+ * The memory that sessions may keep in a nearly full store. A client that crashes leaves its session behind, and
+ * deleting keys does not remove it. When space runs low, the leader therefore proposes an entry that evicts the least
+ * recently used sessions, until the others fit into this size.
+ */
 export function computeSessionBytes(usedBytes: number): number {
   return Math.max(2 ** 16, Math.floor(usedBytes / 16));
 }
