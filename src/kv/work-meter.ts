@@ -1,7 +1,7 @@
 /**
- * Counts the work of all reads and writes of a store, in versions visited. Work is not measured in time, so that a
- * simulation is deterministic. It differs between replicas, so it must never affect a result; budget.ts counts what
- * does.
+ * Counts the work of all reads and writes of a store, in versions visited. Tombstones and old versions count too,
+ * because skipping them takes time. Work is not measured in time, so that a simulation is deterministic. The work
+ * differs between replicas, so it must never affect a result. budget.ts counts the work that does affect results.
  */
 import type { Version } from '../storage/version-engine.ts';
 
