@@ -254,7 +254,7 @@ export class RemoteTransport implements ClientTransport {
 
   /**
    * Moves to another node if it knows a newer leader than the target does, or if it is the leader and the target has
-   * stalled.
+   * stalled. The client then resends only the requests that are safe to repeat (see `NodeConnection.release`).
    */
   #considerTarget(endpoint: string, status: StatusDocument): void {
     const term = getLeaderTerm(status);

@@ -1,6 +1,10 @@
 /**
  * The server of a node listens on one TCP port, in the node's thread, for clients of every protocol. The server limits
  * the number of connections and their idle time. mux.ts serves each connection.
+ *
+ * Because the server shares its thread with the node, a crash of the node closes its connections, and an uncaught
+ * exception in the server terminates the node. Invalid input must therefore never throw: it gets an error response, or
+ * its connection is closed.
  */
 import { type Server, type Socket, createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -2,6 +2,9 @@
  * The synchronous file system interface, and its implementation with `node:fs`. A node's thread blocks during a sync.
  * Meanwhile its inbox fills, and the node then writes the whole batch with one sync (group commit). Fault injection and
  * the simulated disk implement the same interface. No other storage module imports `node:fs`.
+ *
+ * On Windows, another program such as a virus scanner may hold a file for a moment, and calls on that file then have to
+ * be repeated. Every rename and removal in the sources must therefore go through this file.
  */
 import {
   close,
