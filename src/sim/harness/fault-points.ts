@@ -2,6 +2,9 @@
  * Finds the fault points in a run without faults. A step is a fault point if the process does something there for the
  * first time: it resumes at a new place in the code, continues to a new place, or gets the response to a new pair of
  * consecutive requests. Numbers and random ids in requests are ignored, so the iterations of a loop share their points.
+ *
+ * A place in the code is recognized by its stack trace. So a loop that reaches the same `await` many times counts as
+ * one place to inject a fault.
  */
 import type { Request } from '../../net/protocol.ts';
 import { type StoreCall, TIMER_LABEL, formatStoreCall, formatRequest, isProgramWrite } from './event-log.ts';

@@ -1,4 +1,9 @@
-/** Random ids of simulated processes, and a comparison of runs that ignores them. */
+/**
+ * Random ids of simulated processes, and a comparison of runs that ignores them.
+ *
+ * Random ids are the only values of a run that do not depend on the seed alone. Libraries remember ids from one run to
+ * the next, so an id must not repeat when a seed is run again.
+ */
 import { Random } from '../../lib/random.ts';
 
 /**

@@ -48,7 +48,10 @@ export interface ProcessObserver {
 /** What a service gets from a callback whose process is dead. A service may leave it unhandled. */
 export class KilledError extends Error {}
 
-/** A simulated process from one start to its end. A restart creates a new instance. */
+/**
+ * A simulated process from one start to its end. A restart creates a new instance. All input to the process passes
+ * through this class, which can therefore pause, disconnect or kill it.
+ */
 export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, LockHolder {
   readonly name: string;
   readonly random: Random;

@@ -1,4 +1,10 @@
-/** Runs one fuzzer seed on Raft cores with simulated disks, links and clocks. */
+/**
+ * Runs one fuzzer seed on Raft cores with simulated disks, links and clocks.
+ *
+ * The fuzzer needs both these runs and the runs of complete nodes (sim/fuzz/simulation.ts). Runs of cores are much
+ * faster, so they find mistakes in the rules of Raft sooner. But cores have no handshakes, chunked snapshots, sessions
+ * or leases.
+ */
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
 import { FaultSchedule, addRefusals } from '../fault-schedule.ts';
