@@ -2,6 +2,8 @@
  * Simulates a cluster of the student's nodes, without a shared clock. Nothing happens unless an action is executed, and
  * the safety properties are checked after each action. Messages are opaque. Loss is simulated by never delivering a
  * message, and duplication by delivering it twice.
+ *
+ * The lab uses neither the store's Raft core nor its simulator, because both depend on the store's own messages.
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';

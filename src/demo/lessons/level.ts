@@ -35,7 +35,7 @@ export interface Level extends LessonSetup {
 export interface Feedback {
   /**
    * Conditions in script syntax. They must cover every claim of the text, every leader, and each crashed server that it
-   * names.
+   * names. With this rule, a situation that the author has not foreseen hides the text instead of making it false.
    */
   readonly conditions: readonly string[];
   readonly text: string;

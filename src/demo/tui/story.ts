@@ -1,4 +1,8 @@
-/** Without a terminal nobody can press a key, so the demo injects faults by itself, and prints the outcome of each. */
+/**
+ * Without a terminal nobody can press a key, so the demo injects faults by itself, and prints the outcome of each. It
+ * injects no further faults once another program has connected to a client port, so that it does not disturb that
+ * program.
+ */
 import { sleepFor, waitAtMost } from '../../client/clock.ts';
 import type { ClusterEvent } from '../../cluster/view.ts';
 import { FIRST_CLIENT_EVENT } from '../../node/events.ts';

@@ -26,7 +26,10 @@ export const CELL = { isFrozen: 0, isBusy: 1, checkedStep: 2, entryCount: 3, que
 export const QUEUED_KIB_MAX = 256;
 /** A thread waits while this many of its steps are unchecked. */
 const UNCHECKED_STEPS_MAX = 100;
-/** The limits on one event are meant for short logs. They grow by their original size with every so many entries. */
+/**
+ * The limits on one event are meant for short logs. They grow by their original size with every so many entries. A
+ * correct node may send, persist or apply its whole log in one event.
+ */
 const ENTRIES_PER_LIMIT = 25;
 /** A node may send at this rate for ever, and exceed the rate by a burst. */
 const SENDS_MAX = { perMs: 2, burst: 10_000 };

@@ -10,6 +10,9 @@
  *
  * Another site cannot forge a report, because a cross-site PUT needs a preflight request, and this server rejects
  * those.
+ *
+ * Browsers poll the server, so no connection has to stay open. This folder is the only part of demo/web that runs in
+ * Node.js.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { createSocket } from 'node:dgram';
