@@ -3,6 +3,8 @@
  * through one `Rules` object, so that tests and lessons can break a single rule and show what it is for. Production
  * uses only {@link RULES}. An input that a rule ignores is there for its mutant, which makes the mistake of using it.
  *
+ * The paper's basic rules come first, and a first reading can stop after them. README.md shows them at work.
+ *
  * Section numbers refer to the paper (Ongaro and Ousterhout, extended version, 2014), and "thesis" to Ongaro's
  * dissertation (2014).
  */
@@ -11,8 +13,8 @@ import type { Config, Quorums } from './membership.ts';
 import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messages.ts';
 import { isMajority, computeQuorumValue, computeVoteResult } from './quorum.ts';
 
-/** The correct rules. */
-export const RULES = {
+/** Figure 2 and §5. With these rules alone, a fixed cluster elects leaders and replicates its log safely. */
+const BASIC_RULES = {
   /**
    * A node has one vote per term. It votes for the first candidate that asks, and repeats that vote if asked again
    * (§5.2).
@@ -25,30 +27,20 @@ export const RULES = {
   isUpToDate: (candidate: LogPosition, own: LogPosition): boolean =>
     candidate.term > own.term || (candidate.term === own.term && candidate.index >= own.index),
 
-  /**
-   * A voter that has heard from a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6).
-   */
-  hasLiveLeader: (state: { nowMs: number; leaderContactMs: number; electionMs: number }): boolean =>
-    state.nowMs - state.leaderContactMs < state.electionMs,
-
-  /**
-   * A majority of the voters must agree; in a joint configuration, majorities of both the old and the new voters (§6).
-   * Learners never count.
-   */
-  quorums: ({ voters, outgoing }: Config): Quorums => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
-
-  /**
-   * A leader makes one membership change at a time, and none before an entry of its own term is committed (§6; Ongaro,
-   * raft-dev, July 2015).
-   */
-  canChangeConfig: (state: { commit: LogIndex; noopIndex: LogIndex; configIndex: LogIndex }): boolean =>
-    state.commit >= state.noopIndex && state.commit >= state.configIndex,
-
   /** A candidate wins with votes from a majority, and each voter is counted once (§5.2). */
   electionResult: computeVoteResult,
 
   /** A reply counts only in the term of its request (§5.1). */
   isCurrentReply: (replyTerm: Term, currentTerm: Term): boolean => replyTerm === currentTerm,
+
+  /** The vote outlasts a restart, so that no node votes twice in a term (§5.2, Figure 2). */
+  voteAfterRestart: (vote: NodeId): NodeId => vote,
+
+  /**
+   * A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8).
+   * Both arguments are sequence numbers of disk writes.
+   */
+  canSendReply: (neededSeq: number, persistedSeq: number): boolean => neededSeq <= persistedSeq,
 
   /**
    * A follower appends only after an entry that both logs have, which is the consistency check of §5.3. `ownTerm` is
@@ -74,28 +66,18 @@ export const RULES = {
     Math.min(leaderCommit, verifiedIndex),
 
   /**
-   * A reply is sent only when the write on which it depends is durable (Figure 2, "persistent state"; thesis §3.8).
-   * Both arguments are sequence numbers of disk writes.
+   * A heartbeat does not compare logs, so it commits only the entries that the follower has itself verified against the
+   * leader of `term`. The leader's match index is not enough: if the follower's disk loses the write that replaced
+   * conflicting entries, the conflicting entries are back in its log.
    */
-  canSendReply: (neededSeq: number, persistedSeq: number): boolean => neededSeq <= persistedSeq,
-
-  /** Returns the leader's own match index. Only the entries that are durable on its disk count (thesis §10.2.1). */
-  leaderMatchIndex: (durable: LogIndex, _last: LogIndex): LogIndex => durable,
+  heartbeatCommit: (leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex =>
+    verified.acceptedTerm === term ? Math.min(leaderCommit, verified.index) : 0,
 
   /** A follower's match index never decreases, in whatever order replies arrive (§5.3). */
   matchAfterAck: (match: LogIndex, acknowledged: LogIndex): LogIndex => Math.max(match, acknowledged),
 
-  /**
-   * Returns the match index of a follower that reports lost entries. `hint` is the last entry that the follower still
-   * has. The lost entries may have overwritten entries of an earlier leader, and the loss brings those older entries
-   * back. So the follower's log counts only if the leader has the same entry at `hint` (Log Matching, §5.3).
-   *
-   * @param ownTerm the term of the leader's entry at `hint.index`, or undefined if that entry is compacted. In that
-   *   case `hint` is accepted unchecked: a match index below the leader's snapshot commits nothing, and the follower is
-   *   sent the snapshot anyway.
-   */
-  matchAfterLoss: (match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex =>
-    ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
+  /** Returns the leader's own match index. Only the entries that are durable on its disk count (thesis §10.2.1). */
+  leaderMatchIndex: (durable: LogIndex, _last: LogIndex): LogIndex => durable,
 
   /** An entry is replicated once a majority stores it. Returns the last such index (§5.3). */
   replicatedIndex: (quorums: Quorums, getMatch: (voter: NodeId) => LogIndex): LogIndex =>
@@ -108,12 +90,32 @@ export const RULES = {
   canCommitByCounting: (entryTerm: Term, currentTerm: Term): boolean => entryTerm === currentTerm,
 
   /**
-   * A heartbeat does not compare logs, so it commits only the entries that the follower has itself verified against the
-   * leader of `term`. The leader's match index is not enough: if the follower's disk loses the write that replaced
-   * conflicting entries, the conflicting entries are back in its log.
+   * After a restart only the snapshot counts as applied, since later entries may be uncommitted (Figure 2, "volatile
+   * state").
    */
-  heartbeatCommit: (leaderCommit: LogIndex, verified: LogMark, term: Term): LogIndex =>
-    verified.acceptedTerm === term ? Math.min(leaderCommit, verified.index) : 0,
+  appliedAfterRestart: (snapshotIndex: LogIndex, _lastIndex: LogIndex): LogIndex => snapshotIndex,
+};
+
+/** Membership changes, snapshots and reads (§6 to §8), and the thesis's additions to elections. */
+const EXTENDED_RULES = {
+  /**
+   * A majority of the voters must agree; in a joint configuration, majorities of both the old and the new voters (§6).
+   * Learners never count.
+   */
+  quorums: ({ voters, outgoing }: Config): Quorums => (outgoing.length === 0 ? [voters] : [outgoing, voters]),
+
+  /**
+   * A leader makes one membership change at a time, and none before an entry of its own term is committed (§6; Ongaro,
+   * raft-dev, July 2015).
+   */
+  canChangeConfig: (state: { commit: LogIndex; noopIndex: LogIndex; configIndex: LogIndex }): boolean =>
+    state.commit >= state.noopIndex && state.commit >= state.configIndex,
+
+  /** A snapshot is ignored unless it ends after the commit index (§7). */
+  shouldInstallSnapshot: (snapshotIndex: LogIndex, commit: LogIndex): boolean => snapshotIndex > commit,
+
+  /** Entries after an installed snapshot stay only if the log has the snapshot's last entry (§7). */
+  shouldKeepLogAfterSnapshot: (ownTerm: Term | undefined, snapshotTerm: Term): boolean => ownTerm === snapshotTerm,
 
   /**
    * A read must see everything committed before it, so the read index is at least that of this term's no-op. Until the
@@ -132,24 +134,17 @@ export const RULES = {
     computeQuorumValue(quorums, getAckedRound),
 
   /**
+   * A voter that has heard from a leader within an election timeout does not help to depose it (thesis §4.2.3, §9.6).
+   */
+  hasLiveLeader: (state: { nowMs: number; leaderContactMs: number; electionMs: number }): boolean =>
+    state.nowMs - state.leaderContactMs < state.electionMs,
+
+  /**
    * A leader that has not reached a majority for an election timeout steps down (thesis §6.2). The timeout counts from
    * when the last confirmed round was sent.
    */
   hasLostQuorum: (state: { nowMs: number; quorumContactMs: number; electionMs: number }): boolean =>
     state.nowMs - state.quorumContactMs >= state.electionMs,
-
-  /**
-   * A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft
-   * #503).
-   */
-  isDiskTooSlow: (writeMs: number, storageStallMs: number): boolean => writeMs > storageStallMs,
-
-  /**
-   * A leader that has run out of a resource steps down only if a majority of other nodes can write. An election needs
-   * writes, and without a leader there would be no reads either.
-   */
-  canOthersFormWriteQuorum: (quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean =>
-    isMajority(quorums, canWrite),
 
   /**
    * During a leadership transfer, a voter may vote for the target although it still hears from the leader. Two
@@ -210,15 +205,34 @@ export const RULES = {
     nowMs: number;
     electionMs: number;
   }): number => (state.isFirstStart || state.isOnlyVoter ? -Infinity : state.nowMs + state.electionMs),
+};
+
+/** Disks that are slow, full or have lost entries. The paper assumes that they never are. */
+const DISK_FAULT_RULES = {
+  /**
+   * A leader with a slow disk steps down, although the other nodes' disks would be enough to commit (hashicorp/raft
+   * #503).
+   */
+  isDiskTooSlow: (writeMs: number, storageStallMs: number): boolean => writeMs > storageStallMs,
 
   /**
-   * After a restart only the snapshot counts as applied, since later entries may be uncommitted (Figure 2, "volatile
-   * state").
+   * A leader that has run out of a resource steps down only if a majority of other nodes can write. An election needs
+   * writes, and without a leader there would be no reads either.
    */
-  appliedAfterRestart: (snapshotIndex: LogIndex, _lastIndex: LogIndex): LogIndex => snapshotIndex,
+  canOthersFormWriteQuorum: (quorums: Quorums, canWrite: (other: NodeId) => boolean): boolean =>
+    isMajority(quorums, canWrite),
 
-  /** The vote outlasts a restart, so that no node votes twice in a term (§5.2, Figure 2). */
-  voteAfterRestart: (vote: NodeId): NodeId => vote,
+  /**
+   * Returns the match index of a follower that reports lost entries. `hint` is the last entry that the follower still
+   * has. The lost entries may have overwritten entries of an earlier leader, and the loss brings those older entries
+   * back. So the follower's log counts only if the leader has the same entry at `hint` (Log Matching, §5.3).
+   *
+   * @param ownTerm the term of the leader's entry at `hint.index`, or undefined if that entry is compacted. In that
+   *   case `hint` is accepted unchecked: a match index below the leader's snapshot commits nothing, and the follower is
+   *   sent the snapshot anyway.
+   */
+  matchAfterLoss: (match: LogIndex, hint: LogPosition, ownTerm: Term | undefined): LogIndex =>
+    ownTerm === undefined || ownTerm === hint.term ? Math.min(match, hint.index) : 0,
 
   /**
    * A node abstains if its disk has lost entries that it may have acknowledged: it does not campaign, and votes only as
@@ -246,7 +260,7 @@ export const RULES = {
    * If the extent of the loss is unknown, its index is Infinity, and only a log that ends in a later term qualifies.
    */
   canVoteAfterLoss: ({ index, term, lastTerm = term }: LostLog, candidate: LogPosition): boolean =>
-    RULES.isUpToDate(candidate, { index, term: lastTerm }),
+    BASIC_RULES.isUpToDate(candidate, { index, term: lastTerm }),
 
   /**
    * Returns the log that a newly added node must assume to have lost. A node that is added with an empty log may be a
@@ -269,13 +283,10 @@ export const RULES = {
    *   an append, or the end of a snapshot. Until the node has received a position, this is a position beyond every log.
    */
   assumedLostLogOnJoin: (joinPosition: LogPosition): LostLog => joinPosition,
-
-  /** A snapshot is ignored unless it ends after the commit index (§7). */
-  shouldInstallSnapshot: (snapshotIndex: LogIndex, commit: LogIndex): boolean => snapshotIndex > commit,
-
-  /** Entries after an installed snapshot stay only if the log has the snapshot's last entry (§7). */
-  shouldKeepLogAfterSnapshot: (ownTerm: Term | undefined, snapshotTerm: Term): boolean => ownTerm === snapshotTerm,
 };
 
 /** A set of rules: {@link RULES}, or a copy in which a mutant has replaced one. */
-export type Rules = typeof RULES;
+export type Rules = typeof BASIC_RULES & typeof EXTENDED_RULES & typeof DISK_FAULT_RULES;
+
+/** The correct rules. */
+export const RULES: Rules = { ...BASIC_RULES, ...EXTENDED_RULES, ...DISK_FAULT_RULES };
