@@ -36,6 +36,8 @@ export class SoloNode {
   wantsTurn = false;
   /** The time at which the node last sent anything to node 2. */
   lastSentMs = 0;
+  /** Observes each envelope at the moment at which the node sends it. */
+  onSend: ((to: number, envelope: Envelope) => void) | undefined;
   #outbox: { readonly to: number; readonly envelope: Envelope }[] = [];
   #engineKind: EngineKind = 'memory';
 
@@ -64,7 +66,10 @@ export class SoloNode {
         transport: {
           send: (to, envelopes) => {
             if (to === 2) this.lastSentMs = this.nowMs;
-            for (const envelope of envelopes) this.#outbox.push({ to, envelope });
+            for (const envelope of envelopes) {
+              this.onSend?.(to, envelope);
+              this.#outbox.push({ to, envelope });
+            }
           },
         },
         openStore: (disk, path) => {
