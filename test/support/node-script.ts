@@ -23,7 +23,7 @@
  * ```
  *
  * CONDITION: `1 role=leader term=2 last=4 applied=3 snapshot=3 disk=failed …` · `1 down` · `data 1 a=1 b=2`
- * · `w ok|value|none|unknown|lost|pending|<code>` · `logged 2 some words`: exactly 2 events contained "some words"
+ * · `w ok|value|none|unknown|lost|pending|<code>`
  */
 import { createGetRequest } from './requests.ts';
 import { createPut, createDelete } from '../../src/kv/operation.ts';
@@ -136,10 +136,9 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
   };
   readonly getKind: ScriptCluster<InFlightMessage>['getKind'] = ({ envelope }) => getEnvelopeKindName(envelope);
   network: NodeNetwork | undefined;
+  eventLines: string[] = [];
   readonly #script: Script<InFlightMessage>;
   readonly #mutant: MutantParts;
-  /** The text of every event so far, including hidden ones, for the condition `logged`. */
-  #eventLines: string[] = [];
   #requests: Map<string, Submission> = new Map();
   /** The requests whose responses have not been printed yet, each with its label. */
   #pendingRequests: Map<Submission, string> = new Map();
@@ -186,11 +185,6 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
         return hasConverged(this.#cluster.upHosts) ? undefined : this.#cluster.upHosts.map(formatStatus).join('; ');
       case 'data':
         return findDifference(formatData(this.#getHost(second)), rest.join(' '));
-      case 'logged':
-        return findDifference(
-          String(this.#eventLines.filter((line) => line.includes(rest.join(' '))).length),
-          second ?? '',
-        );
       default:
         if (/^\d+$/.test(first)) return findNodeMismatch(this.#getHost(first), [second ?? '', ...rest]);
         return findDifference(classifyReply(this.#getSubmission(first).outcome), second ?? '');
@@ -222,13 +216,13 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     this.#pendingRequests = new Map();
     this.#sessions = new Map();
     this.#delayedOutput = [];
-    this.#eventLines = [];
+    this.eventLines = [];
   }
 
   #afterTurn(host: TestHost): void {
     this.#printDelayed();
     for (const { kind, text } of host.takeEvents()) {
-      this.#eventLines.push(`n${host.id} ${text}`);
+      this.eventLines.push(`n${host.id} ${text}`);
       if (!this.#script.hiddenKinds.has(kind)) this.#printFromNode(host, `n${host.id} ${text}`);
     }
     this.#printResponses();

@@ -61,8 +61,6 @@ function getNodeFields(host: TestHost): ReadonlyMap<string, string> {
     revision,
     disk: storage,
     members: members.map(({ id }) => id),
-    match: raft.peers.map(({ id, match }) => `${id}:${match}`).toSorted(),
-    modes: raft.peers.map(({ id, mode }) => `${id}:${mode}`),
   });
 }
 

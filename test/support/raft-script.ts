@@ -26,7 +26,7 @@
  * hide heartbeat             hides only this kind from now on, with its replies;  log [1…] · packets
  * ```
  *
- * CONDITION: `1 role=leader commit=3 term=2 last=4@2 …` · `applied 1 x y` · `committed 5`
+ * CONDITION: `1 role=leader commit=3 term=2 last=4@2 match=2:4,3:1 …` · `applied 1 x y` · `committed 5`
  * · `x committed|pending|rejected|unknown` · `r readable` · `x`: request x has a response
  */
 import { assert, at, defined } from '../../src/lib/assert.ts';
@@ -118,6 +118,7 @@ class CoreCommands implements ScriptCluster<Packet> {
   };
   readonly getKind: ScriptCluster<Packet>['getKind'] = classifyPacket;
   network: RaftNetwork | undefined;
+  eventLines: string[] = [];
   readonly #script: Script<Packet>;
   readonly #rules: Rules | undefined;
   /** The log of each node when the script began. */
@@ -184,6 +185,7 @@ class CoreCommands implements ScriptCluster<Packet> {
       );
     const rules = this.#rules;
     const voters = getOption(args, 'voters');
+    this.eventLines = [];
     this.network = new RaftNetwork({
       nodes,
       seed: getOption(args, 'seed') ?? 1,
@@ -194,6 +196,7 @@ class CoreCommands implements ScriptCluster<Packet> {
       ...(rules === undefined ? {} : { rules }),
       ...(voters === undefined ? {} : { voters: voters.split(',').length }),
       onTrace: (line, { packet }) => {
+        this.eventLines.push(line);
         const { hiddenKinds, lines } = this.#script;
         if (packet === undefined || !hiddenKinds.has(classifyPacket(packet))) lines.push(line);
       },

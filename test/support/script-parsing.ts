@@ -152,7 +152,9 @@ export function getConditionFields(raft: RaftStatus, extraFields: Fields): Reado
   const { voters, outgoing, learners } = config;
   const last = `${raft.last.index}@${raft.last.term}`;
   const core = { role, term, vote, leader, first, last, commit, applied, durable };
-  const fields: Fields = { ...core, voters, outgoing, learners, ...extraFields };
+  const match = raft.peers.map((peer) => `${peer.id}:${peer.match}`).toSorted();
+  const modes = raft.peers.map((peer) => `${peer.id}:${peer.mode}`);
+  const fields: Fields = { ...core, voters, outgoing, learners, match, modes, ...extraFields };
   return new Map(Object.entries(fields).map(([name, value]) => [name, String(value)]));
 }
 

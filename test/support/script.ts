@@ -20,6 +20,7 @@
  *
  * SEL is a selector for `parseSelector`, such as `1>2 append`, `>2`, `first votes from 1`.
  * CONDITION: `leader` · `leader 1` · `no leader` · `converged`
+ * · `logged 2 some words`: exactly 2 events of this cluster contained "some words", including the hidden events
  */
 import { defined } from '../../src/lib/assert.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
@@ -59,6 +60,8 @@ export interface ScriptCluster<M> {
   /** The network is undefined until the first `cluster` command. */
   readonly network: Network<M> | undefined;
   readonly nodeIds: readonly NodeId[];
+  /** The text of every event so far, including hidden ones, for the condition `logged`. */
+  readonly eventLines: readonly string[];
   /** Maps the first word of each command to its handler. These extend or override the common commands. */
   readonly commands: Commands;
   readonly getKind: (message: M) => string;
@@ -167,7 +170,11 @@ export class Script<M extends { readonly from: NodeId; readonly to: NodeId }> {
 
   /** Returns undefined if the condition holds, and otherwise the actual state. */
   #findMismatch(condition: Words): string | undefined {
-    const [first, second] = condition;
+    const [first, second, ...rest] = condition;
+    if (first === 'logged') {
+      const count = this.#cluster.eventLines.filter((line) => line.includes(rest.join(' '))).length;
+      return count === Number(second) ? undefined : String(count);
+    }
     if (first !== 'leader' && first !== 'no') return this.#cluster.findMismatch(condition);
     const leader = this.#network.leader?.id ?? 0;
     const isMet = first === 'no' ? leader === 0 : leader > 0 && (second === undefined || parseId(second) === leader);
