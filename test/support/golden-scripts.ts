@@ -6,6 +6,7 @@ import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, it } from 'vitest';
+import { runScript } from './script-parsing.ts';
 
 /** `run` returns the script together with its actual output. */
 export function testScripts(folder: URL, run: (script: string) => string | Promise<string>): void {
@@ -19,4 +20,18 @@ export function testScripts(folder: URL, run: (script: string) => string | Promi
     expect(source.startsWith('# '), 'a script starts with a comment that describes it').toBe(true);
     await expect(await run(source)).toMatchFileSnapshot(path);
   });
+}
+
+/** Like {@link testScripts}, for scripts that control a cluster. Each script runs on a new result of `createScript`. */
+export function testClusterScripts(folder: URL, createScript: () => { run(command: string): string }): void {
+  testScripts(folder, (source) => {
+    expectStatedClaim(source);
+    const script = createScript();
+    return runScript(source, (command) => script.run(command));
+  });
+}
+
+/** Fails if a script has no `expect` command. Without one, a wrong recording would pass for ever. */
+export function expectStatedClaim(source: string): void {
+  expect(/^expect /m.test(source), 'a script states its claim with `expect`').toBe(true);
 }

@@ -3,6 +3,7 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
+import { expectStatedClaim } from '../../support/golden-scripts.ts';
 
 /** Runs a script on three nodes, of which n1 is elected first, and returns the lines of its output. */
 async function runOnNewCluster(source: string): Promise<readonly string[]> {
@@ -23,6 +24,7 @@ const scriptsDirectory = new URL('scripts/', import.meta.url);
 describe('a script', () => {
   test.each(readdirSync(scriptsDirectory))('%s meets its expectations', async (name) => {
     const source = readFileSync(new URL(name, scriptsDirectory), 'utf8');
+    expectStatedClaim(source);
     const outputLines = await runOnNewCluster(source);
     expect(outputLines.filter((line) => !line.startsWith(' '))).toEqual(source.trimEnd().split('\n'));
   });
