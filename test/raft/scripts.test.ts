@@ -1,12 +1,14 @@
 /** Runs the scripts in ./scripts, each of which is a scenario for a cluster of Raft cores. */
-import { describe } from 'vitest';
-import { runScript } from '../support/script-parsing.ts';
-import { testScripts } from '../support/golden-scripts.ts';
+import { describe, expect, test } from 'vitest';
+import { testClusterScripts } from '../support/golden-scripts.ts';
 import { createRaftScript } from '../support/raft-script.ts';
+import { findCodeBlocks, readPage } from '../support/readme.ts';
 
 describe('raft scripts', () => {
-  testScripts(new URL('scripts', import.meta.url), (source) => {
-    const script = createRaftScript();
-    return runScript(source, (command) => script.run(command));
-  });
+  testClusterScripts(new URL('scripts', import.meta.url), createRaftScript);
+});
+
+test("the example in the tests' README is a recorded script", () => {
+  const script = readPage('test/raft/scripts/persistence/leader-counts-itself-only-when-durable');
+  expect(findCodeBlocks('script', readPage('test/README.md'))).toEqual([script]);
 });
