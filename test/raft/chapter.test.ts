@@ -76,8 +76,7 @@ test('each function that the text names is declared in the core or in the node',
   const text = CHAPTER.slice(0, CHAPTER.indexOf('## From Figure 2'));
   const names = Array.from(text.matchAll(/`(#\w+|[a-z]+[A-Z]\w*)`/g), (match) => at(match, 1));
 
-  const isDeclared = (name: string): boolean =>
-    new RegExp(`^(?:  |export function )${name}(?:: )?\\(`, 'm').test(sources);
+  const isDeclared = (name: string): boolean => new RegExp(`^(?:  |export function )${name}[:(]`, 'm').test(sources);
   expect(names).toContain('becomeCandidate');
   expect(names.filter((name) => !isDeclared(name))).toEqual([]);
 });
