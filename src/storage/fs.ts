@@ -64,7 +64,7 @@ export interface FileSystem {
   /** Creates a directory and its parents, with the permissions 0700. */
   makeDirectory(path: string): void;
   rename(from: string, to: string): void;
-  /** Removes a file. Its name is gone on return, but its space may become free a moment later. */
+  /** Removes a file. Its name is gone on return. If the disk has plenty of space, its blocks may be freed later. */
   remove(path: string): void;
   /**
    * Makes creations, renames and removals in this directory durable. Does nothing on file systems that cannot sync
@@ -95,10 +95,16 @@ const HELD_WAIT_MS_MAX = 3000;
 const LARGE_FILE_BYTES = 1024 * 1024;
 /** Each file that is being freed takes a file descriptor, so their number is limited. */
 const FREEING_FILES_MAX = 32;
+/**
+ * The files that are being freed may take this fraction of the free space at most. On a fuller disk the caller depends
+ * on their space, for its next write and for the disk's quota.
+ */
+const FREEING_RATIO_MAX = 1 / 8;
 
 /** Creates files with mode 0600 and directories with 0700, so that only the owner can read the data. */
 export class NodeFileSystem implements FileSystem {
-  #freeingFileCount = 0;
+  /** The removed files that are still open, oldest first. The first one is being closed. */
+  readonly #freeingFiles: { readonly descriptor: number; readonly bytes: number }[] = [];
 
   open(path: string, mode: 'create' | 'readWrite' | 'read'): File {
     const verb = mode === 'create' ? 'create' : 'open';
@@ -153,25 +159,42 @@ export class NodeFileSystem implements FileSystem {
    */
   #tryRemoveWithoutWaiting(path: string): boolean {
     // Windows may keep the name for as long as the file is open.
-    if (process.platform === 'win32' || this.#freeingFileCount >= FREEING_FILES_MAX) return false;
+    if (process.platform === 'win32' || this.#freeingFiles.length >= FREEING_FILES_MAX) return false;
 
     let descriptor: number | undefined;
     try {
-      if (lstatSync(path).size < LARGE_FILE_BYTES) return false;
+      const bytes = lstatSync(path).size;
+      if (bytes < LARGE_FILE_BYTES || !this.#canFreeLater(path, bytes)) return false;
       descriptor = openSync(path, OPEN_FLAGS.read);
       unlinkSync(path);
+      this.#freeingFiles.push({ descriptor, bytes });
     } catch {
       // A plain removal may still succeed, for example if no descriptor is free. Otherwise it reports the error.
       if (descriptor !== undefined) closeSync(descriptor);
       return false;
     }
 
-    this.#freeingFileCount += 1;
-    // Nothing was written through this descriptor, so an error from closing it means no loss.
-    close(descriptor, () => {
-      this.#freeingFileCount -= 1;
-    });
+    if (this.#freeingFiles.length === 1) this.#closeNextFile();
     return true;
+  }
+
+  #canFreeLater(path: string, bytes: number): boolean {
+    const freeingBytes = this.#freeingFiles.reduce((sum, file) => sum + file.bytes, bytes);
+    return freeingBytes <= this.freeBytes(path) * FREEING_RATIO_MAX;
+  }
+
+  /**
+   * Closes the removed files one after the other. When a thread ends, Node.js closes the descriptors that the thread
+   * still holds, but cancels the calls that wait in the pool, whose files would then stay open.
+   */
+  #closeNextFile(): void {
+    const [file] = this.#freeingFiles;
+    if (file === undefined) return;
+    // Nothing was written through this descriptor, so an error from closing it means no loss.
+    close(file.descriptor, () => {
+      this.#freeingFiles.shift();
+      this.#closeNextFile();
+    });
   }
 }
 

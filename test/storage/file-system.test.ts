@@ -3,6 +3,9 @@ import nodeFs, {
   mkdtempSync,
   openSync,
   readFileSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
   rmSync,
   statSync,
   symlinkSync,
@@ -49,6 +52,53 @@ describeFileSystem('CrashFileSystem', () => {
   };
 });
 
+/** Lists the files that this process has open. */
+function listOpenPaths(): readonly string[] {
+  return readdirSync('/proc/self/fd').flatMap((descriptor) => {
+    try {
+      return [readlinkSync(`/proc/self/fd/${descriptor}`)];
+    } catch {
+      // The descriptor has been closed meanwhile, as that of the listing itself always is.
+      return [];
+    }
+  });
+}
+
+/** Creates a file system that reports `freeBytes` as the free space of its disk. */
+function prepareRemovals(freeBytes: number): { removeFile: (bytes: number) => void; countOpenFiles: () => number } {
+  const { root, dispose } = createTemporaryDirectory();
+  onTestFinished(dispose);
+  const fs = new NodeFileSystem();
+  vi.spyOn(fs, 'freeBytes').mockReturnValue(freeBytes);
+  return {
+    removeFile(bytes) {
+      writeFileSync(`${root}/file`, '');
+      nodeFs.truncateSync(`${root}/file`, bytes);
+      fs.remove(`${root}/file`);
+      expect(fs.list(root)).toEqual([]);
+    },
+    countOpenFiles: () => listOpenPaths().filter((path) => path.startsWith(realpathSync(root))).length,
+  };
+}
+
+/** Replaces the thread pool. Returns the queue of its calls to `close`, which the test runs itself. */
+function holdCloses(): (() => void)[] {
+  const heldCloses: (() => void)[] = [];
+  const closeSpy = vi.spyOn(nodeFs, 'close').mockImplementation((descriptor, callback) => {
+    heldCloses.push(() => {
+      closeSync(descriptor);
+      callback?.(null);
+    });
+  });
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    while (heldCloses.length > 0) heldCloses.shift()?.();
+    closeSpy.mockRestore();
+    syncBuiltinESMExports();
+  });
+  return heldCloses;
+}
+
 describe('NodeFileSystem', () => {
   test('creates files and directories that only the owner can access', () => {
     const { root, dispose } = createTemporaryDirectory();
@@ -94,33 +144,49 @@ describe('NodeFileSystem', () => {
     dispose();
   });
 
-  test('remove() leaves the freeing of large files to other threads, up to a limit', requireLinux(), async () => {
-    const { root, dispose } = createTemporaryDirectory();
-    const fs = new NodeFileSystem();
-    const closeSpy = vi.spyOn(nodeFs, 'close');
-    syncBuiltinESMExports();
-    onTestFinished(() => {
-      closeSpy.mockRestore();
-      syncBuiltinESMExports();
-      dispose();
+  describe('remove()', requireLinux(), () => {
+    const MIB = 2 ** 20;
+
+    test('leaves the freeing of large files to other threads, up to a limit', () => {
+      const { removeFile, countOpenFiles } = prepareRemovals(Infinity);
+      const heldCloses = holdCloses();
+
+      removeFile(1000);
+      expect(countOpenFiles()).toBe(0);
+      for (let i = 0; i < 40; i++) removeFile(MIB);
+      expect(countOpenFiles()).toBe(32);
+
+      // The limit counts only the files that are not closed yet.
+      while (heldCloses.length > 0) heldCloses.shift()?.();
+      expect(countOpenFiles()).toBe(0);
+      removeFile(MIB);
+      expect(countOpenFiles()).toBe(1);
     });
-    const removeFile = (bytes: number): void => {
-      writeFileSync(`${root}/file`, '');
-      nodeFs.truncateSync(`${root}/file`, bytes);
-      fs.remove(`${root}/file`);
-      expect(fs.list(root)).toEqual([]);
-    };
 
-    removeFile(1000);
-    expect(closeSpy).not.toHaveBeenCalled();
-    for (let i = 0; i < 40; i++) removeFile(2 ** 20);
-    expect(closeSpy).toHaveBeenCalledTimes(32);
+    // When a node's thread ends, Node.js cancels the calls that wait in the pool, and their files would stay open.
+    test('passes one file at a time to the thread pool', () => {
+      const { removeFile } = prepareRemovals(Infinity);
+      const heldCloses = holdCloses();
 
-    // The limit counts only the files that are not closed yet.
-    await vi.waitFor(() => {
-      removeFile(2 ** 20);
-      expect(closeSpy).toHaveBeenCalledTimes(33);
-    }, 10_000);
+      for (let i = 0; i < 3; i++) removeFile(MIB);
+      for (let i = 0; i < 3; i++) {
+        expect(heldCloses).toHaveLength(1);
+        heldCloses.shift()?.();
+      }
+      expect(heldCloses).toHaveLength(0);
+    });
+
+    test('frees a file at once if the disk is short of its space', () => {
+      const { removeFile, countOpenFiles } = prepareRemovals(20 * MIB);
+      holdCloses();
+
+      removeFile(10 * MIB);
+      expect(countOpenFiles()).toBe(0);
+
+      // The files that are not freed yet count together.
+      for (let i = 0; i < 10; i++) removeFile(MIB);
+      expect(countOpenFiles()).toBe(2);
+    });
   });
 
   test("errors keep the system's message, and name the action and the path only once", () => {
