@@ -15,5 +15,10 @@ export function writeSoon(write: () => void): void {
 
 /** Does all pending writes of this thread, including those that they cause in lower protocol layers. */
 export function flushPendingWrites(): void {
-  for (let write = pendingWrites.shift(); write !== undefined; write = pendingWrites.shift()) write();
+  try {
+    for (let write = pendingWrites.shift(); write !== undefined; write = pendingWrites.shift()) write();
+  } finally {
+    // Writes remain only if one has thrown. `writeSoon` schedules no microtask until the queue is empty again.
+    if (pendingWrites.length > 0) queueMicrotask(flushPendingWrites);
+  }
 }
