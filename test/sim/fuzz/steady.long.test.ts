@@ -3,6 +3,7 @@
  * replaces text in the built code while it is loaded. The same seeds are in the corpus, where they must pass.
  */
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
@@ -12,7 +13,7 @@ type Replacement = readonly [file: string, text: string, replacement: string];
 const SHORT_TIMEOUT: readonly Replacement[] = [['raft/config.js', 'electionMs: 1000', 'electionMs: 250']];
 /** Writes wait for the whole log, to which the leader adds 128 revocations in every turn. */
 const WAITS_FOR_THE_WHOLE_LOG: readonly Replacement[] = [
-  ['node/back-pressure.js', 'appliedIndex < this.#awaitedIndex', 'appliedIndex < lastIndex'],
+  ['node/space/back-pressure.js', 'appliedIndex < this.#awaitedIndex', 'appliedIndex < lastIndex'],
   ['node/leader-tasks.js', 'leaderAppliedIndex >= this.#revocationIndex', 'true'],
   ['node/leader-tasks.js', 'REVOKED_ITEMS_MAX = 2048', 'REVOKED_ITEMS_MAX = 256'],
 ];
@@ -20,6 +21,8 @@ const WAITS_FOR_THE_WHOLE_LOG: readonly Replacement[] = [
 const createModuleUrl = (code: string): string => `data:text/javascript,${encodeURIComponent(code)}`;
 
 function runMutant(replacements: readonly Replacement[], seed: number): string {
+  for (const [file] of replacements)
+    expect(existsSync(new URL(`../../../dist/src/${file}`, import.meta.url)), file).toBe(true);
   const hooks = `export async function load(url, context, next) {
     const loaded = await next(url, context);
     for (const [file, text, replacement] of ${JSON.stringify(replacements)}) {
