@@ -129,13 +129,17 @@ test('waiting permits are granted in order, even if some are canceled or queued 
   const owner = { unsentBytes: () => 0, destroy: () => expect.fail() };
   const requestAdmission = new ConnectionAdmission({ ...SERVER_LIMITS, inFlightMax: 1 }, owner).requests;
   const grantOrder: number[] = [];
-  const permits = Array.from({ length: 6 }, (_, i) => new Permit(() => void grantOrder.push(i)));
-  for (const permit of permits) requestAdmission.acquire(permit);
+  const permits: Permit[] = [];
+  const enqueue = (i: number): void => {
+    permits[i] = new Permit(() => void grantOrder.push(i));
+    requestAdmission.acquire(at(permits, i));
+  };
+  for (let i = 0; i < 6; i++) enqueue(i);
   requestAdmission.release(at(permits, 1));
-  requestAdmission.acquire(at(permits, 1));
+  enqueue(1);
   requestAdmission.release(at(permits, 3));
   for (const i of [0, 2, 4, 5, 1]) requestAdmission.release(at(permits, i));
-  for (const i of [3, 0]) requestAdmission.acquire(at(permits, i));
+  for (const i of [3, 0]) enqueue(i);
   requestAdmission.release(at(permits, 3));
   expect(grantOrder).toEqual([0, 2, 4, 5, 1, 3, 0]);
 });

@@ -1,39 +1,62 @@
 /** A connection that stays open must not keep its finished calls in memory. */
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
-import { NodeServer } from '../../src/server/node-server.ts';
 import { LoadConnection } from '../bench/load-connection.ts';
 import { PUT } from '../bench/requests.ts';
-import { measureOldSpaceBytes, promoteLiveObjects } from '../support/heap.ts';
-import { StoreService } from './etcd/store-service.ts';
 
-const IN_FLIGHT = 64;
-const CALLS_PER_TURN = 1000;
-const TURNS = 20;
-/** About 20 bytes survive for each call, and about 500 if the calls are kept in a Set. */
-const SURVIVING_BYTES_PER_CALL_MAX = 200;
+const CALLS_PER_TURN = 5000;
+const TURNS = 8;
+/** At most about 100 bytes survive for each call, and more than 800 if a Set keeps the calls alive. */
+const SURVIVING_BYTES_PER_CALL_MAX = 400;
 
-test('finished gRPC calls do not reach the old generation of the heap', async () => {
-  const service = new StoreService();
-  // This service stores nothing, so whatever survives belongs to the connection.
-  service.submit = (_request, _options, onReply) => {
-    setImmediate(() => onReply({ kind: 'done', index: 1, result: { kind: 'put', revision: 1, previous: undefined } }));
+const SERVER_URL = new URL('../../dist/src/server/node-server.js', import.meta.url).href;
+/**
+ * The server needs a process of its own. If other tests have kept calls open for long, V8 has learned to allocate new
+ * calls in the old generation right away. Its service stores nothing, so whatever survives belongs to the connection.
+ */
+const SERVER_PROGRAM = `
+  import { getHeapSpaceStatistics } from 'node:v8';
+  import { NodeServer } from '${SERVER_URL}';
+
+  const reply = { kind: 'done', index: 1, result: { kind: 'put', revision: 1 } };
+  const service = {
+    summary: { id: 1, cluster: 'test', term: 1, leader: 1, revision: 1 },
+    submit: (request, options, onReply) => setImmediate(onReply, reply),
   };
   const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-  const connection = new LoadConnection(server.port, PUT.request);
-  onTestFinished(async () => {
-    connection.close();
-    await server.close();
+  process.on('disconnect', () => process.exit());
+  process.on('message', (command) => {
+    if (command === 'promote') for (let i = 0; i < 3; i++) gc();
+    process.send(getHeapSpaceStatistics().find(({ space_name }) => space_name === 'old_space').space_used_size);
   });
-  await connection.repeat(10 * CALLS_PER_TURN, IN_FLIGHT);
-  promoteLiveObjects();
+  process.send(server.port);
+`;
 
-  // A full collection may run at any time and shrink the old generation, so only the turns of growth are added up.
+// Above 256 calls in flight, the others wait for a permit.
+test.each([64, 512])('finished gRPC calls do not reach the old generation, with %i in flight', async (inFlight) => {
+  const flags = ['--expose-gc', '--min-semi-space-size=16', '--input-type=module'];
+  const server = fork('server', { execArgv: [...flags, '--eval', SERVER_PROGRAM] });
+  onTestFinished(() => void server.kill());
+  const receiveNumber = async (): Promise<number> => Number((await once(server, 'message'))[0]);
+  const measureOldSpaceBytes = (command: 'promote' | 'measure'): Promise<number> => {
+    server.send(command);
+    return receiveNumber();
+  };
+  const connection = new LoadConnection(await receiveNumber(), PUT.request);
+  onTestFinished(() => connection.close());
+  await connection.repeat(2 * CALLS_PER_TURN, inFlight);
+
+  // A Set keeps deleted items alive once it is in the old generation. A full collection may run at any time and shrink
+  // that generation, so only the turns of growth are added up.
+  let bytesBefore = await measureOldSpaceBytes('promote');
   let grownBytes = 0;
   for (let turn = 0; turn < TURNS; turn++) {
-    const bytesBefore = measureOldSpaceBytes();
-    const { responseCount } = await connection.repeat(CALLS_PER_TURN, IN_FLIGHT);
+    const { responseCount } = await connection.repeat(CALLS_PER_TURN, inFlight);
     expect(responseCount).toBe(CALLS_PER_TURN);
-    grownBytes += Math.max(0, measureOldSpaceBytes() - bytesBefore);
+    const bytes = await measureOldSpaceBytes('measure');
+    grownBytes += Math.max(0, bytes - bytesBefore);
+    bytesBefore = bytes;
   }
 
   expect(grownBytes / (TURNS * CALLS_PER_TURN)).toBeLessThan(SURVIVING_BYTES_PER_CALL_MAX);
