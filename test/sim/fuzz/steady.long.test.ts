@@ -21,8 +21,9 @@ const WAITS_FOR_THE_WHOLE_LOG: readonly Replacement[] = [
 const createModuleUrl = (code: string): string => `data:text/javascript,${encodeURIComponent(code)}`;
 
 function runMutant(replacements: readonly Replacement[], seed: number): string {
-  for (const [file] of replacements)
+  for (const [file] of replacements) {
     expect(existsSync(new URL(`../../../dist/src/${file}`, import.meta.url)), file).toBe(true);
+  }
   const hooks = `export async function load(url, context, next) {
     const loaded = await next(url, context);
     for (const [file, text, replacement] of ${JSON.stringify(replacements)}) {
