@@ -8,7 +8,7 @@ import type { SocketPeer } from '../net/socket.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { WatchFault } from '../net/watch-faults.ts';
 import type { NodeOptions } from '../node/env.ts';
-import type { EventLevel } from '../node/events.ts';
+import type { EventLevelName } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
 import type { ServerSettings } from '../server/node-server.ts';
 import type { EngineKind } from '../storage/version-engine.ts';
@@ -47,7 +47,7 @@ export interface WorkerConfig {
    * Set if the supervisor has no dashboard, and only logs the events up to this level. The thread then sends a report
    * only when there is something to log.
    */
-  readonly logLevel?: EventLevel;
+  readonly logLevel?: EventLevelName;
   readonly server: ClientPortSettings | undefined;
   /**
    * How the node reaches its peers. Nodes in one process use `channels` (MessageChannel) or `loopback` (TCP on

@@ -8,7 +8,7 @@ import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
-import type { EventLevel } from '../node/events.ts';
+import type { EventLevelName } from '../node/events.ts';
 import { deriveClusterName } from '../storage/cluster-name.ts';
 import type { ClusterOptions, ClientPortOptions } from './api.ts';
 import { checkDirectorySync } from './directory/disk-kind.ts';
@@ -57,8 +57,8 @@ export interface StandaloneNodeOptions
   readonly wasInitialMember?: boolean;
   /** Whether the node forwards requests to the leader. */
   readonly forward: boolean;
-  /** The highest level of the node's events that listeners receive. Default: 3, which is all events. */
-  readonly logLevel?: EventLevel;
+  /** The highest level of the node's events that listeners receive. Default: `debug`, which is all events. */
+  readonly logLevel?: EventLevelName;
 }
 
 export interface StandaloneNode {
@@ -144,7 +144,7 @@ function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {
     directory: options.dataDir,
     seed: crypto.randomUUID(),
     ...settings,
-    logLevel: options.logLevel ?? 3,
+    logLevel: options.logLevel ?? 'debug',
     server: {
       ...parseAddress(options.clientListen ?? clientAddr),
       forward: options.forward,

@@ -295,7 +295,7 @@ async function runNode(
 
   const { startStandaloneNode } = await import('../../cluster/standalone-node.ts');
   const startedMs = Date.now();
-  const node = await awaitStart(startStandaloneNode({ ...nodeOptions, logLevel: flags.events ? 3 : 1 }));
+  const node = await awaitStart(startStandaloneNode({ ...nodeOptions, logLevel: flags.events ? 'debug' : 'notice' }));
   try {
     printWarnings(node, startedMs, err);
     void followCertificates(flags, nodeOptions.tls, node, err);

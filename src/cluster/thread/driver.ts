@@ -12,7 +12,7 @@ import { flushPendingWrites } from '../../net/pending-writes.ts';
 import type { NodeService, NodeStatus } from '../../net/protocol.ts';
 import type { PeerReachability } from '../../net/socket.ts';
 import type { Node } from '../../node/node.ts';
-import { FIRST_CLIENT_EVENT, NOTICE, type EventLevel, type NodeEvent } from '../../node/events.ts';
+import { EVENT_LEVELS, FIRST_CLIENT_EVENT, NOTICE, type EventLevelName, type NodeEvent } from '../../node/events.ts';
 import { NativeHandler } from '../../server/native/handler.ts';
 import { CLOCK_RATES, type SharedHardwareFaults } from '../hardware.ts';
 
@@ -50,7 +50,7 @@ interface DriverOptions {
   readonly hardware: SharedHardwareFaults;
   readonly reportPort: MessagePort;
   /** See `WorkerConfig.logLevel`. */
-  readonly logLevel?: EventLevel | undefined;
+  readonly logLevel?: EventLevelName | undefined;
 }
 
 export class Driver {
@@ -215,8 +215,9 @@ export class Driver {
   }
 
   /**
-   * A report decodes the newest entries of the log, and wakes the supervisor's thread. A supervisor that only writes a
-   * log needs one if there are events for that log, or while it times the loss of a leader or a peer.
+   * A report is not free: it decodes the newest Raft entries, and wakes the supervisor's thread. A supervisor without a
+   * dashboard needs one only if there are events to print, or while a leader or a peer is missing. It then measures
+   * how long they have been missing, and also needs the one report that shows their return.
    */
   #reportIfNeeded(): void {
     const events = this.#takeEvents();
@@ -237,8 +238,8 @@ export class Driver {
 
     // A membership change is important only on the leader, but this log does not contain the leader's events.
     return events
-      .map((event): NodeEvent => (event.kind === 'config' ? { ...event, level: 1 } : event))
-      .filter(({ level }) => level <= logLevel);
+      .map((event): NodeEvent => (event.kind === 'config' ? { ...event, level: EVENT_LEVELS.notice } : event))
+      .filter(({ level }) => level <= EVENT_LEVELS[logLevel]);
   }
 
   /** Sends the node's status, and its events since the last report. */

@@ -71,7 +71,7 @@ test('a node without a dashboard reports only events for its log, and while it l
     clock: new NodeClock(),
     hardware: new SharedHardwareFaults(),
     reportPort,
-    logLevel: 1,
+    logLevel: 'notice',
   });
   onTestFinished(() => {
     driver.stop();
