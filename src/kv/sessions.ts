@@ -201,8 +201,8 @@ function dropResponse(session: Session, seq: number): void {
 }
 
 /**
- * Gives each value in a result a buffer of its own. A client that has crashed never acknowledges its responses, and
- * each small value in them would otherwise keep a whole shared buffer in memory.
+ * Gives each value in a result a buffer of its own, in place. A client that has crashed never acknowledges its
+ * responses, and each small value in them would otherwise keep a whole shared buffer in memory.
  */
 function detachValues(result: OperationResult | TxnStepResult): void {
   if (result.kind === 'txn') return result.responses.forEach(detachValues);

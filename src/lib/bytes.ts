@@ -93,7 +93,7 @@ export function allocateShared(length: number): Uint8Array {
   return bytes;
 }
 
-/** Returns the bytes in a buffer of their own size, so that they keep no other data in memory. */
+/** Like {@link toOwnedBuffer}, but returns a plain `Uint8Array`, which V8 keeps inside its heap if it is short. */
 export function detachBytes(bytes: Uint8Array): Uint8Array {
   return bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes);
 }

@@ -24,8 +24,8 @@ export interface Checkpoint {
 
 export interface CheckpointWriter {
   /**
-   * The approximate number of bytes written so far, by which the node paces the steps. A flush counts them as its
-   * memtables do, and so ends at the size that these had.
+   * The approximate number of bytes written so far, by which the node paces the steps. A flush counts each version
+   * with the size that it has in memory, so the final number equals the size of the flushed memtables.
    */
   readonly writtenBytes: number;
   /**

@@ -262,7 +262,10 @@ export class Context {
   }
 }
 
-/** Every put and transaction that etcd's messages can hold is within the limits of the command's decoder. */
+/**
+ * Returns whether the node may skip decoding this operation's command. Every put and transaction that etcd's messages
+ * can hold is within the limits of the command's decoder, as test/net/limits.test.ts checks.
+ */
 function isPutOrTxn(operation: Operation): operation is Extract<Operation, { readonly kind: 'put' | 'txn' }> {
   return operation.kind === 'put' || operation.kind === 'txn';
 }
