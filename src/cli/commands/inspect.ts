@@ -1,5 +1,6 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
 import { statSync } from 'node:fs';
+import { isDeepStrictEqual } from 'node:util';
 import type { Command } from '@commander-js/extra-typings';
 import { rejectOtherFormat } from '../../cluster/directory/cluster-metadata.ts';
 import { type LockHolder, findLockHolder } from '../../cluster/directory/directory-lock.ts';
@@ -12,15 +13,16 @@ import { formatExamples, joinParagraphs } from '../help.ts';
 import { convertInspectionToJson, formatInspection } from '../inspect-text.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import { openKeyValues } from '../offline/key-values.ts';
-import type { NodeReport } from '../offline/report.ts';
+import type { Finding, NodeReport } from '../offline/report.ts';
 import type { DeclaredFlags } from '../options.ts';
 import { ProgressLine, formatProgressBar } from '../progress.ts';
 
 /** The exit code for a path that is not a data directory. */
 const EXIT_NOT_DATA_DIRECTORY = 2;
 /**
- * A running node may replace files while they are being read, which looks like damage. Damage is therefore reported
- * only if this many attempts in a row find some.
+ * A running node may replace files while they are being read, which looks like damage. Its directory is therefore read
+ * up to this many times. A busy node spoils every attempt, but each in another place, whereas real damage stays where
+ * it is.
  */
 const ATTEMPTS_MAX = 3;
 
@@ -131,11 +133,18 @@ async function inspectAndPrint(path: string, flags: InspectFlags, context: Conte
   const progress = new ProgressLine(context, flags);
   let report = readReport(path, flags, progress);
   let lockHolder = await findLockHolder(path);
+  let earlierFindings: readonly Finding[] = [];
   for (let attempt = 1; attempt < ATTEMPTS_MAX && lockHolder !== undefined; attempt++) {
     if (report.findings.length === 0) break;
+    earlierFindings = report.findings;
     report = readReport(path, flags, progress);
     lockHolder = await findLockHolder(path);
   }
+  if (lockHolder !== undefined) {
+    const isRepeated = (finding: Finding): boolean => earlierFindings.some((each) => isDeepStrictEqual(each, finding));
+    report = { ...report, findings: report.findings.filter(isRepeated) };
+  }
+
   progress.clear();
   if (!flags.json) {
     for (const line of formatInspection(report, lockHolder)) context.out.line(line);
