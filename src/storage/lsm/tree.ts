@@ -4,10 +4,11 @@
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
-import { removeQuietly } from '../files.ts';
+import { readFileSize, removeQuietly } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { listIncomingPaths, findIncomingFiles } from './incoming-files.ts';
 import { BlockCache } from './block-cache.ts';
+import { createDamageError } from './block.ts';
 import { isTreeFile, getStatePath } from './file-names.ts';
 import { iterateTables } from './levels.ts';
 import { CURRENT_FILE_NAME, type StoredManifest, Manifest } from './manifest.ts';
@@ -60,7 +61,10 @@ export class Tree {
       fs,
       directory,
       editBytesMax: manifestEditBytesMax,
-      verify: (stored) => verifyFilesExist(fs, directory, stored),
+      verify: (stored) => {
+        verifyFilesExist(fs, directory, stored);
+        verifyTableSizes(fs, directory, stored.state);
+      },
     });
     try {
       this.#nextFileNumber = this.#checkFiles();
@@ -282,5 +286,17 @@ function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: 
     const message = `Cannot open "${path}": it is missing`;
     if (isTorn) throw new DiskDamageError(`${message}, and the end of the manifest is damaged`);
     throw new CorruptionError(message);
+  }
+}
+
+/**
+ * Throws if a table was truncated, as an interrupted copy leaves it. The contents of a table are checked only when they
+ * are read, and until then the node would count as having its data.
+ */
+function verifyTableSizes(fs: FileSystem, directory: string, state: TreeState): void {
+  for (const { fileNumber, bytes } of iterateTableMetas(state)) {
+    const path = getTablePath(directory, fileNumber);
+    const size = readFileSize(fs, path);
+    if (size !== bytes) throw createDamageError(path, size, `it has ${size} bytes, expected ${bytes}`);
   }
 }
