@@ -6,6 +6,7 @@
  * LOCK.…        the lock of the process that uses the directory, taken before this module is used:
  *               cluster/directory/directory-lock.ts
  * wal/          the write-ahead log: wal/wal.ts
+ * newest-segment.…   the number of the log's newest segment: wal/newest-segment.ts
  * snapshots/    checkpoints of the engine `memory`: memory-store.ts
  * lsm/          the engine `lsm`: lsm/lsm-store.ts
  * ```

@@ -2,7 +2,7 @@
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory/directory-lock.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { copyFixture } from '../fixtures/copy.ts';
@@ -47,7 +47,7 @@ describe('oxide-kv inspect', () => {
         '    wal/000002.wal  245 B, 2 records',
         '      4 entries, 7 to 10, term 2',
         '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 513 B, format 6',
-        '  Valid: 5 files, 1.4 KiB, every byte read',
+        '  Valid: 6 files, 1.4 KiB, every byte read',
         '',
       ].join('\n'),
       err: '',
@@ -60,7 +60,7 @@ describe('oxide-kv inspect', () => {
     expect(code).toBe(0);
     expect(out).toContain('  tree        lsm/MANIFEST-000001\n    checkpoint: index 4, term 1, lsm/000002.state');
     expect(out).toMatch(/ {4}L0: 1 table, \d+ B, 3 versions, keys "apple" to "\ufffd", revisions 1 to 3\n/);
-    expect(out).toMatch(/ {2}No damage seen in 8 files, [\d.]+ KiB; --verify reads every byte\n$/);
+    expect(out).toMatch(/ {2}No damage seen in 9 files, [\d.]+ KiB; --verify reads every byte\n$/);
     const json = await inspect([path, '--verify', '--json']);
     expect(json.err).toBe('');
     expect(JSON.parse(json.out)).toMatchObject({
@@ -88,7 +88,7 @@ describe('oxide-kv inspect', () => {
     const { code, out } = await inspect([path]);
     expect(code).toBe(1);
     expect(out).toMatch(/ {2}DAMAGE {6}wal\/000001\.wal: offset 24: checksum is \w{8}, expected \w{8}; more/);
-    expect(out).toMatch(/ {2}Not valid: 1 problem in 5 files, [\d.]+ KiB\n$/);
+    expect(out).toMatch(/ {2}Not valid: 1 problem in 6 files, [\d.]+ KiB\n$/);
     const json = await inspect([path, '--json']);
     expect(json.code).toBe(1);
     expect(JSON.parse(json.out)).toMatchObject({
@@ -107,6 +107,31 @@ describe('oxide-kv inspect', () => {
     expect(code).toBe(0);
     expect(out).toContain(`in use      by process ${process.pid}; this shows the data that were durable a moment ago`);
     expect(out).toContain('4 bytes at the end: still being written');
+  });
+
+  test.each([
+    ['is not reported if each attempt meets it in another place', ['000001.wal', '000002.wal', '000001.wal'], 0],
+    ['is reported if it stays in its place', ['000001.wal', '000001.wal', '000001.wal'], 1],
+  ])('damage in a directory that is in use %s', async (name, vanishingFiles, code) => {
+    const path = createDirectory(name);
+    const lock = await DirectoryLock.take(path);
+    onTestFinished(() => lock.release());
+
+    // Each attempt looks for damage.json once, before it reads the log.
+    const exists = vi.spyOn(NodeFileSystem.prototype, 'exists');
+    const countAttempts = (): number => exists.mock.calls.filter(([file]) => file.endsWith('damage.json')).length;
+    const realFs = new NodeFileSystem();
+    const open = realFs.open.bind(realFs);
+    vi.spyOn(NodeFileSystem.prototype, 'open').mockImplementation((file, mode) => {
+      const isGone = file.endsWith(`/${vanishingFiles[countAttempts() - 1]}`);
+      return open(isGone ? `${file}.gone` : file, mode);
+    });
+    onTestFinished(() => {
+      vi.restoreAllMocks();
+    });
+
+    expect(await inspect([path, '--verify'])).toMatchObject({ code });
+    expect(countAttempts()).toBe(3);
   });
 
   test('shows all nodes of a cluster', async () => {

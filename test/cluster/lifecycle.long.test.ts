@@ -1,5 +1,5 @@
 /** Tests edge cases of starting and stopping a cluster. */
-import { cpSync, readdirSync, writeFileSync, readFileSync, statSync } from 'node:fs';
+import { cpSync, readdirSync, writeFileSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, test, onTestFinished } from 'vitest';
@@ -253,6 +253,17 @@ describe('Cluster.start() rejects', () => {
     flipBit(segment, Math.floor(statSync(segment).size / 2));
     const reopened = await startCluster({ nodes: 1, dataDir });
     expect(await reopened.client().scan('k', { limit: 1 })).toHaveLength(1);
+  });
+
+  test('a log without its newest segment, and names the file and the recipe for a new disk', async () => {
+    const dataDir = temporaryDirectory();
+    const cluster = await startCluster({ nodes: 1, dataDir });
+    await cluster.client().set('k', 'x');
+    await cluster.stop();
+    rmSync(`${dataDir}/node-1/wal`, { recursive: true });
+    await expect(Cluster.start({ nodes: 1, dataDir })).rejects.toThrow(
+      /node-1\/wal\/000001\.wal", the newest segment of the log: it is missing; .* "New disk" in the guide/,
+    );
   });
 });
 

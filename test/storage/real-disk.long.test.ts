@@ -38,9 +38,10 @@ function probeLoopDevice(): void {
 }
 
 function openWal(name: string): ReturnType<typeof Wal.open> {
-  fs.makeDirectory(`${root}/${name}`);
+  fs.makeDirectory(`${root}/${name}/wal`);
+  fs.syncDirectory(`${root}/${name}`);
   fs.syncDirectory(root);
-  return Wal.open({ fs, directory: `${root}/${name}`, segmentBytesMax: 300_000 });
+  return Wal.open({ fs, directory: `${root}/${name}/wal`, segmentBytesMax: 300_000 });
 }
 
 /** Fills the disk to the last kilobyte. */

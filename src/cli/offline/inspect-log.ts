@@ -3,10 +3,12 @@
  * all damage is reported.
  */
 import { at } from '../../lib/assert.ts';
+import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } from '../../node/log/log-replay.ts';
 import type { Entry } from '../../raft/entry.ts';
 import { readFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
+import { findLostSegment } from '../../storage/wal/newest-segment.ts';
 import { type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import type { Findings } from './findings.ts';
 import type { EntryRange, LogReport, ReadProgress, SegmentReport } from './report.ts';
@@ -40,6 +42,9 @@ export function* inspectLog(
     isReplayStopped: false,
     hasRecords: false,
   };
+
+  const lost = findings.tryRead('wal', () => findLostSegment(fs, `${directory}/wal`));
+  if (lost !== undefined) findings.add(`wal/${lost.name}`, 'damaged', `${lost.reason}, and it was the newest segment`);
 
   const segmentNumbers = listSegmentNumbers(fs, `${directory}/wal`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
@@ -75,6 +80,13 @@ export function* inspectLog(
     for (const record of parsedSegment.records) replayAndCheck(readState, `wal/${name}`, record, findings);
     if (parsedSegment.problems.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
     yield { file: `wal/${name}`, bytes: bytes.length };
+  }
+
+  // Compaction keeps the newest segment that has a record.
+  const [firstSegment = 1] = segmentNumbers;
+  const isUnexplained = findings.list.length === 0 && !hasLossRecord(fs, directory);
+  if (!readState.hasRecords && firstSegment > 1 && isUnexplained) {
+    findings.add(`wal/${formatSegmentName(firstSegment - 1)}`, 'damaged', 'it is missing');
   }
 
   const { hardState, entries } = readState.replay;
@@ -116,7 +128,8 @@ function computeEntryRange(entries: readonly Entry[]): EntryRange {
 }
 
 function listSegmentNumbers(fs: FileSystem, directory: string, findings: Findings): readonly number[] {
-  const names = findings.tryRead('wal', () => fs.list(directory)) ?? [];
+  // A copy of a restored directory may lack this folder, because it is empty.
+  const names = findings.tryRead('wal', () => (fs.exists(directory) ? fs.list(directory) : [])) ?? [];
   const numbers: number[] = [];
   for (const name of names) {
     if (name.startsWith('.')) continue;

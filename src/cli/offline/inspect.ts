@@ -8,8 +8,10 @@ import { readIdentity } from '../../storage/data-directory.ts';
 import { readFileSize } from '../../storage/files.ts';
 import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
 import { JSON_FILE_FORMAT, readChecksummedJson } from '../../storage/checksummed-json.ts';
+import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
 import { readCorruptionAlarm } from '../../node/recovery/corruption-alarm.ts';
+import { RESTORE_REMEDY } from '../../node/recovery/recovery.ts';
 import { readRecordedDamage } from '../../node/recovery/state-loss.ts';
 import { Findings } from './findings.ts';
 import { type LogContents, inspectLog } from './inspect-log.ts';
@@ -80,6 +82,12 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const snapshots = yield* inspectSnapshots(fs, path, { verify, findings });
   const checkpointIndex = tree?.report.checkpoint?.index ?? snapshots.reports.at(-1)?.index ?? 0;
   checkNoGap(log, checkpointIndex, findings);
+
+  const lacksRestoredData = identity?.restoreId !== undefined && checkpointIndex === 0 && !hasLossRecord(fs, path);
+  if (lacksRestoredData && findings.list.length === 0) {
+    const folder = identity.engine === 'lsm' ? 'lsm' : 'snapshots';
+    findings.add(folder, 'damaged', `the directory was restored from a backup, but has no snapshot; ${RESTORE_REMEDY}`);
+  }
 
   const sizes = ['.', 'wal', 'snapshots', 'lsm'].map((name) => measureDirectory(fs, `${path}/${name}`));
   return {

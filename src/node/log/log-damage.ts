@@ -148,6 +148,11 @@ export function recordLoss(fs: FileSystem, directory: string, loss: LossRecord):
   writeLossFile(fs, directory, { ...loss, truncationPoint: undefined });
 }
 
+/** Whether the node has recorded a loss of entries, which explains why its log or its checkpoint is missing. */
+export function hasLossRecord(fs: FileSystem, directory: string): boolean {
+  return fs.exists(`${directory}/${LOSS_FILE}`);
+}
+
 /** Deletes the loss record. Call it once the lost entries are durable again. */
 export function removeLossRecord(fs: FileSystem, directory: string): void {
   fs.remove(`${directory}/${LOSS_FILE}`);

@@ -5,8 +5,9 @@
  * type 1  write    term | vote | commit | hasAppend u8 | after | entries, encoded, one after the other
  * type 2  base     term | vote | commit | base index | base term | keepLog u8
  *                  Resets the log to begin after the position `base`, unless `keepLog` is set. Every new segment also begins
- *                  with this record, with `keepLog` set, so that older segments can be deleted. Replay ignores `commit` here:
- *                  it belongs to the write in the next record, whose entries may be missing after a crash.
+ *                  with this record, with `keepLog` set, so that older segments can be deleted. Its `base` is then the end of
+ *                  the log so far. Replay ignores `commit` here: it belongs to the write in the next record, whose entries may
+ *                  be missing after a crash.
  * ```
  */
 import { CorruptionError } from '../../lib/errors.ts';

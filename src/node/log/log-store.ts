@@ -9,6 +9,7 @@ import type { HardState, LogPosition, LostLog, Write } from '../../raft/messages
 import { RULES } from '../../raft/rules.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import type { WalTruncation } from '../../storage/wal/recovery.ts';
+import { formatSegmentName } from '../../storage/wal/segment.ts';
 import type { Wal } from '../../storage/wal/wal.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
@@ -20,7 +21,15 @@ import {
   openLog,
   removeLossRecord,
 } from './log-damage.ts';
-import { BASE_RECORD, type ReplayedLog, WRITE_RECORD, encodeBase, encodeWrite, replayAll } from './log-replay.ts';
+import {
+  BASE_RECORD,
+  type ReplayedLog,
+  WRITE_RECORD,
+  encodeBase,
+  encodeWrite,
+  getLastIndex,
+  replayAll,
+} from './log-replay.ts';
 
 /** The log after the newest checkpoint, as recovered. */
 export interface RecoveredLog {
@@ -65,20 +74,23 @@ export class LogStore {
    */
   readonly #lastIndexBySegment: Map<number, LogIndex>;
   #hardState: HardState;
+  /** The index at which the records written so far end the log. */
+  #lastIndex: LogIndex;
   /** Segments below this number may be deleted. */
   #firstKeptSegment = 0;
 
   private constructor(
     options: LogStoreOptions,
     wal: Readonly<Wal>,
-    hardState: HardState,
+    replay: ReplayedLog,
     lastIndexBySegment: Map<number, LogIndex>,
   ) {
     this.#fs = options.fs;
     this.#directory = options.directory;
     this.#checkpoints = options.checkpoints;
     this.#wal = wal;
-    this.#hardState = hardState;
+    this.#hardState = replay.hardState;
+    this.#lastIndex = getLastIndex(replay);
     this.#lastIndexBySegment = lastIndexBySegment;
   }
 
@@ -103,6 +115,12 @@ export class LogStore {
     options: LogStoreOptions,
   ): { readonly store: LogStore; readonly recovered: RecoveredLog } {
     const { fs, directory, checkpoints, safetyHooks } = options;
+    // Compaction keeps the newest segment that has a record, so a log without records has lost that segment.
+    if (records.length === 0 && wal.firstSegment > 1 && loss === undefined) {
+      const path = `${directory}/wal/${formatSegmentName(wal.firstSegment - 1)}`;
+      throw new CorruptionError(`Cannot open "${path}", which holds the node's term and vote: it is missing`);
+    }
+
     const { replay, lastIndexBySegment } = replayAll(records, directory, safetyHooks.getLastIndexAfterReplay);
     const isIncomplete = loss !== undefined && RULES.mustAbstain(loss.lostLog, replay.entries.at(-1) ?? replay.base);
     const continuesCheckpoint = trimToCheckpoint(replay, checkpoints.position, { ...options, isIncomplete });
@@ -110,7 +128,7 @@ export class LogStore {
     const hardState = loss === undefined ? replay.hardState : mergeHardState(loss, replay.hardState);
     const hasNewHardState = hardState !== replay.hardState;
     replay.hardState = hardState;
-    const store = new LogStore(options, wal, hardState, lastIndexBySegment);
+    const store = new LogStore(options, wal, replay, lastIndexBySegment);
     // If the log was dropped, a base record marks that later entries follow the checkpoint and not the dropped entries.
     // The record also persists a hard state that was taken from the loss record.
     if (!continuesCheckpoint || hasNewHardState) store.#appendBaseRecord(checkpoints.position, continuesCheckpoint);
@@ -167,11 +185,21 @@ export class LogStore {
     // is new, or because a write failed or the node crashed right after the segment's header was written.
     const { currentSegment, firstSegment } = this.#wal;
     if (currentSegment > firstSegment && !this.#lastIndexBySegment.has(currentSegment)) {
-      this.#appendBaseRecord(write.snapshot?.position ?? this.#checkpoints.position, true);
+      this.#appendBaseRecord(this.#findSegmentBase(write), true);
     }
 
     if (write.snapshot !== undefined) this.#appendBaseRecord(write.snapshot.position, write.snapshot.keepLog);
     this.#append(WRITE_RECORD, encodeWrite(this.#hardState, write.append), write.append?.entries.at(-1)?.index);
+    if (write.append !== undefined) this.#lastIndex = write.append.after + write.append.entries.length;
+  }
+
+  /**
+   * Returns the position that precedes a new segment, which is the end of the log so far. If the earlier segments are
+   * ever lost, recovery finds that no checkpoint reaches this position, even if the new segment holds only a vote.
+   */
+  #findSegmentBase(write: Partial<Write>): LogPosition {
+    const checkpoint = write.snapshot?.position ?? this.#checkpoints.position;
+    return this.#lastIndex > checkpoint.index ? { index: this.#lastIndex, term: 0 } : checkpoint;
   }
 
   /** Makes every write so far durable. */
@@ -214,6 +242,7 @@ export class LogStore {
 
   #appendBaseRecord(base: LogPosition, keepLog: boolean): void {
     this.#append(BASE_RECORD, [encodeBase({ hardState: this.#hardState, base, keepLog })]);
+    if (!keepLog) this.#lastIndex = base.index;
   }
 
   /** @param lastIndex the highest log index in the record */

@@ -2,12 +2,14 @@
  * Recovers a node from its directory: the newest checkpoint, the log after that checkpoint, and the state machine. If
  * the data are damaged and peers can restore them, the node quarantines the damaged files and starts without data.
  */
-import { DiskDamageError, getErrorMessage } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError, StorageError, getErrorMessage } from '../../lib/errors.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import type { CheckpointStore } from '../../storage/checkpoint.ts';
+import { readNewestSegment } from '../../storage/wal/newest-segment.ts';
+import { listSegmentNumbers } from '../../storage/wal/recovery.ts';
 import { Checkpoints } from '../snapshot/checkpoints.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
-import type { LogOptions } from '../log/log-damage.ts';
+import { type LogOptions, hasLossRecord } from '../log/log-damage.ts';
 import { LogStore, type RecoveredLog, describeRecovery } from '../log/log-store.ts';
 import { checkCorruptionAlarm } from './corruption-alarm.ts';
 import { readRecordedDamage, quarantineData } from './state-loss.ts';
@@ -15,7 +17,12 @@ import { readRecordedDamage, quarantineData } from './state-loss.ts';
 interface RecoveryOptions extends LogOptions {
   readonly openStore: () => CheckpointStore;
   readonly safetyHooks: SafetyHooks;
+  /** Whether the directory was restored from a backup, and so began with a checkpoint and without a log. */
+  readonly isRestored: boolean;
 }
+
+/** A restored directory is usually copied to its machine, and the original still exists. */
+export const RESTORE_REMEDY = 'copy the whole restored directory again, with its subdirectories';
 
 /** The recovered parts, which the caller closes. */
 interface OpenedDirectory {
@@ -43,6 +50,11 @@ export function openDirectory(options: RecoveryOptions): OpenedDirectory {
     try {
       return recover(options);
     } catch (error) {
+      // Peers cannot repair a restored node that has never run. Without a log it could not abstain, so two such nodes
+      // would elect a leader that has no data.
+      if (error instanceof CorruptionError && options.isRestored && !hasLog(options)) {
+        throw new StorageError(`${error.message}; ${RESTORE_REMEDY}`);
+      }
       if (!(error instanceof DiskDamageError)) throw error;
       damage = getErrorMessage(error);
       const isQuarantined = quarantineData(options, damage);
@@ -57,6 +69,11 @@ export function openDirectory(options: RecoveryOptions): OpenedDirectory {
   return { ...opened, summary, hasLostData: true };
 }
 
+function hasLog({ fs, directory }: LogOptions): boolean {
+  const path = `${directory}/wal`;
+  return readNewestSegment(fs, path) > 0 || listSegmentNumbers(fs, path).length > 0;
+}
+
 function recover(options: RecoveryOptions): OpenedDirectory {
   const checkpointStore = options.openStore();
   let logStore: LogStore | undefined;
@@ -65,6 +82,11 @@ function recover(options: RecoveryOptions): OpenedDirectory {
     // The state is restored first, because the later steps change files, and must not run if the restore fails.
     const machine = new StateMachine(checkpoints.engine);
     const base = checkpoints.position;
+    if (options.isRestored && base.index === 0 && !hasLossRecord(options.fs, options.directory)) {
+      throw new CorruptionError(
+        `Cannot open "${options.directory}": it was restored from a backup, but has no snapshot`,
+      );
+    }
     if (checkpoints.stateLines !== undefined) machine.restore(base.index, checkpoints.stateLines);
 
     const log = LogStore.open({

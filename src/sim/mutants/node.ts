@@ -6,9 +6,9 @@
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../../node/safety-hooks.ts';
-import { interceptSyncs } from '../../storage/files.ts';
+import { interceptSyncs, readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
-import { scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
+import { SEGMENT_HEADER_BYTES, scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
 import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 
 interface SafetyHookMutant {
@@ -43,7 +43,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     wrapFileSystem: (fs) => withoutFileSync(fs, () => true),
   }),
   defineMutant('log-without-sync', 'A node treats its log as durable without a sync.', {
-    wrapFileSystem: (fs) => withoutFileSync(fs, (path) => parseSegmentNumber(getFileName(path)) !== undefined),
+    wrapFileSystem: (fs) => withoutFileSync(fs, (path) => isSegmentWithRecords(fs, path)),
   }),
   // oxide-kv (Rust), storage.rs:113: the snapshot is written and renamed without a sync, and then the log is truncated.
   defineMutant('snapshot-without-sync', 'A snapshot is renamed before its contents are durable.', {
@@ -112,6 +112,11 @@ function withTruncationAtDamage(fs: FileSystem): FileSystem {
       return fs.open(path, mode);
     },
   };
+}
+
+/** The header of a new segment does not count. A node that loses it notices that, and refuses to start. */
+function isSegmentWithRecords(fs: FileSystem, path: string): boolean {
+  return parseSegmentNumber(getFileName(path)) !== undefined && readFileSize(fs, path) > SEGMENT_HEADER_BYTES;
 }
 
 function getFileName(path: string): string {

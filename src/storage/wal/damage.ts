@@ -7,6 +7,7 @@
 import { StorageError } from '../../lib/errors.ts';
 import { getParentPath, readFile, replaceFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
+import { recordNewestSegment } from './newest-segment.ts';
 import { rewriteAndTruncate, listSegmentNumbers } from './recovery.ts';
 import {
   type WalRecord,
@@ -81,10 +82,13 @@ export function quarantineDamage(fs: FileSystem, log: DamagedLog): void {
   const path = `${directory}/${name}`;
   if (truncationPoint.offset > 0) copyDamagedSegment(fs, log);
 
+  // The marker moves back first. Otherwise the next start would miss the segments that are moved here.
+  const numbers = listSegmentNumbers(fs, directory);
+  const firstMoved = truncationPoint.offset > 0 ? truncationPoint.segment + 1 : truncationPoint.segment;
+  recordNewestSegment(fs, directory, numbers.findLast((number) => number < firstMoved) ?? 0);
+
   // The segments are moved newest first, and each move is made durable before the next, so that a crash leaves no gap.
-  const laterSegments = listSegmentNumbers(fs, directory).filter((number) =>
-    truncationPoint.offset > 0 ? number > truncationPoint.segment : number >= truncationPoint.segment,
-  );
+  const laterSegments = numbers.filter((number) => number >= firstMoved);
   for (const number of laterSegments.toReversed()) {
     fs.rename(`${directory}/${formatSegmentName(number)}`, `${quarantineDirectory}/${formatSegmentName(number)}`);
     fs.syncDirectory(quarantineDirectory);

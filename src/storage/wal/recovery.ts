@@ -6,6 +6,7 @@ import { at } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { readFile, withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
+import { findLostSegment } from './newest-segment.ts';
 import { type SegmentProblem, type WalRecord, readSegment, formatSegmentName, parseSegmentNumber } from './segment.ts';
 
 /** Describes a torn tail that recovery truncated. Its bytes had never become durable. */
@@ -35,6 +36,13 @@ export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
   // Directory entries that were created or removed just before a crash may not be durable yet.
   fs.syncDirectory(directory);
   const numbers = listSegmentNumbers(fs, directory);
+
+  // This is not a `DiskDamageError`, which peers may repair. The newest segment holds the node's term and vote and the
+  // end of its log, so a node without it does not even know what it has lost.
+  const lost = findLostSegment(fs, directory);
+  if (lost !== undefined) {
+    throw new CorruptionError(`Cannot open "${directory}/${lost.name}", the newest segment of the log: ${lost.reason}`);
+  }
 
   const segments: SegmentFile[] = [];
   const records: WalRecord[] = [];

@@ -5,6 +5,7 @@
  * ```text
  * wal/000001.wal   header | record | record | …
  * wal/000002.wal   header | record | … | zeros    ← appended to
+ * newest-segment.2                                shows that segment 2 exists (newest-segment.ts)
  * ```
  *
  * The current file is preallocated beyond its records. While its size and its allocated blocks stay the same, a sync
@@ -16,6 +17,7 @@ import { equalBytes } from '../../lib/bytes.ts';
 import { StorageError, getErrorMessage, runWithoutRetry } from '../../lib/errors.ts';
 import { syncDirectoryOrFail, withFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
+import { readNewestSegment, recordNewestSegment } from './newest-segment.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder } from './record.ts';
 import { type WalTruncation, type SegmentFile, recoverLog } from './recovery.ts';
 import { type WalRecord, SEGMENT_HEADER_BYTES, encodeSegmentHeader, formatSegmentName } from './segment.ts';
@@ -31,7 +33,7 @@ const OFFSET_MAX = 0xffff_ffff;
 
 interface WalOptions {
   readonly fs: FileSystem;
-  /** The directory must exist. */
+  /** The directory must exist. Its parent holds the marker of the newest segment, and so cannot hold a second log. */
   readonly directory: string;
   /** Defaults to {@link SEGMENT_BYTES_MAX}. A segment keeps growing beyond this size until the caller rolls. */
   readonly segmentBytesMax?: number | undefined;
@@ -71,6 +73,8 @@ export class Wal {
   #fileBytes: number;
   /** The current segment is durable up to this offset. */
   #syncedOffset: number;
+  /** The segment that the marker names. After a roll, it is the previous one until the next record is appended. */
+  #markedSegment: number;
   #failure: unknown;
   #isClosed = false;
   /**
@@ -88,12 +92,13 @@ export class Wal {
    * Opens the log in a directory, and creates segment 1 if the directory is empty. On return all records are durable.
    *
    * Throws {@link CorruptionError}, with the file and offset, when durable records are damaged or missing. This method
-   * cannot detect missing segments at the beginning or the end of the log. The caller checks the beginning against its
-   * snapshot, and the end cannot be checked.
+   * cannot detect missing segments at the beginning of the log, which the caller checks against its snapshot. Nor can
+   * it detect that the newest segment was cut at the end of a record.
    */
   static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
     const { segments, records, truncation } = recoverLog(fs, directory);
+    const markedSegment = readNewestSegment(fs, directory);
 
     const last = segments.at(-1);
     const file =
@@ -106,14 +111,22 @@ export class Wal {
     const hasRecord = newestRecord?.segment === current.number;
     const lastRecordOffset = hasRecord ? current.bytes - newestRecord.payload.length - RECORD_HEADER_BYTES : 0;
 
-    const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecordOffset }, file);
+    const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecordOffset, markedSegment }, file);
+    try {
+      wal.#markCurrentSegment();
+    } catch (error) {
+      // A node must start on a full disk, so the marker may wait for the next record.
+      if (error instanceof RetryableError) return { wal, records, truncation };
+      file.close();
+      throw error;
+    }
     return { wal, records, truncation };
   }
 
   private constructor(
     options: WalOptions,
     finishedSegments: readonly SegmentFile[],
-    current: SegmentFile & { readonly lastRecordOffset: number },
+    current: SegmentFile & { readonly lastRecordOffset: number; readonly markedSegment: number },
     file: File,
   ) {
     this.#fs = options.fs;
@@ -126,6 +139,7 @@ export class Wal {
     this.#lastRecordOffset = current.lastRecordOffset;
     this.#fileBytes = current.bytes;
     this.#syncedOffset = current.bytes;
+    this.#markedSegment = current.markedSegment;
   }
 
   /** The number of the oldest segment on disk. */
@@ -175,6 +189,7 @@ export class Wal {
   append(type: number, parts: readonly Uint8Array[]): void {
     this.#runGuarded('append to', () => {
       this.#undoInterruptedWrite();
+      this.#markCurrentSegment();
 
       const fields = { segment: this.currentSegment, offset: this.#endOffset, type, syncedOffset: this.#syncedOffset };
       const record = this.#encoder.encode(fields, parts);
@@ -247,6 +262,7 @@ export class Wal {
       for (let removedCount = 0; removedCount < countMax; removedCount++) {
         const first = this.#finishedSegments[0];
         if (first === undefined || first.number >= segment) break;
+        this.#markCurrentSegment();
         this.#removeSegment(first.number);
         this.#finishedSegments = this.#finishedSegments.slice(1);
       }
@@ -268,6 +284,16 @@ export class Wal {
     } finally {
       this.#file.close();
     }
+  }
+
+  /**
+   * Moves the marker to the current segment. That must be durable before the segment gets a record, and before the
+   * previously marked segment is removed.
+   */
+  #markCurrentSegment(): void {
+    if (this.#markedSegment === this.currentSegment) return;
+    runRetryable(() => recordNewestSegment(this.#fs, this.#directory, this.currentSegment));
+    this.#markedSegment = this.currentSegment;
   }
 
   /** Extends the file in advance if it is shorter than `end`. */

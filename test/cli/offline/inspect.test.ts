@@ -97,7 +97,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       const fs = createDataDirectory(kind);
       fs.remove(path);
       // The loss of these files cannot be detected, because no other file records that they existed.
-      if (path === SEGMENT_2 || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
+      if (path.includes('newest-segment') || path.endsWith('peers.json') || path.endsWith('.jsonl')) continue;
       const report = path.endsWith('node.json') ? undefined : inspectDirectory(fs, false);
       if (report === undefined) expect(listNodeDirectories(DIRECTORY, fs)).toEqual([]);
       else expect(report.findings, path).not.toEqual([]);
@@ -105,7 +105,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
     for (const path of files) {
       const fs = createDataDirectory(kind);
       // A truncated manifest is not reported, because it looks as if a crash had torn its last record.
-      if (path.includes('MANIFEST')) continue;
+      if (path.includes('MANIFEST') || fs.peekFile(path).length === 0) continue;
       fs.overwriteFile(path, fs.peekFile(path).slice(0, -1));
       const { findings, log } = inspectDirectory(fs, false);
       const isTorn = log?.segments.some(({ tornBytes }) => tornBytes > 0) === true;

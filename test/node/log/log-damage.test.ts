@@ -4,13 +4,13 @@
  */
 import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
-import { CorruptionError } from '../../../src/lib/errors.ts';
+import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Request } from '../../../src/net/protocol.ts';
 import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
 import { LogStore } from '../../../src/node/log/log-store.ts';
 import { makeEntry } from '../../../src/raft/entry.ts';
-import { type CrashFileSystem, PowerCut } from '../../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scanSegment } from '../../../src/storage/wal/segment.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { SoloNode, createDisk, createPutEntries } from '../solo.ts';
@@ -258,6 +258,29 @@ describe('LogStore.open() of a damaged log', () => {
     }
   });
 });
+
+test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
+  'the segments that a repair moves away do not count as missing, after $kind at any file system call',
+  (fault) => {
+    for (let call = 1, isDone = false; !isDone; call++) {
+      const fs = createDiskWithFourEntries();
+      const { store } = LogStore.open({ ...OPTIONS, fs, checkpoints: { position: { index: 0, term: 0 } } });
+      for (const index of [5, 6]) append(store, 3, index, index, 1);
+      store.close();
+      damageRecord(fs, 1);
+
+      const failingCall = fs.callCount + call;
+      fs.intercept = failNthCall(failingCall, fault);
+      try {
+        reopen(fs);
+      } catch (error) {
+        if (!(error instanceof PowerCut || error instanceof StorageError)) throw error;
+      }
+      isDone = fs.callCount < failingCall;
+      expect(reopen(fs.crash(new Random(call))).lostLog, `call ${call}`).toMatchObject({ index: 6, term: 3 });
+    }
+  },
+);
 
 describe('Node with a damaged log', () => {
   test('does not start if it is the only voter', () => {

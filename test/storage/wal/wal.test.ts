@@ -142,6 +142,7 @@ describe('Wal', () => {
     wal.close();
     // This simulates a log that has run for years, and whose first million segments are gone.
     fs.remove(FIRST_SEGMENT);
+    fs.rename('newest-segment.1', 'newest-segment.999999');
     fs.overwriteFile('wal/999999.wal', encodeSegmentHeader(999_999, 0));
     ({ wal } = openWal(fs));
     appendText(wal, 'a');
