@@ -1,6 +1,6 @@
 /**
- * Damages the disk of a stopped node: flips a bit that a checksum covers, or truncates the log, which no checksum can
- * detect.
+ * Damages the disk of a stopped node: flips a bit that a checksum covers, removes files of the log, or truncates the
+ * log, which no checksum can detect.
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -69,6 +69,29 @@ export function truncateLog(fs: CrashFileSystem, directory: string, random: Rand
   );
   fs.overwriteFile(path, bytes.slice(0, end));
   return `cut ${records.length - keptRecords.length} records off the end of "${path}"`;
+}
+
+/**
+ * Deletes or empties the newest segment that has a record, or deletes that segment along with older ones.
+ *
+ * @returns a description of what was done
+ */
+export function removeSegments(fs: CrashFileSystem, directory: string, random: Random): string {
+  const names = fs.list(`${directory}/wal`);
+  const getPath = (name: string): string => `${directory}/wal/${name}`;
+  const hasRecord = (name: string): boolean =>
+    scanSegment(fs.peekFile(getPath(name)), parseSegmentNumber(name) ?? 0).records.length > 0;
+  const newestIndex = names.findLastIndex(hasRecord);
+
+  if (random.chance(0.3)) {
+    const path = getPath(at(names, newestIndex));
+    fs.overwriteFile(path, new Uint8Array());
+    return `emptied "${path}"`;
+  }
+
+  const removedNames = names.slice(random.chance(0.5) ? newestIndex : random.int(0, newestIndex));
+  for (const name of removedNames) fs.remove(getPath(name));
+  return `deleted ${removedNames.join(', ')}`;
 }
 
 interface DamageableFile {

@@ -90,9 +90,10 @@ export type HostCall =
   | { readonly kind: 'disk'; readonly state: DiskFaultSettings }
   /**
    * Damages the disk of a stopped node. `flip` inverts one bit of durable data that a checksum covers, and `flipRecent`
-   * does so in the newest log records. `cut` truncates the log, which no checksum can detect.
+   * does so in the newest log records. `cut` truncates the log, which no checksum can detect. `remove` deletes or
+   * empties the newest segments of the log.
    */
-  | { readonly kind: 'damage'; readonly method: 'flip' | 'flipRecent' | 'cut' }
+  | { readonly kind: 'damage'; readonly method: 'flip' | 'flipRecent' | 'cut' | 'remove' }
   /** Makes a copy of the disk. */
   | { readonly kind: 'copy' }
   /** Swaps the disk of a stopped node with the copy that the `copy` call made. */

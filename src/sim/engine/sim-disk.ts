@@ -1,7 +1,7 @@
 /** The disk of a simulated node. It survives crashes. */
 import { defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import { truncateLog, flipBit, flipRecentBit } from './damage.ts';
+import { truncateLog, flipBit, flipRecentBit, removeSegments } from './damage.ts';
 import { type CallKind, CrashFileSystem, type CrashMode, type Fault } from './disk.ts';
 import { type DiskFaultSettings, HEALTHY_DISK, type HostCall } from './host.ts';
 
@@ -49,7 +49,9 @@ export class SimDisk {
         return 'set the disk faults';
       case 'damage': {
         this.fs.intercept = undefined;
-        const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog }[call.method];
+        const damage = { flip: flipBit, flipRecent: flipRecentBit, cut: truncateLog, remove: removeSegments }[
+          call.method
+        ];
         const description = damage(this.fs, DATA_DIRECTORY, this.#random);
         this.#configureFileSystem();
         return description;

@@ -27,7 +27,7 @@ import { TrafficMeter } from './availability.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
 import { SteadyRun } from './steady.ts';
 import { Supervisor } from './supervisor.ts';
-import { corruptDeposedLeader, checkTampering } from './tampering.ts';
+import { checkMissingSegments, checkTampering, corruptDeposedLeader } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
 import type { RunState } from './run-state.ts';
@@ -145,6 +145,7 @@ export class Simulation implements RunState, SchedulerObserver {
         checkTampering(this);
       }
       if (profile === 'damage') corruptDeposedLeader(this);
+      if (profile === 'disk' || profile === 'damage') checkMissingSegments(this);
       return workload.checkLinearizable();
     });
   }

@@ -6,6 +6,8 @@
  * - A log loses its last entries. The leader must replicate them again without a new election, so that the cluster can
  *   survive another failure.
  *
+ * A node that has lost the newest files of its log must refuse to start.
+ *
  * This file also checks that the current leader repairs a follower's corrupt log. Runs with random faults cannot check
  * that, because a later election would repair the log even if the current leader failed to.
  */
@@ -79,6 +81,42 @@ export function corruptDeposedLeader(run: RunState): void {
   if (!isRepaired) {
     fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
   }
+}
+
+/**
+ * Removes the newest segments of one node's log, and requires that the node refuses to start, however often it is
+ * started. The node then gets its files back. Throws if an invariant is violated.
+ */
+export function checkMissingSegments(run: RunState): void {
+  const { plan, scheduler, nemesis, supervisor } = run;
+  const { damagedNodes } = nemesis.diskFaults;
+  const candidates = scheduler.runningNodes.filter(
+    ({ id, observation }) => !damagedNodes.has(id) && (observation?.raft.durable ?? 0) > 0,
+  );
+  if (candidates.length === 0) return;
+  const { id } = new Random(`${plan.nodeSettings.seed}/missing-segments`).pick(candidates);
+
+  supervisor.pauseRestarts();
+  scheduler.crash(id);
+  scheduler.tamperWithDisk(id, { kind: 'copy' });
+  const description = scheduler.tamperWithDisk(id, { kind: 'damage', method: 'remove' });
+  scheduler.annotate(`${description} of n${id}`);
+
+  // The refusal and any start are judged here, and not by the invariants of a healthy node.
+  damagedNodes.add(id);
+  run.uncheckedNodes.add(id);
+  for (let attempt = 0; attempt < 2; attempt++) {
+    supervisor.abandonedNodes.delete(id);
+    scheduler.start(id);
+    const hasReportedCorruption = supervisor.abandonedNodes.has(id);
+    if (!hasReportedCorruption) fail('durability', `n${id} does not refuse to start after the test ${description}`);
+  }
+
+  scheduler.tamperWithDisk(id, { kind: 'swap' });
+  supervisor.abandonedNodes.delete(id);
+  run.uncheckedNodes.delete(id);
+  damagedNodes.delete(id);
+  scheduler.start(id);
 }
 
 function restoreOldCopy(run: RunState, id: NodeId): void {
