@@ -1,7 +1,14 @@
 /** Performs the TLS handshakes of a server on sockets that it has already accepted. */
+import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { type Server, type TLSSocket, createServer } from 'node:tls';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
+
+/**
+ * A resumed session skips the check of the certificates, which may have expired since. Node.js has no cache of
+ * sessions, so without tickets every handshake is a full one.
+ */
+const NO_RESUMPTION = { secureOptions: constants.SSL_OP_NO_TICKET };
 
 export class Handshaker {
   readonly #server: Server;
@@ -18,6 +25,7 @@ export class Handshaker {
     const requiresClientCert = certificates.ca !== undefined;
     this.#server = createServer({
       ...certificates,
+      ...NO_RESUMPTION,
       requestCert: requiresClientCert,
       rejectUnauthorized: requiresClientCert,
       ALPNCallback: ({ protocols }) =>
@@ -30,7 +38,7 @@ export class Handshaker {
 
   /** Uses other certificates in later handshakes. If clients must present a certificate, they must include `ca`. */
   setCertificates(certificates: Certificates): void {
-    this.#server.setSecureContext(certificates);
+    this.#server.setSecureContext({ ...certificates, ...NO_RESUMPTION });
   }
 
   /**

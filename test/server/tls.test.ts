@@ -1,6 +1,8 @@
 /** Tests TLS at the server, together with its clients. */
+import { once } from 'node:events';
 import { get } from 'node:https';
 import { connect as connectHttp2 } from 'node:http2';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -144,6 +146,34 @@ describe('a server that requires client certificates', () => {
     expect(await setAndGet(port, { ca: CA_CERT, ...OTHER_HOST_CERT })).toBe('1');
   });
 });
+
+describe.each(['TLSv1.2', 'TLSv1.3'] as const)(
+  'a session of %s cannot be resumed without a certificate',
+  (maxVersion) => {
+    /** Sends a request on a new connection. The response is empty if the server refuses the connection. */
+    async function sendRequest(options: ConnectionOptions): Promise<{ response: string; session: Buffer | undefined }> {
+      const socket = connectTls({ ...options, host: '127.0.0.1', ca: CA_CERT, maxVersion });
+      let response = '';
+      let session: Buffer | undefined;
+      socket.on('session', (newSession: Buffer) => (session = newSession));
+      socket.on('data', (chunk) => (response += String(chunk)));
+      socket.write('GET /livez HTTP/1.1\r\nConnection: close\r\n\r\n');
+      await once(socket, 'close').catch(() => undefined);
+      return { response, session };
+    }
+
+    test.each(['at first', 'after a renewal'])('%s', async (moment) => {
+      const tls = { ...NODE_CERT, ca: CA_CERT };
+      const port = await startServer(tls);
+      if (moment === 'after a renewal') servers[0]?.setCertificates(tls);
+
+      const { response, session } = await sendRequest({ port, ...OTHER_HOST_CERT });
+      expect(response).toContain('200 OK');
+      expect(session).toBeDefined();
+      expect(await sendRequest({ port, session })).toMatchObject({ response: '' });
+    });
+  },
+);
 
 test('the probe port needs no client certificate, and serves only probes', async () => {
   const service = new FakeService();
