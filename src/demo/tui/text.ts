@@ -71,6 +71,43 @@ export function measureWidth(text: string): number {
   return cells;
 }
 
+/**
+ * Cuts names to `width` cells. If they would then look alike, the places at which they differ are kept instead of their
+ * beginnings.
+ *
+ * @example
+ *   shortenNames(['oxide-kv-0.example', 'oxide-kv-1.example'], 10); // ['…ide-kv-0…', '…ide-kv-1…']
+ */
+export function shortenNames(names: readonly string[], width: number): readonly string[] {
+  const distinctNames = [...new Set(names)].toSorted();
+  const beginnings = names.map((name) => clip(name, width));
+  if (new Set(beginnings).size === distinctNames.length) return beginnings;
+
+  // In sorted order, each name stands beside the one that is most like it.
+  const offsets = distinctNames.slice(1).map((name, i) => findFirstDifference(name, distinctNames[i] ?? ''));
+  const firstOffset = Math.min(...offsets);
+  const lastOffset = Math.max(...offsets);
+
+  // Two cells are needed for the ellipses.
+  const start = lastOffset + 1 - (width - 2);
+  if (start <= firstOffset) return names.map((name) => clip(`…${name.slice(start)}`, width));
+
+  // The first and the last difference are too far apart, so each gets half of the cells.
+  const headWidth = Math.floor(width / 2);
+  const tailWidth = width - headWidth;
+  return names.map((name) => {
+    const head = firstOffset === 0 ? name : `…${name.slice(firstOffset)}`;
+    const tail = name.slice(lastOffset + 1 - (tailWidth - 1));
+    return clip(head, headWidth) + clip(tail, tailWidth);
+  });
+}
+
+function findFirstDifference(a: string, b: string): number {
+  let offset = 0;
+  while (offset < a.length && a[offset] === b[offset]) offset += 1;
+  return offset;
+}
+
 /** Cuts a text to `width` cells. An ellipsis in the last cell shows that something is missing. */
 export function clip(text: string, width: number): string {
   if (measureWidth(text) <= width) return text;

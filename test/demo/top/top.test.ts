@@ -93,11 +93,37 @@ test.each([
   ['HEALTHY', 1, [createStatus(1, 1, 3), createStatus(2, 1, 3), createStatus(3, 1, 3)]],
   ['DEGRADED', 1, [createStatus(1, 1, 3, { silentPeers: [3] }), createStatus(2, 1, 3), createStatus(3, 1, 3)]],
   ['DEGRADED', 2, [createStatus(1, 1, 3), createStatus(2, 2, 4), createStatus(3, 2, 4)]],
+  ['HEALTHY', 1, [createStatus(1, 1, 3), 'silence', 'connection refused']],
+  ['DEGRADED', 1, [createStatus(1, 1, 3, { silentPeers: [3] }), 'silence', 'silence']],
   ['UNKNOWN', 1, ['silence', createStatus(2, 1, 3), createStatus(3, 1, 3)]],
   ['UNKNOWN', 0, [createStatus(1, 0, 3), 'silence', 'silence']],
   ['NO LEADER', 0, [createStatus(1, 0, 3), createStatus(2, 0, 3), 'silence']],
 ])('the health is %s with leader %i (%#)', (health, leader, answers) => {
   expect(summarizeRemoteCluster(observe([], ...answers))).toMatchObject({ health, leader });
+});
+
+test('the leader tells which of the members that cannot be asked follow it', () => {
+  const members = observe([], createStatus(1, 1, 3, { silentPeers: [3] }), 'silence', 'silence');
+  expect(summarizeRemoteCluster(members).outcome?.text).toBe(
+    'n1 leads in term 3. It is followed by n2. It gets no replies from n3. No answer here from n2 n3.',
+  );
+});
+
+test.each([
+  ['oxide-kv-0.kv.example', 'oxide-kv-1.kv.example', 'oxide-kv-2.kv.example'],
+  ['the-store-of-the-payments-team-in-europe-1', 'the-store-of-the-payments-team-in-europe-10', 'the-store'],
+  ['[2001:db8:0:1::a]', '[2001:db8:0:1::b]', '[2001:db8:0:2::a]'],
+  [
+    'kv-0.oxide-kv.default.svc.cluster.east',
+    'kv-0.oxide-kv.default.svc.cluster.west',
+    'kv-1.oxide-kv.default.svc.cluster.east',
+  ],
+])('shortened hosts still differ, in the table and on the cards: %s', (...hosts) => {
+  const members = observe([], createStatus(1, 1, 3)).map((member, i) => ({ ...member, address: `${hosts[i]}:9001` }));
+  const tableNames = draw(members).match(/(?<=(?:running|no answer) +)\S{1,10}(?= )/g);
+  const cardNames = draw(members, LARGE_TERMINAL).match(/(?<=[╰┗][─━] )\S+/g);
+  expect(new Set(tableNames).size, draw(members)).toBe(3);
+  expect(new Set(cardNames).size, draw(members, LARGE_TERMINAL)).toBe(3);
 });
 
 test('a matchIndex is not ahead of the log that is drawn beside it', () => {
