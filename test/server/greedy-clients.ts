@@ -1,6 +1,6 @@
 /** Clients of every protocol that ask for far more than they read, and well-behaved clients to run beside them. */
 import { type IncomingMessage, request as requestHttp1 } from 'node:http';
-import { connect as connectHttp2 } from 'node:http2';
+import { type IncomingHttpHeaders, connect as connectHttp2 } from 'node:http2';
 import { type Socket, connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
@@ -180,6 +180,11 @@ export async function expectSteadyReadersToFinish(port: number): Promise<void> {
   const session = connectHttp2(`http://127.0.0.1:${port}`).on('error', () => undefined);
   const path = '/etcdserverpb.KV/Range';
   const grpc = session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc' });
+  // A call that fails at once has its status in the headers, and any other in the trailers.
+  const grpcFields: IncomingHttpHeaders = {};
+  for (const event of ['response', 'trailers']) {
+    grpc.on(event, (fields: IncomingHttpHeaders) => Object.assign(grpcFields, fields));
+  }
   grpc.end(encodeMessage(path, range));
   const http1 = new Promise<IncomingMessage>((resolve, reject) => {
     const options = { host: '127.0.0.1', port, method: 'POST', path: '/v3/kv/range', agent: false };
@@ -188,8 +193,11 @@ export async function expectSteadyReadersToFinish(port: number): Promise<void> {
   const lines = connect(port, '127.0.0.1').end(buildJsonLines({ Get: { key: 'big/10' } }, 12));
   try {
     const sizes = await Promise.all([readSteadily(grpc), http1.then(readSteadily), readSteadily(lines)]);
+    const megabytes = sizes.map((bytes) => Math.floor(bytes / VALUE_BYTES));
+    const { 'grpc-status': status = 'none', 'grpc-message': message = '' } = grpcFields;
+    const grpcOutcome = `grpc-status ${String(status)} ${decodeURIComponent(String(message))}`;
     // The gateway sends values in base64.
-    expect(sizes.map((bytes) => Math.floor(bytes / VALUE_BYTES))).toEqual([12, 16, 12]);
+    expect(megabytes, `${grpcOutcome}, RST_STREAM code ${grpc.rstCode}`).toEqual([12, 16, 12]);
   } finally {
     session.destroy();
     lines.destroy();
