@@ -117,14 +117,18 @@ describe('the published package', () => {
       const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
       const testServer = await TestServer.start({ nodes: 1, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });
       for (const address of [cluster.node(1).client, ...testServer.addresses]) {
-        console.log(await (await fetch('http://' + address + '/metrics')).text());
+        for (const scrape of ['first', 'second']) {
+          const text = await (await fetch('http://' + address + '/metrics')).text();
+          console.log(scrape, /^nodejs_heap_size_used_bytes /m.test(text), /^nodejs_eventloop_lag_/m.test(text));
+        }
       }
-      console.log((await generateCertificate()).cert);
+      console.log((await generateCertificate([])).cert);
       await Promise.all([cluster.stop(), testServer.stop()]);
     `;
     writeFileSync(join(folder, 'libraries.mjs'), program);
     const output = run(process.execPath, ['--disallow-code-generation-from-strings', 'libraries.mjs'], folder);
-    expect(output.match(/^nodejs_eventloop_lag_max_seconds \d/gm)).toHaveLength(2);
+    // The lag is measured only from a thread's first scrape on.
+    expect(output).toContain('first true false\nsecond true true\n'.repeat(2));
     expect(output).toContain('BEGIN CERTIFICATE');
   });
 

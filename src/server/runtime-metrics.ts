@@ -15,13 +15,16 @@ const SAMPLE_INTERVAL_MS = 10;
  */
 const UNWANTED_NAMES = [/^nodejs_active_.*_total$/, /^process_cpu_/];
 
+const LAG_LINES = /^(?:# \w+ )?nodejs_eventloop_lag_.*\n/gm;
+
 const registry = createRegistry();
 const firstSample = waitForSample();
 let pendingText: Promise<string> | undefined;
+let isFirstCollection = true;
 
 /**
- * Renders the metrics in the text format of Prometheus. The lag covers the time since the previous collection.
- * Overlapping calls share one collection, so a flood of scrapes causes little work.
+ * Renders the metrics in the text format of Prometheus. The lag covers the time since the previous collection, so
+ * the first collection has none. Overlapping calls share one collection, so a flood of scrapes causes little work.
  */
 export function formatRuntimeMetrics(): Promise<string> {
   pendingText ??= collectText().finally(() => (pendingText = undefined));
@@ -39,7 +42,10 @@ function createRegistry(): Registry {
 
 async function collectText(): Promise<string> {
   await firstSample;
-  const text = await registry.metrics();
+  const fullText = await registry.metrics();
+  // The first scrape has only just started the measurement. Its small lag would deny any stall before it.
+  const text = isFirstCollection ? fullText.replaceAll(LAG_LINES, '') : fullText;
+  isFirstCollection = false;
 
   // The collection has discarded all samples, and the next one may follow at once.
   await waitForSample();

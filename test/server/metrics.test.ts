@@ -184,6 +184,8 @@ test('the lag shows a thread that was blocked right after the previous scrape', 
 });
 
 test('scrapes that overlap or follow each other at once all report a measured lag', async () => {
+  // The first scrape of a thread starts the measurement.
+  await fetchSamples();
   const overlapping = await Promise.all([fetchSamples(), fetchSamples()]);
   for (const samples of [...overlapping, await fetchSamples(), await fetchSamples()]) {
     expect(samples.get('nodejs_eventloop_lag_min_seconds')).toBeLessThan(60);
