@@ -2,7 +2,14 @@
 import { lookup } from 'node:dns/promises';
 import { getErrorCode } from '../lib/errors.ts';
 import { formatCount } from '../lib/units.ts';
-import { type Address, tryParseAddress, formatAddress, isLoopback, isWildcardHost } from '../net/address.ts';
+import {
+  type Address,
+  tryParseAddress,
+  formatAddress,
+  hideCredentials,
+  isLoopback,
+  isWildcardHost,
+} from '../net/address.ts';
 import { UsageError } from './failure.ts';
 import { LIMITS } from '../net/protocol.ts';
 import type { CliOutput } from './output.ts';
@@ -27,7 +34,7 @@ interface Member {
 export function parseAddress(text: string, label: string): Address {
   const address = tryParseAddress(text);
   if (address !== undefined) return address;
-  throw new UsageError(`${label} is "${text}", expected HOST:PORT with a port from 1 to 65535`);
+  throw new UsageError(`${label} is "${hideCredentials(text)}", expected HOST:PORT with a port from 1 to 65535`);
 }
 
 /**
@@ -37,14 +44,16 @@ export function parseListenAddress(text: string | undefined, defaults: Address, 
   if (text === undefined) return defaults;
   const address = tryParseAddress(text) ?? createAddress(text, defaults.port);
   if (address !== undefined) return address;
-  throw new UsageError(`${label} is "${text}", expected HOST or HOST:PORT with a port from 1 to 65535`);
+  throw new UsageError(
+    `${label} is "${hideCredentials(text)}", expected HOST or HOST:PORT with a port from 1 to 65535`,
+  );
 }
 
 /** Parses a `HOST` without a port. */
 export function parseHost(text: string, label: string): string {
   const address = createAddress(text, 1);
   if (address !== undefined) return address.host;
-  throw new UsageError(`${label} is "${text}", expected a name or an address without a port`);
+  throw new UsageError(`${label} is "${hideCredentials(text)}", expected a name or an address without a port`);
 }
 
 function createAddress(text: string, port: number): Address | undefined {

@@ -5,7 +5,7 @@ import { omitUndefined } from '../lib/options.ts';
 import { describeCertExpiry } from '../net/cert-expiry.ts';
 import { RenewableCertificates } from '../net/renewable-certificates.ts';
 import { type Certificates, checkCertificates } from '../net/tls.ts';
-import { rejectDirectory } from './input-file.ts';
+import { isEvidentPath, rejectDirectory } from './input-file.ts';
 import type { CliOutput } from './output.ts';
 import { UsageError } from './failure.ts';
 import type { ClientTlsFlags, ServerTlsFlags } from './security-options.ts';
@@ -78,13 +78,21 @@ function listFileNames(files: CertificateFiles): string {
 }
 
 function readPemFiles({ ca, cert, key }: CertificateFiles): Certificates {
-  return omitUndefined({ ca: readPemFile(ca), cert: readPemFile(cert), key: readPemFile(key) });
+  return omitUndefined({
+    ca: readPemFile(ca, 'certificate authority'),
+    cert: readPemFile(cert, 'certificate'),
+    key: readPemFile(key, 'private key'),
+  });
 }
 
-function readPemFile(path: string | undefined): string | undefined {
+function readPemFile(path: string | undefined, description: string): string | undefined {
   if (path === undefined || path === '') return undefined;
+  const pipeText = PIPE_TEXTS.get(path);
+  if (pipeText !== undefined) return pipeText;
+  if (!isEvidentPath(path)) throw new Error(`no such file for the ${description}. Give its path, not its content`);
+
   rejectDirectory(path);
-  const text = PIPE_TEXTS.get(path) ?? readFileSync(path, 'utf8');
+  const text = readFileSync(path, 'utf8');
   if (isPipe(path)) PIPE_TEXTS.set(path, text);
   return text;
 }

@@ -1,5 +1,6 @@
 /** Defines the exit codes and the two errors that end a command, one for wrong usage and one for a failure. */
 import { type ErrorCode, CorruptionError, getErrorMessage, OxideError, StorageError } from '../lib/errors.ts';
+import { hideSecrets } from '../lib/text.ts';
 
 /** The exit codes. Those from 64 to 75 come from BSD's sysexits.h. */
 export const EXIT = {
@@ -54,8 +55,13 @@ interface ErrorReport {
   readonly message: string;
 }
 
-/** Maps any error to its report. An unexpected error is reported as a bug in Oxide-KV. */
+/** Maps any error to a report without secrets. An unexpected error is reported as a bug in Oxide-KV. */
 export function explainError(error: unknown): ErrorReport {
+  const report = classifyError(error);
+  return { ...report, message: hideSecrets(report.message) };
+}
+
+function classifyError(error: unknown): ErrorReport {
   if (error instanceof UsageError) return { exitCode: EXIT.usage, code: 'usage', message: error.message };
   if (error instanceof CommandError) {
     const { exitCode, code, message } = error;

@@ -2,6 +2,7 @@
  * Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered.
  */
 import { createReadStream, existsSync, statSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { getErrorMessage } from '../lib/errors.ts';
 import type { Context } from './command.ts';
 import { readAll } from './context.ts';
@@ -26,4 +27,15 @@ export function rejectDirectory(path: string, hint = ''): void {
   if (path !== '-' && existsSync(path) && statSync(path).isDirectory()) {
     throw new UsageError(`"${path}" is a directory, not a file`, hint);
   }
+}
+
+/**
+ * Returns whether a message may quote the name of a file that could not be read. A key or a secret that was given in
+ * place of its file can look like anything, so the text must show that it is a path: it exists, it names a directory
+ * that exists, or it has the extension of a PEM file.
+ */
+export function isEvidentPath(text: string): boolean {
+  const directory = dirname(text);
+  const hasKnownDirectory = /\w/.test(directory) && existsSync(directory);
+  return existsSync(text) || hasKnownDirectory || /^[\w./-]+\.(?:pem|crt|key)$/.test(text);
 }

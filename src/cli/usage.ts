@@ -53,7 +53,7 @@ function looksLikeOption(word: string): boolean {
 
 /** Returns the option in `word` and its value. A value that is not part of `word` is removed from `remaining`. */
 function takeOption(word: string, remaining: string[], options: readonly Option[]): readonly string[] {
-  const [, flag = word, inlineValue] = /^(--[^=]+)=(.*)$/s.exec(word) ?? /^(-[a-z])=?(.*)$/s.exec(word) ?? [];
+  const [, flag = word, inlineValue] = /^(--[^=]+)=(.*)$/s.exec(word) ?? /^(-[a-z])=?(.*)$/is.exec(word) ?? [];
   const option = options.find(({ short, long }) => flag === short || flag === long);
   // Commander quotes an unknown option in its error, so the value is left out: it may be a password.
   if (option === undefined && flag !== '--help' && flag !== '-h') return [flag];
@@ -63,7 +63,9 @@ function takeOption(word: string, remaining: string[], options: readonly Option[
   const value = isInline ? inlineValue : remaining.shift();
   if (value === undefined) throw new UsageError(`Option '${option.flags}' needs a value`);
   if (!isInline && looksLikeOption(value)) {
-    const shownValue = option.flags.includes('PASSWORD') ? 'VALUE' : value;
+    // A secret may have been given in place of its file.
+    const mayBeSecret = /PASSWORD|FILE/.test(option.flags);
+    const shownValue = mayBeSecret ? 'VALUE' : value;
     const hint = `For a value that begins with a dash write ${flag}=${shownValue}`;
     throw new UsageError(`Option '${option.flags}' needs a value`, hint);
   }

@@ -79,10 +79,9 @@ export function checkOptions(
   validators: Readonly<Record<string, Validator<unknown>>>,
 ): object {
   if (typeof options !== 'object' || options === null || Array.isArray(options)) {
-    throw new OxideError(
-      'bad_request',
-      `${callName} takes its options as an object, and got ${describeValue(options)}`,
-    );
+    // A string is not quoted, because it may be a password, as in `connect(endpoint, password)`.
+    const description = typeof options === 'string' ? 'a string' : describeValue(options);
+    throw new OxideError('bad_request', `${callName} takes its options as an object, and got ${description}`);
   }
 
   const knownNames = Object.keys(validators);

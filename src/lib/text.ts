@@ -1,6 +1,6 @@
 /**
  * Makes untrusted text safe for terminals, where it could otherwise move the cursor, fake links, or write to the
- * clipboard.
+ * clipboard, and for logs, where it could reveal a secret.
  */
 
 /*
@@ -30,6 +30,24 @@ export function sanitize(text: string): string {
 /** Replaces each character that could control a terminal. A character may be two UTF-16 units long. */
 export function replaceUnsafe(text: string, replacer: (character: string) => string): string {
   return text.replace(UNSAFE_CHARACTER, replacer);
+}
+
+/** A key that was cut short ends with the quotation that it stands in. */
+const PRIVATE_KEY = /-----BEGIN [A-Z\d ]*PRIVATE KEY-----.*?(?:-----END [A-Z\d ]*-----|(?=["'])|$)/gs;
+/** These two patterns match only from the start of a word, which keeps their work linear. */
+const PASSWORD_IN_URL = /(?<!\S)([^\s:]*:\/\/[^\s:/]*:)\S*@/g;
+const PASSWORD_BEFORE_ADDRESS = /(?<!\S)([^\s:]*:)(?!\/\/)\S*@(?=[\w.[-]*:)/g;
+
+/**
+ * Hides the secrets that can be recognized wherever they stand: a private key in PEM format, and the password in
+ * `SCHEME://NAME:PASSWORD@` or `NAME:PASSWORD@HOST:PORT`. An error that quotes its input passes through this function,
+ * because errors end up in logs.
+ */
+export function hideSecrets(text: string): string {
+  return text
+    .replaceAll(PRIVATE_KEY, '(a private key)')
+    .replaceAll(PASSWORD_IN_URL, '$1…@')
+    .replaceAll(PASSWORD_BEFORE_ADDRESS, '$1…@');
 }
 
 /** Splits a text at commas, trims the parts, and drops empty ones. */

@@ -3,7 +3,7 @@
  * its type, or throws an error that says what is wrong. lib/codec/schema.ts does the same for bytes.
  */
 import { CorruptionError } from './errors.ts';
-import { sanitize } from './text.ts';
+import { hideSecrets, sanitize } from './text.ts';
 
 /**
  * Returns the value if it is valid. Otherwise throws a CorruptionError, whose message refers to the value as `name`.
@@ -168,7 +168,8 @@ export function throwValidationError(value: unknown, name: string, expected: str
 /** Describes any value briefly, for use in error messages. */
 export function describeValue(value: unknown): string {
   if (typeof value === 'string') {
-    return JSON.stringify(sanitize(value.length > SHOWN_CHARS_MAX ? `${value.slice(0, SHOWN_CHARS_MAX)}…` : value));
+    const text = hideSecrets(value);
+    return JSON.stringify(sanitize(text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX)}…` : text));
   }
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'bigint') return `${value}n`;

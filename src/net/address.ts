@@ -17,6 +17,28 @@ export function tryParseAddress(text: string): Address | undefined {
   return host !== undefined && port >= 1 && port <= 65_535 ? { host, port } : undefined;
 }
 
+/**
+ * Hides what may be a password in a malformed address, so that an error can quote the rest. The text may be only the
+ * beginning of `NAME:PASSWORD@HOST:PORT`, because lists are split at commas, even within a password.
+ *
+ * @example
+ *   hideCredentials('etcd://root:secret@db:2379'); // 'etcd://…@db:2379'
+ *   hideCredentials('root:secret'); // 'root:…'
+ */
+export function hideCredentials(text: string): string {
+  const scheme = /^\w+:\/\//.exec(text)?.[0] ?? '';
+  const rest = text.slice(scheme.length);
+  if (rest.includes('@')) {
+    const address = rest.slice(rest.lastIndexOf('@') + 1);
+    return `${scheme}…@${tryParseAddress(address) === undefined ? '…' : address}`;
+  }
+
+  // What follows the host is shown only if it is a port, with one stray character at most. IPv6 has colons of its own.
+  const isHostAndPort = /^[^:?]*(?::|:\d{1,5}.?)?$/.test(rest);
+  const isIpv6 = /^\[?[\da-f]{0,4}(?::[\da-f]{0,4}){2,8}(?:\]:?\d*)?$/i.test(rest);
+  return isHostAndPort || isIpv6 ? text : scheme + rest.replace(/([:?]).*/s, '$1…');
+}
+
 /** The prefix that marks an endpoint as a real etcd server. */
 export const ETCD_PREFIX = 'etcd://';
 

@@ -2,6 +2,7 @@
 import { appendFileSync } from 'node:fs';
 import { at } from '../../lib/assert.ts';
 import { getErrorCode } from '../../lib/errors.ts';
+import { hideSecrets } from '../../lib/text.ts';
 import { ETCD_VERSION, VERSION } from '../../lib/version.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
@@ -62,7 +63,7 @@ async function serve({ args, ignoredFlags, unknownVariables }: EtcdFlags, contex
   log('info', `Oxide-KV ${VERSION} stands in for etcd: data stay in memory, and are lost when it stops`);
   if (ignoredFlags.length > 0) log('info', `ignored flags: ${ignoredFlags.join(' ')}`);
   for (const variable of unknownVariables) log('warn', `unrecognized environment variable ${variable}`);
-  for (const warning of warnings) log('warn', warning);
+  for (const warning of warnings) log('warn', hideSecrets(warning));
 
   return await runTestServer(options, context, ({ addresses }) => {
     log('info', `time is ${options.isTimeStopped ? 'stopped' : 'running'}; POST "help" to /do for the commands`);
