@@ -10,6 +10,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { connect as connectTls } from 'node:tls';
 import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { parseFlags } from '../../src/cli/etcd/flags.ts';
 import { run } from '../../src/cli/etcd/main.ts';
@@ -189,6 +190,25 @@ describe('a server', () => {
     expect(await send(`https://${address}/health`, { rejectUnauthorized: false })).toContain('"true"');
     expect(outSink.text).toContain('time is stopped');
     expect([readFileSync(log, 'utf8'), errSink.text]).toEqual([outSink.text, '']);
+  });
+
+  test('generates a certificate that names its addresses, so that a client can trust it', async () => {
+    const advertisedUrls = 'https://etcd.example:1,https://[2001:db8::7]:1';
+    const { errSink } = await startServer(
+      `--auto-tls --listen-client-urls https://127.0.0.1:0 --advertise-client-urls ${advertisedUrls}`,
+    );
+    const port = Number(/"address":".+?:(\d+)"/.exec(errSink.text)?.[1]);
+    const socket = connectTls({ host: '127.0.0.1', port, rejectUnauthorized: false });
+    await once(socket, 'secureConnect');
+    const certificate = socket.getPeerX509Certificate();
+    socket.destroy();
+
+    expect(certificate?.checkIP('2001:db8::7')).toBeDefined();
+    for (const servername of ['', 'localhost', 'etcd.example']) {
+      expect(await send(`https://127.0.0.1:${port}/health`, { ca: String(certificate), servername })).toContain(
+        '"true"',
+      );
+    }
   });
 
   test('sends progress notifications to watches at the given interval, with virtual time that advances only on request', async () => {

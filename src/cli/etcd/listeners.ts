@@ -1,7 +1,8 @@
 /** Turns the URL flags and the TLS flags of etcd into the addresses of the test server. */
+import { hostname, networkInterfaces } from 'node:os';
 import { resolve } from 'node:path';
 import { omitUndefined } from '../../lib/options.ts';
-import { type Address, tryParseAddress, formatAddress } from '../../net/address.ts';
+import { type Address, tryParseAddress, formatAddress, hideCredentials, isWildcardHost } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import { readCertificates } from '../certificates.ts';
@@ -33,7 +34,7 @@ export async function readListeners(args: EtcdArgs): Promise<TestServerOptions['
   }
 
   // As in etcd, the TLS flags are ignored unless there is an https URL.
-  const tls = urls.some(({ scheme }) => scheme === 'https') ? await readTls(args) : undefined;
+  const tls = urls.some(({ scheme }) => scheme === 'https') ? await readTls(args, urls) : undefined;
   return expandAndDeduplicate(urls).map(({ scheme, host, port }, i) => ({
     host,
     port,
@@ -60,7 +61,9 @@ function readUrls(args: EtcdArgs, flag: FlagName): readonly Url[] {
     // `tryParseAddress` rejects port 0, which is allowed here, so port 1 is validated in its place.
     const address = tryParseAddress(`${host || '0.0.0.0'}:${Number(port) === 0 ? 1 : port}`);
     if (address !== undefined) return { scheme, host: address.host, port: Number(port) };
-    throw new UsageError(`Option --${flag} has "${url}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`);
+    throw new UsageError(
+      `Option --${flag} has "${hideCredentials(url)}", expected http://HOST:PORT, https://HOST:PORT or unix://PATH`,
+    );
   });
 }
 
@@ -85,7 +88,7 @@ function expandAndDeduplicate(urls: readonly Url[]): readonly Url[] {
  * As in etcd, `--trusted-ca-file` alone already requires client certificates, and files take precedence over
  * `--auto-tls`.
  */
-async function readTls(args: EtcdArgs): Promise<Certificates> {
+async function readTls(args: EtcdArgs, listenUrls: readonly Url[]): Promise<Certificates> {
   const files = {
     ca: args.text('trusted-ca-file'),
     cert: args.text('cert-file'),
@@ -99,7 +102,16 @@ async function readTls(args: EtcdArgs): Promise<Certificates> {
   if (args.has('auto-tls')) {
     // The X.509 library is slow to load, and only this flag needs it.
     const { generateCertificate } = await import('./self-signed.ts');
-    return { ...certificates, ...(await generateCertificate()) };
+    const hosts = [...listenUrls, ...readUrls(args, 'advertise-client-urls')].flatMap(listCertificateHosts);
+    return { ...certificates, ...(await generateCertificate(hosts)) };
   }
   throw new UsageError('An https URL needs --cert-file and --key-file, or --auto-tls');
+}
+
+/** Returns the hosts under which clients reach a URL over TLS. A certificate has no place for the zone of an address. */
+function listCertificateHosts({ scheme, host }: Url): readonly string[] {
+  if (scheme !== 'https') return [];
+  if (!isWildcardHost(host)) return [host.replace(/%.*/, '')];
+  const interfaces = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
+  return [host, hostname(), ...interfaces.map(({ address }) => address)];
 }
