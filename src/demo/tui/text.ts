@@ -88,18 +88,21 @@ export function shortenNames(names: readonly string[], width: number): readonly 
   const firstOffset = Math.min(...offsets);
   const lastOffset = Math.max(...offsets);
 
+  return names.map((name) => (measureWidth(name) <= width ? name : clipAround(name, firstOffset, lastOffset, width)));
+}
+
+/** Cuts a text to `width` cells, but keeps the characters at two offsets. */
+function clipAround(text: string, firstOffset: number, lastOffset: number, width: number): string {
   // Two cells are needed for the ellipses.
   const start = lastOffset + 1 - (width - 2);
-  if (start <= firstOffset) return names.map((name) => clip(`…${name.slice(start)}`, width));
+  if (start <= firstOffset) return clip(`…${text.slice(start)}`, width);
 
-  // The first and the last difference are too far apart, so each gets half of the cells.
+  // The offsets are too far apart, so each gets half of the cells.
   const headWidth = Math.floor(width / 2);
   const tailWidth = width - headWidth;
-  return names.map((name) => {
-    const head = firstOffset === 0 ? name : `…${name.slice(firstOffset)}`;
-    const tail = name.slice(lastOffset + 1 - (tailWidth - 1));
-    return clip(head, headWidth) + clip(tail, tailWidth);
-  });
+  const head = firstOffset === 0 ? text : `…${text.slice(firstOffset)}`;
+  const tail = text.slice(lastOffset + 1 - (tailWidth - 1));
+  return clip(head, headWidth) + clip(tail, tailWidth);
 }
 
 function findFirstDifference(a: string, b: string): number {

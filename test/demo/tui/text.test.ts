@@ -1,7 +1,7 @@
 /** Tests which text is shown as it is, and that its measured width is the one on a terminal. */
 import headless from '@xterm/headless';
 import { expect, test } from 'vitest';
-import { makePrintable, measureWidth } from '../../../src/demo/tui/text.ts';
+import { makePrintable, measureWidth, shortenNames } from '../../../src/demo/tui/text.ts';
 
 const WORDS = (
   'Tiếng ключ λ 漢字 かな 한국 ｶﾞ می\u200cخواهم مرحبا، שלום भाषा नमस्ते हिंदी। क्षत्रिय বাংলা தமிழ் తెలుగు ಕನ್ನಡ മലയാളം ગુજરાતી ' +
@@ -31,4 +31,12 @@ test.each([
 ])('%j is shown by number, and that text stays as it is', (text, shown) => {
   expect(makePrintable(text)).toBe(shown);
   expect(makePrintable(shown)).toBe(shown);
+});
+
+test.each([
+  ['alpha.example beta.example', 'alpha.exa… beta.exam…'],
+  ['oxide-kv-0.example oxide-kv-1.example', '…ide-kv-0… …ide-kv-1…'],
+  ['127.0.0.1 oxide-kv-1.example oxide-kv-2.example', '127.0.0.1 oxid…kv-1… oxid…kv-2…'],
+])('the names %s are shortened to %s', (names, expected) => {
+  expect(shortenNames(names.split(' '), 10).join(' ')).toBe(expected);
 });
