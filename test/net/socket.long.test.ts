@@ -340,6 +340,18 @@ describe('SocketTransport', () => {
     expect(node.disconnectedPeers).toEqual([2]);
   });
 
+  test.each([
+    ['dials', 2],
+    ['does not dial', 4],
+  ])('reports the end of a process that it %s', async (_, id) => {
+    const { node, port, peerPort } = await startLoneNode();
+    const peer = await TestNode.open(id, id === 2 ? peerPort : 0, { id: 1, port }, { shouldSendHello: true });
+    await eventually(() => expect(node.received).not.toEqual([]));
+    node.gonePeers.length = 0;
+    await peer.transport.close();
+    await eventually(() => expect(node.gonePeers).toContain(id));
+  });
+
   test('dials a node that becomes a peer, and stops dialling a former peer', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], undefined);
@@ -411,6 +423,7 @@ describe('SocketTransport', () => {
       first.transport.send(2, [createNumberedEnvelope(7, 1_048_576)]);
       expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
     });
+    expect(first.gonePeers).toEqual([]);
   });
 
   test('detects a broken link even when no messages are sent, and does not mistake an idle link for a broken one', async () => {
@@ -447,6 +460,7 @@ describe('SocketTransport', () => {
     first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
     await eventually(() => expect(acceptedSockets.length).toBeGreaterThan(2));
     expect(first.transport.reachability).toMatchObject([{ failureReason: 'no answer' }, { failureReason: '' }]);
+    expect(first.gonePeers, 'a silent process may only be paused').not.toContain(2);
     expect(first.disconnectedPeers).not.toContain(3);
     expect(third.disconnectedPeers).toEqual([]);
   });

@@ -35,19 +35,24 @@ export class TestNode {
   readonly connectedPeers: number[] = [];
   readonly disconnectedPeers: number[];
   readonly refusingPeers: number[];
+  readonly gonePeers: number[];
   /** The reason for each connection that was rejected because it lacked the right secret. */
   readonly authFailures: string[];
   readonly transport: SocketTransport;
 
   private constructor(
     transport: SocketTransport,
-    records: Pick<TestNode, 'received' | 'connectedPeers' | 'disconnectedPeers' | 'refusingPeers' | 'authFailures'>,
+    records: Pick<
+      TestNode,
+      'received' | 'connectedPeers' | 'disconnectedPeers' | 'refusingPeers' | 'gonePeers' | 'authFailures'
+    >,
   ) {
     this.transport = transport;
     this.received = records.received;
     this.connectedPeers = records.connectedPeers;
     this.disconnectedPeers = records.disconnectedPeers;
     this.refusingPeers = records.refusingPeers;
+    this.gonePeers = records.gonePeers;
     this.authFailures = records.authFailures;
   }
 
@@ -72,6 +77,7 @@ export class TestNode {
     const connectedPeers: number[] = [];
     const disconnectedPeers: number[] = [];
     const refusingPeers: number[] = [];
+    const gonePeers: number[] = [];
     const authFailures: string[] = [];
     const transportRef: { transport?: SocketTransport } = {};
     const transport = await SocketTransport.listen({
@@ -97,12 +103,20 @@ export class TestNode {
       },
       onDisconnected: (id) => void disconnectedPeers.push(id),
       onRefused: (id) => void refusingPeers.push(id),
+      onGone: (id) => void gonePeers.push(id),
       onReceive: (from, envelopes) => {
         for (const envelope of envelopes) received.push({ from, envelope });
       },
     });
     transportRef.transport = transport;
-    return new TestNode(transport, { received, connectedPeers, disconnectedPeers, refusingPeers, authFailures });
+    return new TestNode(transport, {
+      received,
+      connectedPeers,
+      disconnectedPeers,
+      refusingPeers,
+      gonePeers,
+      authFailures,
+    });
   }
 }
 

@@ -51,6 +51,8 @@ interface Peer {
   isAdoptionPending: boolean;
   /** Whether the peer's hello has named a restore, even if the hello was rejected. */
   isRestored: boolean;
+  /** Whether the process that sent the last hello has ended, or is out of reach. */
+  isGone: boolean;
   /** Whether the peer has accepted this node's hello. */
   hasAcceptedOurHello: boolean;
   /**
@@ -180,6 +182,18 @@ export class Handshakes {
   }
 
   /**
+   * Ends the rejection of a process that is gone, because the next process with its id may be started correctly. If an
+   * accepted peer has rejected this node, that remains in force: this node is still the one that has lost its data.
+   */
+  onGone(id: NodeId): void {
+    const peer = this.#peers.get(id);
+    if (peer === undefined) return;
+    peer.isGone = true;
+    peer.isRestored = false;
+    if (!peer.isAccepted) peer.receivedRejection = undefined;
+  }
+
+  /**
    * Handles a message from a node that has not completed the handshake. That node may consider an earlier handshake
    * still valid. If this node has used up its hello attempts, it therefore schedules one more hello.
    */
@@ -220,10 +234,11 @@ export class Handshakes {
     return this.#peers.get(id)?.hello;
   }
 
-  /** Works like {@link getHello}, but ignores a hello from an earlier connection. */
+  /** Works like {@link getHello}, but ignores a hello from an earlier connection, or from a process that is gone. */
   getCurrentHello(id: NodeId): Hello | undefined {
     const peer = this.#peers.get(id);
-    return peer?.isAccepted === true || peer?.isAdoptionPending === true ? peer.hello : undefined;
+    if (peer === undefined || peer.isGone) return undefined;
+    return peer.isAccepted || peer.isAdoptionPending ? peer.hello : undefined;
   }
 
   /** Returns the client address that a member has last announced, even if that was before this node started. */
@@ -333,9 +348,10 @@ export class Handshakes {
 
   /** Returns the reason why this node rejects a peer, or undefined if it does not. */
   getRejectReason(id: NodeId): string | undefined {
-    const { isAccepted, sentRejectionReason = '' } = this.#peers.get(id) ?? {};
+    const peer = this.#peers.get(id);
+    if (peer === undefined || peer.isGone) return undefined;
     // If a peer is accepted despite a rejection reason, it is a removed member, which is not reported as a problem.
-    return sentRejectionReason === '' || isAccepted === true ? undefined : sentRejectionReason;
+    return peer.sentRejectionReason === '' || peer.isAccepted ? undefined : peer.sentRejectionReason;
   }
 
   /**
@@ -362,6 +378,7 @@ export class Handshakes {
     peer.isAccepted = isAccepted;
     peer.isAdoptionPending = isValid && !isAccepted;
     peer.isRestored = hello.restoreId !== '';
+    peer.isGone = false;
     if (isValid) peer.hello = hello;
     if (isAccepted) {
       peer.hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
@@ -614,6 +631,7 @@ export class Handshakes {
       isAccepted: false,
       isAdoptionPending: false,
       isRestored: false,
+      isGone: false,
       hasAcceptedOurHello: false,
       knowsOurBootId: previousPeer?.knowsOurBootId ?? false,
       hello: previousPeer?.hello,

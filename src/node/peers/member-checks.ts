@@ -78,9 +78,9 @@ function findAdditionConflict(
     additions.find((other) => other.node !== node && isSameAddress(other.address, address))?.node;
   if (owner !== undefined) return `${address} is the address of n${owner}; ${remedy}`;
 
-  const clientPortOwner = [node, options.id, ...members].find((id) =>
-    isSameAddress(peers.getClientAddress(id), address),
-  );
+  const clientPortOwner = isSameAddress(hello?.clientAddress, address)
+    ? node
+    : [options.id, ...members].find((id) => isSameAddress(peers.getClientAddress(id), address));
   return clientPortOwner === undefined
     ? undefined
     : `${address} is the client port of n${clientPortOwner}, not a peer address; ${remedy}`;

@@ -38,6 +38,8 @@ export class Peers {
    * reported to the Raft core yet.
    */
   readonly #unreachablePeers: Set<NodeId> = new Set();
+  /** The peers that are gone, and have not been reported to the handshakes yet. */
+  readonly #gonePeers: Set<NodeId> = new Set();
   /**
    * The peers that have sent no hello since their address refused a connection. A peer that is only silent is not among
    * them.
@@ -116,11 +118,23 @@ export class Peers {
   onConnected(peer: NodeId): void {
     this.#node.handshakes.onConnected(peer);
     this.#node.outbox.drop(peer);
+    this.#gonePeers.delete(peer);
     this.#unreachablePeers.add(peer);
   }
 
   onDisconnected(peer: NodeId): void {
     this.#unreachablePeers.add(peer);
+  }
+
+  onGone(peer: NodeId): void {
+    this.#gonePeers.add(peer);
+  }
+
+  /** Call this after the queued messages are handled, because the last hello of a peer would count as its return. */
+  reportGonePeers(): void {
+    if (this.#gonePeers.size === 0) return;
+    for (const peer of this.#gonePeers) this.#node.handshakes.onGone(peer);
+    this.#gonePeers.clear();
   }
 
   /** Reports peers as unreachable to the core, if messages to them may have been lost. */
