@@ -33,7 +33,7 @@ interface StatusContext {
   readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
-  readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello'>;
+  readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
 }
@@ -60,6 +60,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     snapshotIndex: checkpoints.position.index,
     storage: diskQuota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : diskQuota.state,
     isDisputed: peers.corruptionCheck.disputeReason !== undefined,
+    restoredMembers: node.handshakes.restoredMembers,
     problems: listProblems(node),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,

@@ -101,6 +101,7 @@ const STATUS: NodeStatus = {
   snapshotIndex: 50,
   storage: 'ok',
   isDisputed: false,
+  restoredMembers: [3],
   termStarts: [{ index: 1, term: 1 }],
   silentPeers: [3],
   problems: ['It is refused by n2', 'It refuses n3'],

@@ -35,7 +35,7 @@ const RESPONSE_TIMEOUT_MS = 2000;
 const DESCRIPTION = joinParagraphs([
   'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
   'Below the table are the current problems that nodes report about themselves or their peers.',
-  'Exit code 1 if there is no leader, if two nodes belong to different clusters, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
+  'Exit code 1 if there is no leader, if two nodes belong to different clusters, if a member was restored from a backup but the others were not, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
   `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
 ]);
 
@@ -64,8 +64,9 @@ export function defineCommand(command: Command, context: CommandContext): void {
 }
 
 /**
- * Exits with 69 if no node responded, and with 1 if there is no leader, the nodes belong to different clusters, or the
- * state of a node is disputed. With `--node` or `--wait`, exits with 1 unless all endpoints are ready.
+ * Exits with 69 if no node responded, and with 1 if there is no leader, the nodes belong to different clusters, only
+ * some of them were restored, or the state of a node is disputed. With `--node` or `--wait`, exits with 1 unless all
+ * endpoints are ready.
  */
 async function runStatus(flags: StatusFlags, context: Context): Promise<number> {
   const deadlineMs = performance.now() + (flags.wait ?? 0);
@@ -110,7 +111,11 @@ async function runStatus(flags: StatusFlags, context: Context): Promise<number> 
     }
   }
 
-  const clusterMismatches = statusesByCluster.flatMap(listClusterMismatches);
+  // A cluster that serves on beside a restored member passes its health checks, which would otherwise take it down.
+  const clusterMismatches = [
+    ...statusesByCluster.flatMap(listClusterMismatches),
+    ...(shouldCheckReadiness ? [] : statusesByCluster.flatMap(listRestoreMismatches)),
+  ];
   for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
 
   if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
@@ -241,6 +246,13 @@ function listClusterMismatches(statuses: readonly EndpointStatus[]): readonly st
   const [first, ...others] = statuses.filter(({ status }) => status !== undefined);
   const other = others.find(({ status = {} }) => getClusterName(status) !== getClusterName(first?.status ?? {}));
   return first === undefined || other === undefined ? [] : [describeClusterMismatch(first.endpoint, other.endpoint)];
+}
+
+/** Returns an error message for each restored member that a node of a cluster that began empty has met. */
+function listRestoreMismatches(statuses: readonly EndpointStatus[]): readonly string[] {
+  const reportedIds = statuses.flatMap(({ status }) => status?.['restored_members']);
+  const ids = new Set(reportedIds.filter((id) => typeof id === 'number'));
+  return Array.from(ids, (id) => `n${id} comes from the restore of a backup, but other members began without its data`);
 }
 
 /** Returns a line for each problem, with the nodes that report it. */

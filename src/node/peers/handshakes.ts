@@ -49,7 +49,10 @@ interface Peer {
   isAccepted: boolean;
   /** Whether the peer's hello is valid, but one of the two nodes has yet to adopt the restore id of the other. */
   isAdoptionPending: boolean;
-  /** Whether the peer's hello has named a restore, even if the hello was rejected. */
+  /**
+   * Whether the peer's last hello has named a restore, even if the hello was rejected. This outlasts a reconnection, so
+   * that an empty store takes no write before the next hello arrives.
+   */
   isRestored: boolean;
   /** Whether the process that sent the last hello has ended, or is out of reach. */
   isGone: boolean;
@@ -173,6 +176,14 @@ export class Handshakes {
   /** All other members, including those whose removal is not committed yet. */
   get members(): readonly NodeId[] {
     return [...this.#peers].filter(([, peer]) => peer.addedAtIndex !== undefined).map(([id]) => id);
+  }
+
+  /** The initial members that run on a restored directory, if this node does not come from a restore itself. */
+  get restoredMembers(): readonly NodeId[] {
+    if (this.#peerStore.restoreId !== '') return [];
+    const restoredIds: NodeId[] = [];
+    for (const [id, peer] of this.#peers) if (peer.isRestored && peer.addedAtIndex === 0) restoredIds.push(id);
+    return restoredIds.toSorted((a, b) => a - b);
   }
 
   /** Restarts the handshake after a peer has connected or reconnected. The peer does the same. */
@@ -630,7 +641,7 @@ export class Handshakes {
       addedAtIndex,
       isAccepted: false,
       isAdoptionPending: false,
-      isRestored: false,
+      isRestored: previousPeer?.isRestored ?? false,
       isGone: false,
       hasAcceptedOurHello: false,
       knowsOurBootId: previousPeer?.knowsOurBootId ?? false,

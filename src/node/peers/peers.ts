@@ -3,6 +3,7 @@
  * alarms, and corruption checks (corruption-check.ts).
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
+import { FIRST_REVISION } from '../../kv/store.ts';
 import type { Envelope, EnvelopeOf, LeaderHint } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
@@ -14,6 +15,7 @@ import type { Handshakes } from './handshakes.ts';
 import type { Outbox } from './outbox.ts';
 import { CorruptionCheck } from './corruption-check.ts';
 import { RejectionLog } from './rejection-log.ts';
+import { describeEmptyStore } from './restore-id.ts';
 
 /** A rejected connection is no longer reported as a problem after this time without another attempt. */
 const REJECTED_CONNECTION_MS = 10_000;
@@ -67,6 +69,22 @@ export class Peers {
     });
   }
 
+  /** The reason why this node serves no keys, or undefined if no peer contradicts its data. */
+  get noKeysReason(): string | undefined {
+    return this.corruptionCheck.disputeReason ?? this.emptyStoreReason;
+  }
+
+  /** Set while a restored member runs, if this node's store has never been written to (see restore-id.ts). */
+  get emptyStoreReason(): string | undefined {
+    const { machine, handshakes } = this.#node;
+    if (machine.store.revision > FIRST_REVISION) return undefined;
+    const [restoredMember] = handshakes.restoredMembers;
+    if (restoredMember === undefined) return undefined;
+
+    // A node without a log may only have lost its disk. The restored member knows that, and names the right remedy.
+    return handshakes.receivedRejectionText ?? describeEmptyStore(restoredMember);
+  }
+
   /** Returns the address of a node's client port, or an empty string if it is unknown. */
   getClientAddress(id: NodeId): string {
     const { options, handshakes } = this.#node;
@@ -86,8 +104,11 @@ export class Peers {
   /** Returns one sentence for each current problem between this node and others. */
   listProblems(nowMs: number): readonly string[] {
     const { text, atMs } = this.#rejectedConnection;
+    // The handshakes list a rejection themselves.
+    const emptyStoreReason = this.#node.handshakes.isRejected ? undefined : this.emptyStoreReason;
     return [
       ...this.corruptionCheck.listProblems(),
+      ...(emptyStoreReason === undefined ? [] : [emptyStoreReason]),
       ...this.#node.handshakes.listProblems(nowMs),
       ...(nowMs - atMs < REJECTED_CONNECTION_MS ? [`It refuses ${text}`] : []),
     ];

@@ -20,6 +20,7 @@ import { type Backup, type BackupPart, type ErrorReply, createErrorReply } from 
 import type { Raft } from '../../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../../storage/bolt-file.ts';
 import { type History, PAUSE, type Version } from '../../storage/version-engine.ts';
+import type { Peers } from '../peers/peers.ts';
 import { type ExclusionContext, findExclusionReason } from './readiness.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
 
@@ -37,6 +38,7 @@ const CLOSED_ERROR = createErrorReply('closed', 'The backup is closed');
 const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the leader during the backup: try again';
 
 interface BackupContext extends ExclusionContext {
+  readonly peers: Pick<Peers, 'emptyStoreReason'>;
   readonly catchUp: { readonly isDone: boolean };
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases'>;
@@ -75,12 +77,12 @@ export class Backups {
   }
 
   #findRejection(): ErrorReply | undefined {
-    const { raft, machine, catchUp } = this.#node;
+    const { raft, machine, catchUp, peers } = this.#node;
     if (this.#closeError !== undefined) return this.#closeError;
 
     // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A
     // node that has lost data rejects the backup, because its state is incomplete.
-    const reason = findExclusionReason(this.#node) ?? raft.abstainReason;
+    const reason = findExclusionReason(this.#node) ?? peers.emptyStoreReason ?? raft.abstainReason;
     if (reason !== undefined) return createErrorReply('unavailable', reason);
     const isReplaying = !catchUp.isDone && machine.appliedIndex < raft.log.commit;
     if (isReplaying) return createErrorReply('unavailable', 'This node is still replaying its log: try again');

@@ -22,7 +22,7 @@ interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
   readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
-  readonly peers: Pick<Peers, 'corruptionCheck'>;
+  readonly peers: Pick<Peers, 'noKeysReason'>;
 }
 
 interface ReadyCheckContext extends ReadinessContext {
@@ -34,7 +34,7 @@ interface ReadyCheckContext extends ReadinessContext {
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies
  * `unavailable` with the reason if that takes too long, if this node is not a member, if a member rejects this node, or
- * if its state is disputed.
+ * if it serves no keys (see `Peers.noKeysReason`).
  */
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
   const notReadyReason = findNotReadyReason(node);
@@ -61,7 +61,7 @@ export function findWatchError(node: ReadinessContext & { readonly catchUp: Catc
 /** Returns the reason why a node cannot serve clients, or undefined if it can. */
 function findNotReadyReason(node: ReadinessContext): string | undefined {
   const { raft, diskQuota, logWriter, peers } = node;
-  const reason = findExclusionReason(node) ?? peers.corruptionCheck.disputeReason;
+  const reason = findExclusionReason(node) ?? peers.noKeysReason;
   if (reason !== undefined) return reason;
   if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
   if (diskQuota.isWriteBlocked) return diskQuota.problem;

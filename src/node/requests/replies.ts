@@ -46,8 +46,8 @@ export function createResultReply(result: Result): Reply {
 }
 
 /**
- * Creates the reply of a node that finds no leader because it is not an accepted member. `reason` is a status sentence
- * whose subject is "It". The reply replaces that subject with "This node".
+ * Creates the reply of a node that is not an accepted member, or that serves no keys. `reason` is a status sentence. If
+ * its subject is "It", the reply replaces that subject with "This node".
  */
 export function createExcludedReply(reason: string): ErrorReply {
   return createErrorReply('unavailable', reason.replace(/^It /, 'This node '));
@@ -135,7 +135,7 @@ export const STORAGE_FAILED_REPLY: ErrorReply = createErrorReply(
 interface RejectionContext extends AdditionContext {
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum'>;
   readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'writeBlockReason' | 'describe'>;
-  readonly peers: Pick<Peers, 'getClientAddress' | 'corruptionCheck'>;
+  readonly peers: Pick<Peers, 'getClientAddress' | 'noKeysReason'>;
 }
 
 /**
@@ -144,8 +144,8 @@ interface RejectionContext extends AdditionContext {
  */
 export function findEarlyRejection(request: LeaderRequest, node: RejectionContext): ErrorReply | undefined {
   const { raft, diskQuota, peers } = node;
-  const { disputeReason } = peers.corruptionCheck;
-  if (disputeReason !== undefined && accessesData(request)) return createErrorReply('unavailable', disputeReason);
+  const { noKeysReason } = peers;
+  if (noKeysReason !== undefined && accessesData(request)) return createExcludedReply(noKeysReason);
 
   const problem = request.kind === 'changeMembers' ? validateAdditions(node, request.changes) : undefined;
   if (problem !== undefined) return createErrorReply('bad_request', problem);

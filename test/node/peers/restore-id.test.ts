@@ -1,7 +1,8 @@
 /** Starts simulated nodes on restored directories, and checks that only those of one restore form a cluster. */
 import { describe, expect, test } from 'vitest';
-import { createPut } from '../../../src/kv/operation.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { createPut, createRangeQuery } from '../../../src/kv/operation.ts';
+import type { ReadRequest, Request, WatchEvent } from '../../../src/net/protocol.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { NodeId } from '../../../src/raft/entry.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { createDisk, restore } from '../../cli/offline/backups.ts';
@@ -12,16 +13,26 @@ import {
   isReady,
   listProblems,
   prepareRestoredNodes,
+  restoreNode,
   startRestoredNodes,
 } from './restored-cluster.ts';
 
 const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
+const ALL_KEYS = { start: '', end: undefined };
+const READ: ReadRequest = { kind: 'query', query: createRangeQuery(ALL_KEYS) };
+const WRITE = createWriteRequest(createPut('early', '1'));
+const KEY_REQUESTS: readonly Request[] = [{ kind: 'ready' }, READ, { ...READ, serializable: true }, WRITE];
+const REFUSAL = {
+  code: 'unavailable',
+  message: expect.stringMatching(/^n3 comes from the restore.* serves no keys/),
+};
 
-/** Lets n1 and n2 elect a leader before they meet n3. */
-function startThirdNodeLate(restores: readonly (number | undefined)[]): NodeNetwork {
+/** Lets n1 and n2 elect a leader and serve `request` before they meet n3. */
+function startThirdNodeLate(restores: readonly (number | undefined)[], request: Request = WRITE): NodeNetwork {
   const cluster = prepareRestoredNodes(restores);
   for (const id of [1, 2]) cluster.start(id);
   cluster.run(cluster.nowMs + 4000);
+  expect(cluster.submitAndWait(1, request).kind).not.toBe('error');
   cluster.start(3);
   cluster.run(cluster.nowMs + 3000);
   return cluster;
@@ -41,6 +52,20 @@ function expectOneStore(cluster: NodeNetwork, ids: readonly [NodeId, ...NodeId[]
   expect(ids.filter((id) => isReady(cluster, id))).toEqual(ids);
   expect(new Set(ids.map((id) => cluster.host(id).runningNode.stateHash)).size).toBe(1);
   expect(cluster.host(ids[0]).keyValueText).toContain('apple');
+}
+
+function expectRefusing(cluster: NodeNetwork): void {
+  for (const id of [1, 2]) {
+    for (const request of KEY_REQUESTS) expect(cluster.submitAndWait(id, request)).toMatchObject(REFUSAL);
+  }
+}
+
+function expectServing(cluster: NodeNetwork, restoredMembers: readonly NodeId[]): void {
+  for (const id of [1, 2]) {
+    const replyKinds = KEY_REQUESTS.map((request) => cluster.submitAndWait(id, request).kind);
+    expect(replyKinds).toEqual(['ok', 'read', 'read', 'done']);
+    expect(cluster.host(id).runningNode.status()).toMatchObject({ restoredMembers });
+  }
 }
 
 describe('nodes that begin from different states', () => {
@@ -101,6 +126,65 @@ describe('nodes that begin from different states', () => {
   });
 });
 
+describe('empty nodes that have elected a leader before they meet a restored member', () => {
+  test.each([
+    ['a read', READ],
+    ['a new session', OPEN_SESSION],
+  ])('serve no keys, watches or backups after %s', (_, request) => {
+    const cluster = startThirdNodeLate([undefined, undefined, 1], request);
+    expectRefusing(cluster);
+
+    for (const { runningNode } of [cluster.host(1), cluster.host(2)]) {
+      const events: WatchEvent[] = [];
+      runningNode.watch({ range: ALL_KEYS, after: 1, prevKv: false }, { forward: true }, (event) => events.push(event));
+      expect(events).toMatchObject([REFUSAL]);
+      expect(runningNode.openBackup().next()).toMatchObject(REFUSAL);
+      expect(runningNode.status().problems).toContainEqual(REFUSAL.message);
+    }
+  });
+
+  test('serve no keys if that member has run on an empty directory before', () => {
+    const cluster = startRestoredNodes([undefined, undefined, undefined]);
+    cluster.wipe(3);
+    restoreNode(cluster.host(3).fs, 3, 3, 1);
+    cluster.start(3);
+    cluster.run(cluster.nowMs + 3000);
+    expectRefusing(cluster);
+  });
+
+  test('take no write between a new connection and its hello', () => {
+    const cluster = startThirdNodeLate([undefined, undefined, 1], READ);
+    cluster.isolate(3);
+    for (const id of [1, 2]) cluster.reconnect(id, 3);
+    expectRefusing(cluster);
+  });
+
+  test('serve again when the restored process is gone', () => {
+    const cluster = startThirdNodeLate([undefined, undefined, 1], READ);
+    cluster.crash(3);
+    cluster.run(cluster.nowMs + 100);
+    for (const id of [1, 2]) cluster.reportRefusal(id, 3);
+    cluster.run(cluster.nowMs + 100);
+    expectServing(cluster, []);
+  });
+
+  test('serve again when the restored member is removed', () => {
+    const cluster = startThirdNodeLate([undefined, undefined, 1], READ);
+    changeMembers(cluster, { kind: 'remove', node: 3 });
+    expectServing(cluster, []);
+  });
+
+  test('serve on if they have taken a write, also after a restart, and name the restored member', () => {
+    const cluster = startThirdNodeLate([undefined, undefined, 1], WRITE);
+    expectServing(cluster, [3]);
+
+    for (const id of [1, 2]) cluster.crash(id);
+    for (const id of [1, 2]) cluster.start(id);
+    cluster.run(cluster.nowMs + 4000);
+    expectServing(cluster, [3]);
+  });
+});
+
 describe('a restored cluster', () => {
   test('adds a member without reporting a problem', () => {
     const cluster = startRestoredNodes([1, 1, 1]);
@@ -119,6 +203,9 @@ describe('a restored cluster', () => {
     cluster.run(cluster.nowMs + 3000);
     expect(listProblems(cluster, 1)).toMatch(/n2 is on a new data directory.*remove n2 and add it again/);
     expect(listProblems(cluster, 2)).toContain('If n2 has only lost its disk, remove n2 and add it again');
+    for (const request of KEY_REQUESTS) {
+      expect(cluster.submitAndWait(2, request)).toMatchObject({ message: expect.stringContaining('member remove 2') });
+    }
 
     changeMembers(cluster, { kind: 'remove', node: 2 });
     changeMembers(cluster, { kind: 'add', node: 2, address: '' });

@@ -148,6 +148,7 @@ describe('json lines: requests and replies', () => {
         problems: [],
         revision: 7,
         is_disputed: false,
+        restored_members: [],
         term_starts: [{ index: 1, term: 1 }],
         silent_peers: [],
         compacted_revision: 2,
