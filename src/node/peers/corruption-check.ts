@@ -8,6 +8,8 @@
  * - If a voter has another hash and there is no majority, nobody can tell who is right. The missing hashes may only be
  *   late, so the node waits for one check interval. After that its state is _disputed_: it serves no keys until a later
  *   check finds a majority. A dispute is not stored, because the next check finds it again.
+ *
+ * Unlike in etcd, the hash is updated with each change. The check reads no stored values, and misses damage to them.
  */
 import { defined } from '../../lib/assert.ts';
 import { CorruptionAlarmError } from '../../lib/errors.ts';
@@ -22,8 +24,10 @@ import { RULES } from '../../raft/rules.ts';
 /** Checks repeat even if the log has not grown, because a node may have returned, or restarted with another state. */
 export const CHECK_INTERVAL_MS = 10_000;
 
+/** The backups come first, because a voter that copies a wrong leader's snapshot helps to outvote the correct node. */
 const DISPUTE_REMEDY =
-  'Start the voters that are down. If all are running, save a backup of each, and remove the wrong ones with "oxide-kv member remove"';
+  'Save a backup of each running node, and then start the voters that are down. ' +
+  'If all are running, remove the wrong ones with "oxide-kv member remove"';
 
 type CheckMessage = EnvelopeOf<'corruptionCheck'>;
 

@@ -105,6 +105,12 @@ test('two voters that differ stop serving while the third is down, and the right
   expectServing(cluster, [1, 3]);
 });
 
+test('the advice in a dispute begins with the backups, since a third voter may outvote the correct node', () => {
+  const cluster = startWithoutThirdHash();
+  runFor(cluster, 2 * CHECK_INTERVAL_MS);
+  expect(listProblems(cluster, 1)).toMatch(/serves no keys\. Save a backup of each running node, and then start/);
+});
+
 test('three different states stop all voters, which still give backups and remove members', () => {
   const cluster = startRestoredNodes([1, 1, 1]);
   const watchEvents: WatchEvent[] = [];
