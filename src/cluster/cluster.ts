@@ -370,8 +370,9 @@ export class Cluster implements ClusterHandle {
     // The ports are reserved before `cluster.json` is written. Otherwise, a start that fails on a taken port would
     // leave that file behind, and the number of nodes could no longer be changed.
     if (clientPorts !== undefined && clientPorts !== false) {
-      const highestId = ClusterMetadata.readHighestId(fs, this.dataDir) ?? nodes ?? NODES_DEFAULT;
-      this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId);
+      const highestId = ClusterMetadata.readHighestId(fs, this.dataDir);
+      this.#clientPorts = await ClientPorts.reserve(clientPorts, highestId ?? nodes ?? NODES_DEFAULT);
+      if (highestId === undefined) await this.#clientPorts.checkProbePorts();
     }
     this.#metadata = ClusterMetadata.open(fs, this.dataDir, nodes, engine);
     const portNotice = this.#clientPorts?.describeMove(this.#metadata.nodeIds) ?? '';

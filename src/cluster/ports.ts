@@ -106,6 +106,18 @@ export class ClientPorts {
     return `${failure.message}; the new node serves clients on another port`;
   }
 
+  /** Throws `unavailable` if a port for health checks and metrics cannot be opened. */
+  async checkProbePorts(): Promise<void> {
+    for (const address of [...this.#ports.values()].flatMap(({ probes = [] }) => probes)) {
+      try {
+        const reservation = await reservePort(address);
+        reservation.release();
+      } catch (error) {
+        throw error instanceof ListenError ? new OxideError('unavailable', error.message) : error;
+      }
+    }
+  }
+
   /** Frees a port, so that its server can listen on it. */
   release(id: number): void {
     this.#reservations.get(id)?.release();

@@ -10,6 +10,8 @@ import { type Address, tryParseAddress } from '../net/address.ts';
 import type { Certificates } from '../net/tls.ts';
 import type { EventLevelName } from '../node/events.ts';
 import { deriveClusterName } from '../storage/cluster-name.ts';
+import { readIdentity } from '../storage/data-directory.ts';
+import { NodeFileSystem } from '../storage/fs.ts';
 import type { ClusterOptions, ClientPortOptions } from './api.ts';
 import { checkDirectorySync } from './directory/disk-kind.ts';
 import type { WorkerReport } from './thread/driver.ts';
@@ -112,7 +114,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     await node.lockDirectory();
     const warning = checkDirectorySync(options.dataDir);
     if (warning !== undefined) events.add(0, { epochMs: startedMs, level: 1, kind: 'disk', text: warning });
-    await node.start();
+    await startOrUnclaim(node);
   } catch (error) {
     await node.stop();
     throw toStartError(error);
@@ -127,6 +129,22 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     setCertificates: (certificates) => node.setCertificates(certificates),
     onEvent: (listener) => events.listen(listener),
   };
+}
+
+/**
+ * Starts a node whose directory is locked. If its first start fails, as on a port that is taken, the directory is
+ * emptied again. It would otherwise keep the id and the addresses of that start, and refuse the corrected command.
+ * Nothing is lost, because a node takes its first turn only after all its ports are open.
+ */
+async function startOrUnclaim(node: SupervisedNode): Promise<void> {
+  const isFirstStart = readIdentity(new NodeFileSystem(), node.directory) === undefined;
+  try {
+    await node.start();
+  } catch (error) {
+    // The reason for the failed start matters more than a failure to clean up.
+    if (isFirstStart) await node.wipe().catch(() => undefined);
+    throw error;
+  }
 }
 
 function createWorkerConfig(options: StandaloneNodeOptions): BaseWorkerConfig {

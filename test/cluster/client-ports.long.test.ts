@@ -2,8 +2,12 @@
  * Tests the client ports of standalone nodes and of a cluster that changes its members, does not forward, or serves
  * probes.
  */
+import { once } from 'node:events';
+import { readdirSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { expect, onTestFinished, test, describe, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
+import { Cluster } from '../../src/cluster/cluster.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { findFreePorts } from '../support/ports.ts';
@@ -59,6 +63,43 @@ describe('Cluster servers', () => {
     await expect(fetchReadyz(0)).rejects.toThrow('fetch failed');
     await cluster.node(1).restart();
     expect(await fetchReadyz(0)).toMatch(/^(?:ok|It .*)\n$/);
+  });
+});
+
+/** Returns an address at which another server listens. */
+async function takeAddress(): Promise<string> {
+  const port = await findFreePorts(1);
+  const server = createServer().listen(port, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  return `127.0.0.1:${port}`;
+}
+
+describe('a start that cannot listen', () => {
+  test.each(['addr', 'clientAddr', 'probes'])(
+    'on %s leaves a new directory empty, and keeps a used one',
+    async (name) => {
+      const dataDir = temporaryDirectory();
+      const port = await findFreePorts(2);
+      const addresses = { addr: `127.0.0.1:${port}`, clientAddr: `127.0.0.1:${port + 1}` };
+      const options = { id: 1, ...addresses, peers: [], clusterName: 'blue', dataDir, forward: true };
+      const wrongOptions = { ...options, [name]: await takeAddress() };
+      await expect(startStandaloneNode(wrongOptions)).rejects.toThrow('the port is taken');
+      expect(readdirSync(dataDir)).toEqual([]);
+
+      const node = await startStandaloneNode(options);
+      await node.stop();
+      const names = readdirSync(dataDir);
+      await expect(startStandaloneNode(wrongOptions)).rejects.toThrow('the port is taken');
+      expect(readdirSync(dataDir)).toEqual(expect.arrayContaining(names));
+    },
+  );
+
+  test('for probes leaves the new directory of a cluster empty', async () => {
+    const dataDir = temporaryDirectory();
+    const clientPorts = { probes: await takeAddress() };
+    await expect(Cluster.start({ nodes: 1, dataDir, clientPorts })).rejects.toThrow('the port is taken');
+    expect(readdirSync(dataDir)).toEqual([]);
   });
 });
 
