@@ -10,7 +10,7 @@ import { Context } from './etcd/context.ts';
 import { serveProbe } from './etcd/gateway.ts';
 import { Http1Connection } from './http1-connection.ts';
 import { MemoryBudget } from './memory-budget.ts';
-import { FairSocket } from './turns.ts';
+import { FairSocket, ThrottledScheduler } from './turns.ts';
 
 /** Beyond this number the oldest connection is closed, so that idle connections cannot lock out a probe. */
 const CONNECTIONS_MAX = 64;
@@ -24,6 +24,8 @@ export class ProbePort {
   readonly port: number;
   readonly #server: Server;
   readonly #host: ConnectionHost;
+  /** Anyone may use this port, so its work never waits in one queue with that of clients, and its time is limited. */
+  readonly #scheduler = new ThrottledScheduler();
   /** The connections are in order of age, the oldest first. */
   readonly #connections: Set<Http1Connection> = new Set();
 
@@ -63,9 +65,10 @@ export class ProbePort {
       this.#connections.delete(oldest);
       oldest.destroy();
     }
-    const { service, forward, metrics, scheduler } = this.#host;
+    const { service, forward, metrics } = this.#host;
     const context = new Context(service, forward, {}, metrics);
-    const connection = new Http1Connection(new FairSocket(socket, scheduler), this.#host, context, serveProbe);
+    const fairSocket = new FairSocket(socket, this.#scheduler);
+    const connection = new Http1Connection(fairSocket, this.#host, context, serveProbe);
     this.#connections.add(connection);
     socket.once('close', () => this.#connections.delete(connection));
   }

@@ -12,13 +12,22 @@ import { Deque } from '../lib/deque.ts';
 const TURN_MS = 10;
 /** The input that a connection may process before the next connection is served. */
 const SLICE_BYTES = 4096;
+/** A throttled scheduler rests once its tasks have taken this long, for a multiple of their time. */
+const BURST_MS = 1;
+const REST_FACTOR = 4;
+/** A task can seem long because the process was paused. A liveness probe must not fail for that reason. */
+const REST_MS_MAX = 100;
 const EMPTY_BUFFER = Buffer.alloc(0);
 
 type Task = () => void;
 type WriteCallback = (error?: Error | null) => void;
 
+interface Scheduler {
+  run(task: Task): void;
+}
+
 /** Runs the tasks of all connections of a server in the order of their arrival, for a limited time in each turn. */
-export class TurnScheduler {
+export class TurnScheduler implements Scheduler {
   readonly #nowMs: () => number;
   /** Holds at most one task for each connection. */
   readonly #waitingTasks: Deque<Task> = new Deque(Infinity);
@@ -59,12 +68,43 @@ export class TurnScheduler {
   };
 }
 
+/** Runs tasks in the order of their arrival, and rests in between, so that they get a fifth of the thread's time. */
+export class ThrottledScheduler implements Scheduler {
+  readonly #waitingTasks: Deque<Task> = new Deque(Infinity);
+  #isIdle = true;
+  /** The time that tasks have taken since the last rest. */
+  #busyMs = 0;
+
+  run(task: Task): void {
+    this.#waitingTasks.push(task);
+    if (this.#isIdle) this.#runNext();
+  }
+
+  readonly #runNext = (): void => {
+    const task = this.#waitingTasks.shift();
+    this.#isIdle = task === undefined;
+    if (task === undefined) return;
+
+    const startMs = performance.now();
+    task();
+    // The microtasks and ticks of a task count as its time.
+    queueMicrotask(() => process.nextTick(() => this.#finishTask(performance.now() - startMs)));
+  };
+
+  #finishTask(durationMs: number): void {
+    this.#busyMs += durationMs;
+    if (this.#busyMs < BURST_MS) return this.#runNext();
+    setTimeout(this.#runNext, Math.min(REST_FACTOR * this.#busyMs, REST_MS_MAX));
+    this.#busyMs = 0;
+  }
+}
+
 /** A client's socket, whose input arrives one slice at a time, when the scheduler allows it. Output passes through. */
 export class FairSocket extends Duplex {
   /** The bytes that were handed to the protocol. */
   bytesRead = 0;
   readonly #socket: Socket;
-  readonly #scheduler: TurnScheduler;
+  readonly #scheduler: Scheduler;
   /**
    * Deferred work on input that the protocol has already received. The protocol gets no further input until this work
    * is done.
@@ -81,7 +121,7 @@ export class FairSocket extends Duplex {
   /** The server's time at the last call of {@link getDeadlineClockMs}. */
   #clockReadAtMs: number | undefined;
 
-  constructor(socket: Socket, scheduler: TurnScheduler) {
+  constructor(socket: Socket, scheduler: Scheduler) {
     // Without a read buffer, slices cannot pile up while the protocol is paused and then arrive all at once.
     super({ readableHighWaterMark: 0, decodeStrings: false });
     this.#socket = socket;
