@@ -55,6 +55,8 @@ export class MuxConnection implements Connection {
       if (this.#inner === undefined) socket.end();
     });
     socket.on('readable', this.#onReadable);
+    // On a TLS port, only a completed handshake makes a client. A stranger thus adds no series to the metrics.
+    if (host.handshaker === undefined) host.metrics.traffic.add(socket);
   }
 
   get hasSentScript(): boolean {
@@ -112,6 +114,7 @@ export class MuxConnection implements Connection {
   #createConnection(protocol: Protocol): Connection {
     const host = this.#host;
     const serveDecrypted = (tlsSocket: Socket): Connection => {
+      host.metrics.traffic.add(this.#socket);
       const connection = new MuxConnection(tlsSocket, host);
       this.#client = connection;
       return connection;

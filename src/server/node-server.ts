@@ -204,7 +204,6 @@ export class NodeServer {
     if (this.#connections.size >= connectionsMax) return this.#reject(socket, `connectionsMax is ${connectionsMax}`);
     const address = this.#addressCounts.add(socket);
     if (address === undefined) return this.#reject(socket, `connectionsPerAddressMax is ${connectionsPerAddressMax}`);
-    this.#host.metrics.traffic.add(socket);
     const connection = new MuxConnection(socket, this.#host);
     this.#connections.set(connection, address);
     socket.once('close', () => this.#forget(connection));

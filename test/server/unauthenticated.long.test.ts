@@ -1,6 +1,7 @@
 /** A connection that has not completed its TLS handshake gives way to a new one, and a client's connection does not. */
 import { once } from 'node:events';
 import { type Socket, connect } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
@@ -45,4 +46,24 @@ test.for([
 
   await expect(connectClient(port)).rejects.toThrow();
   await expectService(firstClient);
+});
+
+test('only a client that has completed its handshake gets series in the metrics', requireLinux(), async () => {
+  const port = await startServer(CERTIFICATES);
+  const fetchClientSeries = async (): Promise<readonly string[]> => {
+    const scraper = connectTls({ ...CERTIFICATES, host: '127.0.0.1', port });
+    scraper.write('GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');
+    return (await text(scraper)).match(/^oxide_kv_client_connections\{.*\}/gm) ?? [];
+  };
+
+  await dial(port);
+  const plainStranger = await dial(port);
+  plainStranger.write('"Status"\n');
+  await once(plainStranger, 'data');
+  const tlsStranger = connectTls({ ca: CA_CERT, host: '127.0.0.1', socket: await dial(port) });
+  await new Promise((resolve) => tlsStranger.on('error', resolve).on('close', resolve).resume());
+  expect(await fetchClientSeries()).toEqual(['oxide_kv_client_connections{client="127.0.0.1"}']);
+
+  await connectClient(port);
+  expect(await fetchClientSeries()).toContain('oxide_kv_client_connections{client="127.0.0.2"}');
 });
