@@ -3,6 +3,11 @@ import { getValueAtPath, isObject } from '../lib/validate.ts';
 import { isLoopback, tryParseAddress } from '../net/address.ts';
 import type { MemberStatus } from '../net/protocol.ts';
 
+/** A node may be broken or hostile. These limits, which no correct node reaches, bound the work that it can cause. */
+export const STATUS_MEMBERS_MAX = 32;
+export const STATUS_PROBLEMS_MAX = 64;
+const TEXT_CHARS_MAX = 1000;
+
 /** Field names are in snake_case (see server/json-lines/replies.ts). */
 export type StatusDocument = Readonly<Record<string, unknown>>;
 
@@ -15,12 +20,15 @@ export interface MemberEntry extends Omit<MemberStatus, 'role'> {
 }
 
 export function parseStatusMembers({ members }: StatusDocument): readonly MemberEntry[] {
-  return (Array.isArray(members) ? members : []).filter(isObject).map((member) => ({
-    id: Number(member['id']),
-    role: toText(member['role']),
-    address: toText(member['address']),
-    client: toText(member['client']),
-  }));
+  return (Array.isArray(members) ? members : [])
+    .slice(0, STATUS_MEMBERS_MAX)
+    .filter(isObject)
+    .map((member) => ({
+      id: typeof member['id'] === 'number' ? member['id'] : NaN,
+      role: toText(member['role']),
+      address: toText(member['address']),
+      client: toText(member['client']),
+    }));
 }
 
 /**
@@ -42,6 +50,11 @@ export function describeClusterMismatch(endpoint: string, otherEndpoint: string)
   return `${endpoint} and ${otherEndpoint} belong to different clusters: list the endpoints of one cluster, or separate shards with +`;
 }
 
+/** Shortens a text from a node, such as a problem or an error message. The result is not yet safe to print. */
+export function limitText(text: string): string {
+  return text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX - 1)}…` : text;
+}
+
 function toText(value: unknown): string {
-  return typeof value === 'string' ? value : '';
+  return typeof value === 'string' ? limitText(value) : '';
 }

@@ -3,9 +3,11 @@ import type { Command } from '@commander-js/extra-typings';
 import type { ConnectOptions } from '../../client/connect.ts';
 import {
   type StatusDocument,
+  STATUS_PROBLEMS_MAX,
   getClusterName,
   describeClusterMismatch,
   isLocalOnly,
+  limitText,
   parseStatusMembers,
 } from '../../client/status-document.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
@@ -169,7 +171,7 @@ async function queryCluster(
   let endpoints = initialEndpoints;
   const queriedEndpoints = new Set<string>();
   const statuses: EndpointStatus[] = [];
-  while (endpoints.length > 0 && queriedEndpoints.size < ENDPOINTS_MAX) {
+  while (endpoints.length > 0) {
     for (const endpoint of endpoints) queriedEndpoints.add(endpoint);
     statuses.push(...(await Promise.all(endpoints.map((endpoint) => queryEndpoint(endpoint, options)))));
     if (isHealthCheck(flags)) break;
@@ -181,7 +183,8 @@ async function queryCluster(
         .filter((member) => member.client !== '' && !respondedIds.has(member.id) && !isLocalOnly(member, status))
         .map(({ client }) => resolveReportedAddress(endpoint, client)),
     );
-    endpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
+    const newEndpoints = [...new Set(discoveredEndpoints)].filter((endpoint) => !queriedEndpoints.has(endpoint));
+    endpoints = newEndpoints.slice(0, Math.max(0, ENDPOINTS_MAX - queriedEndpoints.size));
   }
   return isHealthCheck(flags) ? statuses : [...statuses, ...listLocalOnlyMembers(statuses)];
 }
@@ -199,14 +202,14 @@ function listLocalOnlyMembers(statuses: readonly EndpointStatus[]): readonly End
     }
   }
   for (const node of statuses) statusesById.delete(getNodeId(node));
-  return [...statusesById.values()];
+  return [...statusesById.values()].slice(0, ENDPOINTS_MAX);
 }
 
 async function queryEndpoint(endpoint: string, options: ConnectOptions): Promise<EndpointStatus> {
   try {
     return { endpoint, status: await withNode(endpoint, options, (client) => client.status()) };
   } catch (error) {
-    return { endpoint, errorMessage: describeConnectFailure(error) ?? getErrorMessage(error) };
+    return { endpoint, errorMessage: describeConnectFailure(error) ?? limitText(getErrorMessage(error)) };
   }
 }
 
@@ -261,7 +264,8 @@ function listProblems(statuses: readonly EndpointStatus[]): readonly string[] {
   for (const node of statuses) {
     const problems = node.status?.['problems'];
     if (!Array.isArray(problems)) continue;
-    for (const problem of new Set(problems.map(String))) {
+    const texts = problems.slice(0, STATUS_PROBLEMS_MAX).filter((problem) => typeof problem === 'string');
+    for (const problem of new Set(texts.map(limitText))) {
       nodesByProblem.set(problem, [...(nodesByProblem.get(problem) ?? []), `n${getNumber(node, 'raft', 'id')}`]);
     }
   }
@@ -345,7 +349,7 @@ function getNumber({ status }: EndpointStatus, ...path: readonly string[]): numb
 
 function getText({ status }: EndpointStatus, ...path: readonly string[]): string {
   const value = getValueAtPath(status, ...path);
-  return typeof value === 'string' ? value : '';
+  return typeof value === 'string' ? limitText(value) : '';
 }
 
 function formatCell({ status }: EndpointStatus, ...path: readonly string[]): string {

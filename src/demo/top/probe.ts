@@ -1,6 +1,7 @@
 /** Asks one endpoint for its status, again and again. It can send nothing but status requests and local reads. */
 import { GrpcConnection } from '../../client/grpc-connection.ts';
 import { ResponseTimeoutError } from '../../client/node-connection.ts';
+import { limitText } from '../../client/status-document.ts';
 import type { AttemptOutcome } from '../../client/transport.ts';
 import type { PageQuery, PageResult } from '../../kv/operation.ts';
 import { CorruptionError, getErrorMessage, PermanentError } from '../../lib/errors.ts';
@@ -100,7 +101,7 @@ export class Probe implements ProbeState {
   }
 
   #fail(failure: Failure): void {
-    this.failure = failure;
+    this.failure = { ...failure, reason: limitText(failure.reason) };
     // A pending read would hold up the keys of the other replicas.
     this.#keyChannel.disconnect();
     this.#onChange();

@@ -1,5 +1,11 @@
 /** Validates the status document of a node. Fields that the dashboard does not show are ignored. */
-import { isLocalOnly, type StatusDocument } from '../../client/status-document.ts';
+import {
+  STATUS_MEMBERS_MAX,
+  STATUS_PROBLEMS_MAX,
+  isLocalOnly,
+  limitText,
+  type StatusDocument,
+} from '../../client/status-document.ts';
 import {
   expectBoolean,
   expectEnum,
@@ -35,7 +41,7 @@ type FieldReader = <T>(name: string, validator: Validator<T>) => T;
 
 const natural = expectNatural();
 const nodeId = expectNatural(1);
-const text = expectText();
+const text = mapValidator(expectText(), limitText);
 
 function expectRecord<T>(build: (field: FieldReader) => T): Validator<T> {
   return (value, recordName) => {
@@ -84,7 +90,7 @@ const member = expectRecord((field): MemberStatus => ({
   client: field('client', text),
 }));
 
-const members = mapValidator(expectList(member, ITEMS_MAX), (list) =>
+const members = mapValidator(expectList(member, STATUS_MEMBERS_MAX), (list) =>
   new Set(list.map(({ id }) => id)).size === list.length ? list : undefined,
 );
 
@@ -123,7 +129,7 @@ export function parseStatus(document: StatusDocument): RemoteStatus {
     quotaBytes: field('quota_bytes', allowNull(natural)),
     storage: field('storage', expectEnum('ok', 'full', 'exhausted', 'failed')),
     isDisputed: field('is_disputed', expectBoolean),
-    problems: field('problems', expectList(text, ITEMS_MAX)),
+    problems: field('problems', expectList(text, ITEMS_MAX)).slice(0, STATUS_PROBLEMS_MAX),
     engine: field('engine', engine),
   }));
   return status(document, 'status');

@@ -153,7 +153,7 @@ export function wrap(text: string, width: number, linesMax: number = Infinity): 
   const lines: string[] = [];
   for (const word of text.split(' ')) {
     const last = lines.at(-1);
-    if (last === undefined || (measureWidth(`${last} ${word}`) > width && lines.length < linesMax)) lines.push(word);
+    if (last === undefined || (lines.length < linesMax && measureWidth(`${last} ${word}`) > width)) lines.push(word);
     else lines[lines.length - 1] = `${last} ${word}`;
   }
   return lines.map((line) => clip(line, width));

@@ -201,9 +201,16 @@ test.each([
   [{ storage: ESCAPE }, 'status.storage is "␛'],
   [{ problems: Array.from({ length: 1000 }, () => '') }, 'a list of at most 256'],
   [{ members: [STATUS.members[0], STATUS.members[0]] }, 'status.members is a list'],
+  [{ members: Array.from({ length: 33 }, (_, i) => ({ ...STATUS.members[0], id: i + 1 })) }, 'at most 32'],
   [{ term_starts: undefined }, 'status.term_starts is missing'],
 ])('an invalid status is rejected (%#)', (changes, message) => {
   expect(() => parseStatus({ ...toStatusDocument(STATUS), ...changes })).toThrow(message);
+});
+
+test('long texts and a long list of problems are shortened', () => {
+  const problems = Array.from({ length: 200 }, () => 'a '.repeat(2000));
+  const status = parseStatus(toStatusDocument({ ...STATUS, problems }));
+  expect(status.problems).toEqual(Array.from({ length: 64 }, () => `${'a '.repeat(499)}a…`));
 });
 
 test('hostile texts and numbers neither reach the terminal nor break the frame', () => {
