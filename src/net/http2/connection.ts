@@ -49,6 +49,8 @@ const FRAME_COSTS: readonly number[] = [0, 0, 1, 1, 100, 1, 1, 1, 1, 100];
  * CVE-2023-44487).
  */
 const RAPID_RESET_COST = 4;
+/** The extra cost of a SETTINGS frame for each open stream whose window it changes. */
+const WINDOW_CHANGE_COST = 0.1;
 
 export interface Http2Options {
   readonly role: 'server' | 'client';
@@ -307,7 +309,11 @@ export class Http2Connection {
     checkProtocol(windowBytes <= UINT31_MAX, Http2Code.flowControl, 'SETTINGS_INITIAL_WINDOW_SIZE exceeds 2^31-1');
 
     // A new initial window also changes the windows of the open streams (RFC 9113 §6.9.2).
-    for (const [, stream] of this.#streams) stream.adjustWindow(windowBytes - this.#peerInitialWindowBytes);
+    const changeBytes = windowBytes - this.#peerInitialWindowBytes;
+    if (changeBytes !== 0) {
+      this.#spendFloodBudget(this.#streams.size * WINDOW_CHANGE_COST);
+      for (const [, stream] of this.#streams) stream.adjustWindow(changeBytes);
+    }
     this.#peerInitialWindowBytes = windowBytes;
     this.#writer.writeFrame(FrameType.settings, Flag.ack, 0, payload.subarray(0, 0));
   }

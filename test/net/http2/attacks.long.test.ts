@@ -1,5 +1,6 @@
 /** Tests known attacks on HTTP/2 servers. Each attack must hit a limit, and must not affect other connections. */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
+import { defined } from '../../../src/lib/assert.ts';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import {
@@ -40,6 +41,21 @@ function flood(
 }
 
 describe('a flood of frames', () => {
+  test('of settings visits the open streams only if their windows change, and then only a few times', () => {
+    const connection = openTestConnection();
+    connection.send(...Array.from({ length: 10_000 }, (_, i) => buildHeaders(1 + 2 * i)));
+    const adjustWindow = vi.spyOn(defined(connection.streams.get(1), 'first stream'), 'adjustWindow');
+    connection.send(buildSettings(), buildSettings([Setting.initialWindowSize, 65_535]));
+    expect(adjustWindow).not.toHaveBeenCalled();
+
+    const startMs = performance.now();
+    const [, code] = flood(connection, 200, (i) => buildSettings([Setting.initialWindowSize, i]));
+    const elapsedSeconds = (performance.now() - startMs) / 1000;
+    expect(code).toBe(enhanceYourCalm);
+    // The budget allows nine changes, and is refilled once by the time before the flood, and then by one each second.
+    expect(adjustWindow.mock.calls.length).toBeLessThan(20 + elapsedSeconds);
+  });
+
   test.each<[string, number, (i: number) => Buffer]>([
     ['pings (CVE-2019-9512)', 10_000, () => ping],
     ['settings (CVE-2019-9515)', 100, () => buildSettings()],
