@@ -1,5 +1,6 @@
 /** Reads the remaining time of leases from a running cluster, for exports and scans. */
 import type { StoreScan } from '../client/scan.ts';
+import { IdMap } from '../lib/id-map.ts';
 import { createRejectionError } from '../net/rejection.ts';
 
 /**
@@ -15,9 +16,11 @@ const LEASES_PER_BATCH = 1000;
 export async function fetchLeases(
   keyValues: readonly { readonly lease: bigint }[],
   store: StoreScan['store'],
-): Promise<Map<bigint, { readonly ttlMs: number }>> {
-  const leases = new Map<bigint, { readonly ttlMs: number }>();
-  const leaseIds = [...new Set(keyValues.map(({ lease }) => lease))].filter((id) => id !== 0n);
+): Promise<IdMap<bigint, { readonly ttlMs: number }>> {
+  const leases = new IdMap<bigint, { readonly ttlMs: number }>();
+  for (const { lease } of keyValues) if (lease !== 0n) leases.set(lease, { ttlMs: 1 });
+
+  const leaseIds = [...leases.keys()];
   for (let i = 0; i < leaseIds.length; i += LEASES_PER_BATCH) {
     const queries = leaseIds
       .slice(i, i + LEASES_PER_BATCH)

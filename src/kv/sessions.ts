@@ -3,8 +3,9 @@
  * state. Only applied commands change it, so every replica has the same sessions in the same order.
  */
 import { assert } from '../lib/assert.ts';
+import { findLowerBound } from '../lib/binary-search.ts';
 import { detachBytes } from '../lib/bytes.ts';
-import { InFlightMap } from '../lib/in-flight.ts';
+import { IdMap } from '../lib/id-map.ts';
 import type { CommandSession, Result } from './command.ts';
 import type { KeyValue, OperationResult, TxnStepResult } from './operation.ts';
 
@@ -48,14 +49,18 @@ export interface SessionState {
 interface Session {
   readonly id: number;
   ackedBelow: number;
-  readonly responses: InFlightMap<SessionResponse>;
+  /**
+   * The responses in ascending order of `seq`. The client chooses these numbers and may leave huge gaps, so neither a
+   * hash table nor a loop over the numbers would be safe.
+   */
+  readonly responses: (readonly [seq: number, response: SessionResponse])[];
   bytes: number;
 }
 
 /** The session table is deterministic: the same calls in the same order produce the same table on every replica. */
 export class SessionTable {
   /** The least recently used session comes first. The order depends only on the log, and never on a clock. */
-  readonly #sessions = new Map<number, Session>();
+  readonly #sessions = new IdMap<number, Session>();
   #lastUsedSession: Session | undefined;
   /** The estimated size of all stored responses. */
   bytes: number = 0;
@@ -73,7 +78,7 @@ export class SessionTable {
     const session = this.#sessions.get(id);
     if (session !== undefined) return this.#touch(session);
     if (this.#sessions.size >= SESSIONS_MAX) this.evictOldest();
-    this.#add({ id, ackedBelow: 0, responses: new InFlightMap(), bytes: 0 });
+    this.#add({ id, ackedBelow: 0, responses: [], bytes: 0 });
   }
 
   /**
@@ -97,10 +102,10 @@ export class SessionTable {
     }
 
     // A retry gets the response of the first attempt, and is not applied again (§8).
-    const response = session.responses.get(commandSession.seq);
-    if (response !== undefined) return response;
+    const stored = session.responses[countResponsesBelow(session, commandSession.seq)];
+    if (stored?.[0] === commandSession.seq) return stored[1];
 
-    const isFull = session.responses.size >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
+    const isFull = session.responses.length >= SESSION_RESPONSES_MAX || session.bytes >= SESSION_RESPONSE_BYTES_MAX;
     return isFull ? { kind: 'sessionExpired', id: commandSession.id } : undefined;
   }
 
@@ -109,11 +114,11 @@ export class SessionTable {
     // `admit` has just made the command's session the most recently used one.
     const session = this.#lastUsedSession;
     assert(session?.id === commandSession.id, 'Expected the command that was just admitted');
-    assert(!session.responses.has(commandSession.seq), 'The command was already applied');
 
     detachValues(response.result);
     const bytes = estimateResultBytes(response.result);
-    session.responses.set(commandSession.seq, response);
+    const isNew = insertResponse(session, commandSession.seq, response);
+    assert(isNew, 'The command was already applied');
     session.bytes += bytes;
     this.bytes += bytes;
 
@@ -136,12 +141,12 @@ export class SessionTable {
     const session: Session = {
       id: state.id,
       ackedBelow: state.ackedBelow,
-      responses: new InFlightMap(),
+      responses: [],
       bytes: 0,
     };
     for (const [seq, response] of state.responses) {
-      if (seq < state.ackedBelow || session.responses.size >= SESSION_RESPONSES_MAX) return false;
-      session.responses.set(seq, response);
+      if (seq < state.ackedBelow || session.responses.length >= SESSION_RESPONSES_MAX) return false;
+      if (!insertResponse(session, seq, response)) return false;
       session.bytes += estimateResultBytes(response.result);
     }
 
@@ -164,23 +169,19 @@ export class SessionTable {
 
   #touch(session: Session): void {
     if (this.#lastUsedSession === session) return;
-    this.#sessions.delete(session.id);
     this.#sessions.set(session.id, session);
     this.#lastUsedSession = session;
   }
 
   #acknowledge(session: Session, ackedBelow: number): void {
-    const bytesBefore = session.bytes;
-    // The client chooses the sequence numbers and may leave huge gaps, so the loop must be bounded by the number of
-    // stored responses.
-    if (ackedBelow - session.ackedBelow <= session.responses.size) {
-      for (let seq = session.ackedBelow; seq < ackedBelow; seq++) dropResponse(session, seq);
-    } else {
-      for (const [seq] of session.responses) if (seq < ackedBelow) dropResponse(session, seq);
+    const { responses } = session;
+    for (let oldest = responses[0]; oldest !== undefined && oldest[0] < ackedBelow; oldest = responses[0]) {
+      responses.shift();
+      const bytes = estimateResultBytes(oldest[1].result);
+      session.bytes -= bytes;
+      this.bytes -= bytes;
     }
-
     session.ackedBelow = ackedBelow;
-    this.bytes -= bytesBefore - session.bytes;
   }
 
   evictOldest(): void {
@@ -193,11 +194,21 @@ export class SessionTable {
   }
 }
 
-function dropResponse(session: Session, seq: number): void {
-  const response = session.responses.get(seq);
-  if (response === undefined) return;
-  session.responses.delete(seq);
-  session.bytes -= estimateResultBytes(response.result);
+function countResponsesBelow({ responses }: Session, seq: number): number {
+  // A new command usually has the highest number so far.
+  const highestSeq = responses.at(-1)?.[0] ?? -1;
+  return seq > highestSeq ? responses.length : findLowerBound(responses, (stored) => stored[0] < seq);
+}
+
+/** @returns false if the session already has a response for `seq` */
+function insertResponse(session: Session, seq: number, response: SessionResponse): boolean {
+  const { responses } = session;
+  const position = countResponsesBelow(session, seq);
+  if (responses[position]?.[0] === seq) return false;
+
+  if (position === responses.length) responses.push([seq, response]);
+  else responses.splice(position, 0, [seq, response]);
+  return true;
 }
 
 /**

@@ -7,18 +7,19 @@
  * GCs waste time copying those items. This class stores each key in a slot of a ring buffer instead, so a deleted item
  * can be collected at once.
  */
+import { IdMap } from './id-map.ts';
 
 const SLOTS_MIN = 16;
 const FREE_SLOT = -1;
 
-/** The keys must be non-negative safe integers. Consecutive keys are fastest. */
+/** The keys must be non-negative safe integers. Consecutive keys are fastest, but a client may choose them. */
 export class InFlightMap<T> {
   /** A key and its item are stored in the slot `key % length` of these two arrays. */
   #keys: number[] = Array.from({ length: SLOTS_MIN }, () => FREE_SLOT);
   #items: (T | undefined)[] = Array.from({ length: SLOTS_MIN });
   #usedSlots = 0;
   /** Long-lived items, which were moved here when another key needed their slot. */
-  readonly #longLivedItems: Map<number, T | undefined> = new Map();
+  readonly #longLivedItems: IdMap<number, T | undefined> = new IdMap();
 
   get size(): number {
     return this.#usedSlots + this.#longLivedItems.size;

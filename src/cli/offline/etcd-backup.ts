@@ -9,6 +9,7 @@ import { encodeBigEndian, decodeLeaseRow, encodeRevisionKey, decodeVersionRow } 
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { equalBytes, toLatin1 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, throwBadRequest } from '../../lib/errors.ts';
+import { IdMap } from '../../lib/id-map.ts';
 import { BoltReader, type LocatedKeyValue, isBoltFile } from '../../storage/bolt-reader.ts';
 import type { File } from '../../storage/fs.ts';
 import type { Version } from '../../storage/version-engine.ts';
@@ -58,7 +59,7 @@ export interface VerifiedBackup {
   readonly revision: number;
   /** The keys are in the order of their revisions. */
   readonly keys: readonly KeyLocation[];
-  readonly leases: ReadonlyMap<bigint, SavedLease>;
+  readonly leases: IdMap<bigint, SavedLease>;
   /** Set if the file is from an etcd with authentication enabled. This store has no users or roles. */
   readonly hadUsers?: true;
   /**
@@ -87,7 +88,7 @@ export function* verifyEtcdBackup(file: ReadableFile, path: string): Generator<R
   if (!lacksChecksum) yield* verifyHash(file, path);
   if (!reader.hasBucket('key')) throw createRestoreError(path, 'it is a bbolt database, but not an etcd database');
 
-  const leases = new Map<bigint, SavedLease>();
+  const leases = new IdMap<bigint, SavedLease>();
   for (const record of reader.readBucket('lease')) {
     const lease = parseRecord(parseLease, record, path);
     leases.set(lease.id, lease);

@@ -5,6 +5,7 @@
  * an id that keeps them apart from those of any other restore (see node/peers/restore-id.ts).
  */
 import { assert } from '../../lib/assert.ts';
+import { IdMap } from '../../lib/id-map.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { SetHash } from '../../kv/set-hash.ts';
 import { formatCountersLine, formatLeaseLines } from '../../kv/state-lines.ts';
@@ -181,7 +182,7 @@ function writeCheckpoint(store: CheckpointStore, meta: SnapshotFields, state: re
 class RestoredStateBuilder {
   readonly hash = new SetHash();
   readonly #backup: VerifiedBackup;
-  readonly #keysByLease = new Map<bigint, Set<string>>();
+  readonly #keysByLease = new IdMap<bigint, Set<string>>();
   #keyCount = 0;
   #liveBytes = 0;
   #revision = 0;

@@ -5,6 +5,7 @@
 import { assert } from '../../lib/assert.ts';
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { OxideError, StorageError } from '../../lib/errors.ts';
+import { IdMap } from '../../lib/id-map.ts';
 import { sortInSteps } from '../../lib/sort-in-steps.ts';
 import {
   type EtcdLease,
@@ -203,9 +204,11 @@ function buildBuckets(
   meta: readonly BoltKeyValue[],
 ): readonly BoltBucket[] {
   // Single-key leases have positive ids here, so the negative ids are those of regular leases.
-  const regularIds = new Set(leases.map(({ id }) => id).filter((id) => id < 0n));
+  const regularLeases = new IdMap<bigint, EtcdLease>();
+  for (const lease of leases) if (lease.id < 0n) regularLeases.set(lease.id, lease);
+
   const encodeRow = (version: Version): BoltKeyValue | undefined =>
-    version === PAUSE ? undefined : encodeVersionRow(version, regularIds.has(version.lease));
+    version === PAUSE ? undefined : encodeVersionRow(version, regularLeases.has(version.lease));
   const contentsByBucket: Readonly<Record<string, BoltBucket['keyValues']>> = {
     key: () => mapIterable(history.versions(), encodeRow),
     lease: () => mapIterable(leases, encodeLeaseRow),

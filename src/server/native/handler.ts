@@ -3,6 +3,7 @@
  * and watches to the node, and collects the node's replies and watch events. An "item" is any one of these messages.
  * The client side is in client/multiplexer.ts.
  */
+import { IdMap } from '../../lib/id-map.ts';
 import type { ClientItem, NodeItem } from '../../net/client-messages.ts';
 import {
   ENDED_WATCH,
@@ -30,7 +31,7 @@ export class NativeHandler {
   readonly #service: Pick<NodeService, 'submit' | 'watch'>;
   readonly #options: NativeHandlerOptions;
   readonly #submitOptions: SubmitOptions;
-  readonly #watches: Map<number, OpenWatch> = new Map();
+  readonly #watches: IdMap<number, OpenWatch> = new IdMap();
   #items: NodeItem[] = [];
 
   constructor(service: Pick<NodeService, 'submit' | 'watch'>, options: NativeHandlerOptions) {
