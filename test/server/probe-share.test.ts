@@ -1,6 +1,7 @@
 /** The probe port needs no certificate, so it gets only a share of the thread. */
 import { connect } from 'node:net';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { FairSocket } from '../../src/server/turns.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { HOST, send, startServer } from './turns-fixture.ts';
 
@@ -30,4 +31,17 @@ test('the thread rests after each costly scrape, even if the node answers many a
   const gapsMs = renderedAtMs.slice(1).map((atMs, i) => atMs - (renderedAtMs[i] ?? 0));
   expect(gapsMs).toHaveLength(CONNECTION_COUNT - 1);
   expect(Math.min(...gapsMs)).toBeGreaterThan(3 * RENDER_MS);
+});
+
+test.for([
+  ['/other', '', '404'],
+  ['/livez', 'Origin: a\r\n', '403'],
+] as const)('the rejection of %s %j is scheduled like any other response', async ([path, header, status]) => {
+  const { probePort = 0 } = await startServer({});
+  const scheduleTask = vi.spyOn(FairSocket.prototype, 'scheduleTask');
+  onTestFinished(() => scheduleTask.mockRestore());
+
+  const read = send(connect(probePort, HOST), `GET ${path} HTTP/1.1\r\nHost: a\r\n${header}\r\n`);
+  await expect.poll(() => String(read())).toContain(`HTTP/1.1 ${status}`);
+  expect(scheduleTask).toHaveBeenCalled();
 });
