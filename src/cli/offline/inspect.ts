@@ -9,7 +9,7 @@ import { readFileSize } from '../../storage/files.ts';
 import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
 import { JSON_FILE_FORMAT, readChecksummedJson } from '../../storage/checksummed-json.ts';
 import { hasLossRecord } from '../../node/log/log-damage.ts';
-import { PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
+import { COPIED_OVER_PROBLEM, PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
 import { readCorruptionAlarm } from '../../node/recovery/corruption-alarm.ts';
 import { RESTORE_REMEDY } from '../../node/recovery/recovery.ts';
 import { readRecordedDamage } from '../../node/recovery/state-loss.ts';
@@ -62,6 +62,9 @@ export function* inspect(options: InspectOptions): Generator<ReadProgress, NodeR
   const peers = findings.tryRead('peers.json', () =>
     fs.exists(`${path}/peers.json`) ? readChecksummedJson(fs, `${path}/peers.json`, PEERS_FILE_VALIDATOR) : undefined,
   );
+  const isCopiedOver =
+    identity?.restoreId !== undefined && peers !== undefined && peers.restoreId !== identity.restoreId;
+  if (isCopiedOver) findings.add('peers.json', 'damaged', COPIED_OVER_PROBLEM);
 
   const damage = findings.tryRead('damage.json', () => readRecordedDamage(fs, path));
   if (damage !== undefined) {

@@ -56,6 +56,13 @@ export const PEERS_FILE_VALIDATOR: Validator<{
   ),
 });
 
+/**
+ * The log and the snapshots of the other store would be mixed with the restored data, or would replace them. The
+ * restore id in `peers.json` shows this, because a restore does not write that file.
+ */
+export const COPIED_OVER_PROBLEM =
+  'a restored directory was copied over the files of another store; copy the restored directory to an empty place';
+
 export class PeerStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
@@ -67,13 +74,17 @@ export class PeerStore {
   /**
    * Reads the file, or creates it. `initialMembers` and `restoreId` are used only if the file is new.
    *
-   * @throws CorruptionError if the file is damaged, and StorageError if it has another format or cannot be written
+   * @throws CorruptionError if the file is damaged, and StorageError if it has another format, cannot be written, or
+   *   is older than the restore of its directory
    */
   constructor(fs: FileSystem, directory: string, initialMembers: readonly NodeId[], restoreId?: string) {
     this.#fs = fs;
     this.#directory = directory;
     const path = `${directory}/${FILE_NAME}`;
     const fileContents = fs.exists(path) ? readChecksummedJson(fs, path, PEERS_FILE_VALIDATOR) : undefined;
+    const isCopiedOver = restoreId !== undefined && fileContents !== undefined && fileContents.restoreId !== restoreId;
+    if (isCopiedOver) throw new StorageError(`Cannot open "${directory}": ${COPIED_OVER_PROBLEM}`);
+
     this.initialMembers = fileContents?.initialMembers ?? initialMembers.toSorted((a, b) => a - b);
     this.#restoreId = fileContents?.restoreId ?? restoreId;
     this.#identities = new Map(fileContents?.peers.map(({ id, ...identity }) => [id, identity]));

@@ -74,6 +74,14 @@ function sweep(network: NodeNetwork, id: number, check: (name: string, refusal: 
   }
 }
 
+function restoreFirstNode(fs: CrashFileSystem, directory: string, storage: StorageChoice): void {
+  const restorer = new BackupRestorer('backup', fs, buildEtcdBackup(KEY_VALUES));
+  runToEnd(restorer.verify());
+  const target = { directory, nodeId: 1, initialMembers: [1, 2, 3], cluster: 'simulation' };
+  const restore = { engine: storage.kind, epochMs: RESTORE_TIME_MS, restoreId: 'a', createDirectoryId: () => 'n1' };
+  runToEnd(restorer.restore({ ...target, ...restore }));
+}
+
 describe.each<StorageChoice>([{ kind: 'memory' }, LSM_STORAGE])('with the engine $kind', (storage) => {
   // The log has one segment and no snapshot after 3 writes, and several segments after a snapshot after 50.
   const cases = [1, 3].flatMap((nodes) => [3, 50].map((writes) => ({ nodes, writes })));
@@ -115,11 +123,7 @@ describe.each<StorageChoice>([{ kind: 'memory' }, LSM_STORAGE])('with the engine
     const network = new NodeNetwork({ nodes: 3, seed: 5, storage });
     const host = network.host(1);
     network.wipe(1);
-    const restorer = new BackupRestorer('backup', host.fs, buildEtcdBackup(KEY_VALUES));
-    runToEnd(restorer.verify());
-    const target = { directory: 'data', nodeId: 1, initialMembers: [1, 2, 3], cluster: 'simulation' };
-    const restore = { engine: storage.kind, epochMs: RESTORE_TIME_MS, restoreId: 'a', createDirectoryId: () => 'n1' };
-    runToEnd(restorer.restore({ ...target, ...restore }));
+    restoreFirstNode(host.fs, 'data', storage);
 
     const emptyFolders = storage.kind === 'lsm' ? ['snapshots deleted', 'wal deleted'] : ['wal deleted'];
     sweep(network, 1, (name, refusal) => {
@@ -132,4 +136,20 @@ describe.each<StorageChoice>([{ kind: 'memory' }, LSM_STORAGE])('with the engine
       expectNothingSetAside(host.fs);
     });
   });
+});
+
+test('a restored directory that was copied over the files of another store does not start', () => {
+  const network = new NodeNetwork({ nodes: 3, seed: 5 });
+  network.runUntilElected();
+  expect(requestFromLeader(network, createPutRequest('other')).kind).toBe('done');
+  network.stopChecking();
+  network.crash(1);
+
+  const { fs } = network.host(1);
+  restoreFirstNode(fs, 'restored', { kind: 'memory' });
+  const snapshots = fs.list('restored/snapshots').map((name) => `snapshots/${name}`);
+  for (const file of ['node.json', ...snapshots]) fs.rename(`restored/${file}`, `data/${file}`);
+
+  expect(tryStart(network, 1)).toContain('copy the restored directory to an empty place');
+  expect(isReported(fs)).toBe(true);
 });
