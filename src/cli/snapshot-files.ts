@@ -128,6 +128,7 @@ export async function restoreBackup(
         });
         await runInterruptibly(work, signal, showProgress);
       }
+      identity.markNodesCreated();
       return identity.clusterName;
     });
 

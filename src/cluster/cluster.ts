@@ -383,6 +383,7 @@ export class Cluster implements ClusterHandle {
     // All locks are taken before the first thread starts, so that no node starts if any directory is in use.
     await settleAllOrThrow(this.#nodes.map((node) => node.lockDirectory()));
     await settleAllOrThrow(this.#nodes.map((node) => node.start()));
+    this.#metadata.markNodesCreated();
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
 

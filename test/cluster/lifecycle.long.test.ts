@@ -265,6 +265,15 @@ describe('Cluster.start() rejects', () => {
       /node-1\/wal\/000001\.wal", the newest segment of the log: it is missing; .* "New disk" in the guide/,
     );
   });
+
+  test('a cluster that has lost the directories of all its nodes', async () => {
+    const dataDir = temporaryDirectory();
+    const cluster = await startCluster({ nodes: 1, dataDir });
+    await cluster.stop();
+    rmSync(`${dataDir}/node-1`, { recursive: true });
+    await expect(Cluster.start({ dataDir })).rejects.toThrow('the directories of its nodes are missing');
+    expect(readdirSync(dataDir)).toEqual(['cluster.json']);
+  });
 });
 
 describe('a torn tail of a log', () => {

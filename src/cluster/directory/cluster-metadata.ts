@@ -3,7 +3,7 @@
  * of initial members, the used ids, and the storage engine. The current members are in the logs of the nodes.
  *
  * ```text
- * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":0}
+ * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
  * ```
  */
 import { encodeUtf8 } from '../../lib/bytes.ts';
@@ -37,7 +37,7 @@ const validateRecord = expectFields({
   /** The directories of removed nodes may still exist, but these nodes are not started. */
   removed: expectList(expectNatural(1)),
   engine: expectEnum('memory', 'lsm'),
-  /** Format 7 requires this field, but nothing uses it. */
+  /** It is 0 until the directories of the nodes have been created, and 1 from then on. */
   runs: expectNatural(),
 });
 type ClusterRecord = ReturnType<typeof validateRecord>;
@@ -62,7 +62,7 @@ export class ClusterMetadata {
    * @param engine the storage engine. Undefined accepts any, and means `memory` for a new cluster.
    * @param name the name of a new cluster, which is unique by default
    * @throws StorageError when the directory holds a cluster of another size, engine or format
-   * @throws CorruptionError when the file cannot be read
+   * @throws CorruptionError when the file cannot be read, or the directories of all nodes are missing
    */
   static open(
     fs: FileSystem,
@@ -101,6 +101,12 @@ export class ClusterMetadata {
 
     const record = parseRecord(readTextFile(fs, path), dataDir);
     const existing = new ClusterMetadata(fs, dataDir, record);
+
+    // A node notices that a peer has lost its directory. If all are lost, they would begin again as an empty store.
+    if (record.runs > 0 && !fs.list(dataDir).some((entry) => NODE_DIRECTORY_PATTERN.test(entry))) {
+      const remedy = `put them back, or delete ${FILE_NAME} to begin with an empty store`;
+      throw new CorruptionError(`${prefix}: the directories of its nodes are missing; ${remedy}`);
+    }
 
     // The initial number of nodes is accepted too, so that the same command still works after a membership change.
     const currentCount = existing.nodeIds.length;
@@ -189,6 +195,11 @@ export class ClusterMetadata {
     }
     this.#write({ ...this.#record, removed: removed.filter((each) => each !== id) });
     return id;
+  }
+
+  /** Records that the directories of the nodes exist, so that {@link open} notices their loss. They must be durable. */
+  markNodesCreated(): void {
+    if (this.#record.runs === 0) this.#write({ ...this.#record, runs: 1 });
   }
 
   /** Marks a node as removed, so that it is not started again. */
