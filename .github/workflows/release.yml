@@ -1,5 +1,5 @@
-# A tag such as v0.1.0 publishes the package. This needs the secret NPM_TOKEN in the settings of the repository
-# (Secrets and variables, Actions).
+# A tag such as v0.1.0 stages the package on npm, where the owner then approves it. This needs no secret, but the package
+# must name this file as its trusted publisher. CONTRIBUTING.md lists the steps.
 name: release
 on:
   push:
@@ -13,8 +13,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: '24'
       - name: The tag is the version of the package
@@ -25,28 +25,25 @@ jobs:
           npm pkg set repository.type=git "repository.url=git+https://github.com/$GITHUB_REPOSITORY.git"
           npm pkg set "homepage=https://$GITHUB_REPOSITORY_OWNER.github.io/${GITHUB_REPOSITORY#*/}/"
       - run: npm pack
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: package
           path: oxide-kv-*.tgz
           if-no-files-found: error
 
-  # Only this job has the token. It checks nothing out and installs nothing, so no dependency or test can read it.
+  # Only this job may stage a version. It checks nothing out and installs nothing, so no dependency or test runs in it.
   publish:
     needs: package
     runs-on: ubuntu-latest
     permissions:
-      # npm shows from which commit the package was built.
+      # npm recognizes the workflow by this token, and shows from which commit the package was built.
       id-token: write
     steps:
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
-          node-version: '24'
-      - uses: actions/download-artifact@v4
+          # `npm stage` needs npm 11.15, which some releases of Node.js 24 lack.
+          node-version: '>=26.10 <27'
+      - uses: actions/download-artifact@v8
         with:
           name: package
-      - run: |
-          npm config set "$(npm config get registry | cut -d : -f 2):_authToken" "$NPM_TOKEN"
-          npm publish ./oxide-kv-*.tgz --ignore-scripts --provenance --access public
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
+      - run: npm stage publish ./oxide-kv-*.tgz --ignore-scripts --access public

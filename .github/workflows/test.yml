@@ -19,8 +19,8 @@ jobs:
       matrix:
         node: ['20', '22', '24']
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: ${{ matrix.node }}
           cache: npm
@@ -37,8 +37,8 @@ jobs:
       matrix:
         os: [macos-latest, windows-latest]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: '22'
           cache: npm
@@ -57,8 +57,8 @@ jobs:
         # `long I/N` passes --shard=I/N to Vitest, so each I from 1 to N must be listed.
         part: [quick, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-node@v4
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: '20'
           cache: npm
@@ -89,9 +89,9 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
       - if: steps.pages.outputs.source == 'workflow'
-        uses: actions/checkout@v4
+        uses: actions/checkout@v7
       - if: steps.pages.outputs.source == 'workflow'
-        uses: actions/setup-node@v4
+        uses: actions/setup-node@v7
         with:
           node-version: '24'
           cache: npm
@@ -103,7 +103,7 @@ jobs:
           cp dist/oxide-kv.html site/
           cp dist/oxide-kv.html site/index.html
       - if: steps.pages.outputs.source == 'workflow'
-        uses: actions/upload-pages-artifact@v3
+        uses: actions/upload-pages-artifact@v5
         with:
           path: site
 
@@ -121,4 +121,4 @@ jobs:
       url: ${{ steps.deployment.outputs.page_url }}
     steps:
       - id: deployment
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
