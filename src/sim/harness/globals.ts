@@ -6,7 +6,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import nodeCrypto from 'node:crypto';
 import EventEmitter from 'node:events';
-import { syncBuiltinESMExports } from 'node:module';
+// Deno lacks the named export `syncBuiltinESMExports`, and would fail to load this file before simulate() could refuse.
+import Module from 'node:module';
 import timers, * as timerImports from 'node:timers';
 import timersPromises, * as promiseTimerImports from 'node:timers/promises';
 import { types } from 'node:util';
@@ -162,7 +163,7 @@ function replaceEverything(realm: object): void {
       if (typeof value === 'function') replaceValue(Reflect.get(imports, 'default'), name, value);
     }
   }
-  undoSteps.push(syncBuiltinESMExports);
+  undoSteps.push(() => Module.syncBuiltinESMExports());
 
   const vitestTimers = findVitestTimers();
   for (const owner of [globalThis, realm, timers, ...(isObject(vitestTimers) ? [vitestTimers] : [])]) {
@@ -197,7 +198,7 @@ function replaceEverything(realm: object): void {
   for (const owner of [process, Reflect.get(realm, 'process')]) if (isObject(owner)) replaceProcess(owner, warnings);
 
   // This updates the named imports of modules that are already loaded.
-  syncBuiltinESMExports();
+  Module.syncBuiltinESMExports();
 }
 
 function replaceProcess(process: object, warnings: Set<string>): void {

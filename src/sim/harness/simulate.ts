@@ -57,6 +57,7 @@ export const DEFAULT_HANG_TIMEOUT_MS = 600_000;
 const BASELINE_RETRIES_MAX = 2;
 /** The seeds before this one have no faults. */
 const FIRST_FAULT_SEED = 3;
+const DENO_UNSUPPORTED_MESSAGE = 'simulate() needs Node.js, and does not work in Deno. Run this test with `node`';
 
 /**
  * Runs `body` against a simulated store, once for each seed, in virtual time and with injected faults. If `OXIDE_SEED`
@@ -86,6 +87,7 @@ export async function searchSeeds(
   body: TestBody,
   randomRunCount: number,
 ): Promise<SimulationReport> {
+  if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
   checkFunction('simulate({}, …)', body);
   const {
     seeds,

@@ -1,6 +1,6 @@
 /** Tests `simulate()`: processes, the faults that are injected into them, and how a failure is reported. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
@@ -186,4 +186,10 @@ test('rejects invalid options, a missing body, and a nested simulation', async (
   await expect(simulate({ seeds: 1 }, (simulation) => simulate({}, () => void simulation))).rejects.toThrow(
     'simulate() cannot run in a simulation',
   );
+});
+
+test('on Deno, simulate() reports that it needs Node.js', async () => {
+  vi.stubGlobal('Deno', {});
+  onTestFinished(() => void vi.unstubAllGlobals());
+  await expect(simulate({ seeds: 1 }, async () => {})).rejects.toThrow('needs Node.js');
 });
