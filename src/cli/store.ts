@@ -4,12 +4,20 @@ import { type StatusDocument, parseStatusMembers } from '../client/status-docume
 import { assert } from '../lib/assert.ts';
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize, splitList } from '../lib/text.ts';
-import { ETCD_PREFIX, formatAddress, describeConnectFailure, splitEndpoint } from '../net/address.ts';
+import {
+  type Address,
+  ETCD_PREFIX,
+  formatAddress,
+  describeConnectFailure,
+  splitEndpoint,
+  tryParseAddress,
+} from '../net/address.ts';
 import { parseAddress } from './addresses.ts';
 import { readClientTls } from './certificates.ts';
 import type { ClientFlags, EndpointFlags } from './client-options.ts';
 import type { Context } from './command.ts';
 import { CommandError, EXIT, UsageError, explainError } from './failure.ts';
+import type { ClientTlsFlags } from './security-options.ts';
 import { startWaitReporter } from './waiting.ts';
 
 /** The default endpoint is the first node of `oxide-kv serve`. */
@@ -38,6 +46,9 @@ const NOT_SERVED_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unknown', EXIT.unknown],
 ]);
 
+/** Matches an endpoint in the form that etcdctl takes, and captures its scheme and its address. */
+const ENDPOINT_URL = /^(https?):\/\/([^/]*)\/?$/i;
+
 /** The endpoints of each cluster. */
 type Clusters = readonly (readonly string[])[];
 
@@ -45,16 +56,38 @@ type Clusters = readonly (readonly string[])[];
 export function parseClusters(flags: EndpointFlags, env: Context['env']): Clusters {
   if (usesDefaultEndpoint(flags, env)) return [[DEFAULT_ENDPOINT]];
   const label = flags.endpoint !== undefined ? 'Option --endpoint' : 'OXIDE_KV_ENDPOINT';
-  const endpointTexts = flags.endpoint ?? splitList(env['OXIDE_KV_ENDPOINT'] ?? '');
-  return endpointTexts
-    .join(',')
-    .split('+')
-    .map((cluster) => {
-      const endpoints = splitList(cluster).map(splitEndpoint);
-      if (endpoints.length === 0) throw new UsageError(`${label} is empty, expected HOST:PORT`);
-      const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
-      return [...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddress(address, label))))];
-    });
+  return splitClusters(flags, env).map((cluster) => {
+    const endpoints = cluster.map(splitEndpoint);
+    if (endpoints.length === 0) throw new UsageError(`${label} is empty, expected HOST:PORT`);
+    const scheme = endpoints.some(({ isEtcd }) => isEtcd) ? ETCD_PREFIX : '';
+    return [...new Set(endpoints.map(({ address }) => scheme + formatAddress(parseAddressOrUrl(address, label))))];
+  });
+}
+
+/** Returns the endpoints as the user wrote them. */
+function splitClusters(flags: EndpointFlags, env: Context['env']): Clusters {
+  const text = flags.endpoint?.join(',') ?? env['OXIDE_KV_ENDPOINT'] ?? '';
+  return text.split('+').map((cluster) => splitList(cluster));
+}
+
+function parseAddressOrUrl(text: string, label: string): Address {
+  return tryParseAddress(ENDPOINT_URL.exec(text)?.[2] ?? text) ?? parseAddress(text, label);
+}
+
+/** Returns whether one of the endpoints is a URL with this scheme. */
+function hasScheme(flags: EndpointFlags, env: Context['env'], scheme: 'http' | 'https'): boolean {
+  const addresses = splitClusters(flags, env).flatMap((cluster) => cluster.map((text) => splitEndpoint(text).address));
+  return addresses.some((address) => ENDPOINT_URL.exec(address)?.[1]?.toLowerCase() === scheme);
+}
+
+/** Formats parsed endpoints for the `-e` of a suggested command, which must not lose the TLS of `https://`. */
+function formatClusters(clusters: Clusters, flags: EndpointFlags, env: Context['env']): string {
+  const scheme = hasScheme(flags, env, 'https') ? 'https://' : '';
+  const format = (endpoint: string): string => {
+    const { isEtcd, address } = splitEndpoint(endpoint);
+    return `${isEtcd ? ETCD_PREFIX : ''}${scheme}${address}`;
+  };
+  return clusters.map((cluster) => cluster.map(format).join(',')).join('+');
 }
 
 function usesDefaultEndpoint(flags: EndpointFlags, env: Context['env']): boolean {
@@ -96,13 +129,31 @@ export async function findClusters(flags: ClientFlags, context: Context, isPinne
 export function parseSingleCluster(flags: EndpointFlags, env: Context['env']): readonly string[] {
   const [cluster = [], ...otherClusters] = parseClusters(flags, env);
   if (otherClusters.length === 0) return cluster;
-  const hint = `Choose one, for example with -e ${cluster.join(',')}`;
+  const hint = `Choose one, for example with -e ${formatClusters([cluster], flags, env)}`;
   throw new UsageError(`This command needs a single cluster, but there are ${otherClusters.length + 1}`, hint);
 }
 
 export function readConnectOptions(flags: ClientFlags, { env, err }: Context): InternalConnectOptions {
   const warn = (message: string): void => err.line(`Warning: ${message}`);
-  return { timeoutMs: flags.timeout, warn, ...readClientTls(flags, env, warn), ...parseCredentials(flags, env) };
+  return { timeoutMs: flags.timeout, warn, ...readEndpointTls(flags, env, warn), ...parseCredentials(flags, env) };
+}
+
+/**
+ * Works like {@link readClientTls}, but also obeys the schemes of the endpoints. `https://` turns TLS on for all of
+ * them. Without a CA file, the authorities that Node.js trusts verify the nodes.
+ */
+export function readEndpointTls(
+  flags: EndpointFlags & ClientTlsFlags,
+  env: Context['env'],
+  warn: (message: string) => void,
+): Pick<ConnectOptions, 'readCertificates'> {
+  const tls = readClientTls(flags, env, warn);
+  if (tls.readCertificates === undefined && !hasScheme(flags, env, 'https')) return {};
+  if (hasScheme(flags, env, 'http')) {
+    const hint = 'Write https:// for all endpoints, or give neither https:// nor certificates';
+    throw new UsageError('An endpoint with http:// cannot use TLS', hint);
+  }
+  return { readCertificates: tls.readCertificates ?? (() => ({})) };
 }
 
 function parseCredentials(flags: ClientFlags, env: Context['env']): Pick<ConnectOptions, 'user' | 'password'> {
@@ -143,7 +194,7 @@ export async function withStore<T>(
 
     // When a cluster has no majority, the client sees only a timeout. The message therefore suggests `status`, which
     // shows the cause.
-    const endpoints = clusters.map((cluster) => cluster.join(',')).join('+');
+    const endpoints = formatClusters(clusters, flags, context.env);
     const endpointOption = flags.endpoint !== undefined ? ` -e ${endpoints}` : '';
     const hint = `For the state of the nodes, run \`oxide-kv status${endpointOption}\``;
     const message = `${explainError(error).message}. ${hint}`;

@@ -72,7 +72,8 @@ function checkPem(
   }
 }
 
-const UNTRUSTED_CERT = 'its certificate is not signed by the authority that was given (ca)';
+const UNTRUSTED_CERT =
+  'its certificate is not signed by the authority that was given (ca) or, without one, by one that Node.js trusts';
 const CERT_REJECTED = 'it rejects the client certificate';
 const CERT_REQUIRED = 'it requires a client certificate (cert and key)';
 

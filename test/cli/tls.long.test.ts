@@ -69,6 +69,21 @@ test('commands take the certificates from the environment or as options', async 
   expect(status).toMatchObject({ exitStatus: 0, out: expect.stringContaining('leader') });
 });
 
+test('https:// uses TLS and verifies the node even without --ca, and http:// refuses certificates', async () => {
+  const url = `https://${endpoint}`;
+  expect(await runCli(['set', 'url', 'b', '-e', url], { env: clientEnv })).toMatchObject({ exitStatus: 0 });
+  expect(await runCli(['get', 'url', '-e', url])).toMatchObject({
+    exitStatus: 69,
+    err: expect.stringContaining('its certificate is not signed'),
+  });
+
+  const envWithSystemCa = { ...clientEnv, OXIDE_KV_CA: '', NODE_EXTRA_CA_CERTS: resolvePath('ca.pem') };
+  expect(await runCli(['get', 'url', '-e', url], { env: envWithSystemCa })).toMatchObject({ out: 'b' });
+  expect(await runCli(['get', 'url', '-e', `http://${endpoint}`], { env: clientEnv })).toMatchObject({
+    exitStatus: 64,
+  });
+});
+
 test('`top` attaches with the certificates, and says what is missing without them', async () => {
   const top = new CliProcess(['top', '--screen-reader', '-e', endpoint], { env: clientEnv });
   const topWithoutTls = new CliProcess(['top', '--plain', '-e', endpoint]);

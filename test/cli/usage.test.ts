@@ -80,8 +80,8 @@ describe('a command line', () => {
     ['set k -hello', "Unknown option '-hello'", expect.stringContaining('after "--"')],
     ['get k --help=1', "Unknown option '--help=1'", 'Did you mean --help?'],
     ['get k --json=yes', "Unknown option '--json=yes'", expect.any(String)],
-    ['get k --timeout', "Option '--timeout <MS>' needs a value", ''],
-    ['get k --timeout --json', "Option '--timeout <MS>' needs a value", expect.stringContaining('--timeout=--json')],
+    ['get k --timeout', "Option '--timeout <TIME>' needs a value", ''],
+    ['get k --timeout --json', "Option '--timeout <TIME>' needs a value", expect.stringContaining('--timeout=--json')],
     ['get k -e -j', "Option '-e, --endpoint <HOST:PORT>' needs a value", expect.any(String)],
     ['get k -e=', "Option '-e, --endpoint <HOST:PORT>' is empty", ''],
     ['node --peers ,', "Option '-p, --peers <HOST:PORT...>' argument ',' is invalid. The list is empty", ''],
@@ -117,6 +117,11 @@ describe('createIntegerParser()', () => {
   test.each(['0', '11', '-1', '1.5', '1e1', '0x5', ' 5', 'five', '9007199254740993'])('rejects "%s"', (text) => {
     expect(() => parse(text)).toThrow('Expected a whole number from 1 to 10');
   });
+});
+
+test.each(['get k', 'status'])('%s takes a --timeout with a unit, or in milliseconds', (command) => {
+  const parseTimeout = (text: string): unknown => parseFlags([...command.split(' '), '--timeout', text]);
+  expect(['5s', '1m30s', '250'].map(parseTimeout)).toEqual([{ timeout: 5000 }, { timeout: 90_000 }, { timeout: 250 }]);
 });
 
 test('parseDurationMs() needs a unit', () => {

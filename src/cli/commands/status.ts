@@ -54,7 +54,11 @@ function declareSyntax(command: Command) {
     .addHelpText('after', formatExamples(EXAMPLES))
     .option('--wait <TIME>', 'Wait until the endpoints are ready, for at most this long, such as 30s', parseDurationMs)
     .option('--node', 'Query only the given endpoints, and check whether they are ready')
-    .option('--timeout <MS>', `Timeout for the response of a node (default: ${RESPONSE_TIMEOUT_MS})`, parseTimeoutMs);
+    .option(
+      '--timeout <TIME>',
+      `Timeout for the response of a node, such as 5s; a bare number is milliseconds (default: ${RESPONSE_TIMEOUT_MS})`,
+      parseTimeoutMs,
+    );
   return addOptions(statusCommand, [JSON_OPTION, ENDPOINT_OPTION, ...CLIENT_TLS_OPTIONS, USER_OPTION]);
 }
 type StatusFlags = DeclaredFlags<typeof declareSyntax>;

@@ -8,7 +8,6 @@ import { createLinePrinter } from '../../demo/tui/plain.ts';
 import { withAlternateScreen } from '../../demo/tui/terminal.ts';
 import { makePrintable } from '../../demo/tui/text.ts';
 import { splitEndpoint } from '../../net/address.ts';
-import { readClientTls } from '../certificates.ts';
 import { DEFAULT_TIMEOUT_MS } from '../client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
@@ -16,7 +15,7 @@ import { formatExamples, joinParagraphs } from '../help.ts';
 import { type DeclaredFlags, HEADINGS, addOptions, collectList, declareConflict } from '../options.ts';
 import { CLIENT_TLS_OPTIONS } from '../security-options.ts';
 import { PLAIN_OPTION, chooseOutputMode, watchForStop } from '../show-cluster.ts';
-import { findClusters, parseSingleCluster } from '../store.ts';
+import { findClusters, parseSingleCluster, readEndpointTls } from '../store.ts';
 
 const WAIT_STEP_MS = 100;
 const ETCD_REFUSAL = 'Command "top" shows only Oxide-KV, because an etcd does not report its log';
@@ -38,7 +37,7 @@ function declareSyntax(command: Command) {
     .addHelpText('after', formatExamples(EXAMPLES))
     .option(
       '-e, --endpoint <HOST:PORT>',
-      'A node of the cluster. For several nodes, repeat the option or use commas (default: $OXIDE_KV_ENDPOINT or the store at 127.0.0.1:9001)',
+      'A node of the cluster. For several nodes, repeat the option or use commas. It may begin with http://, or with https:// for TLS (default: $OXIDE_KV_ENDPOINT or the store at 127.0.0.1:9001)',
       collectList,
     )
     .addOption(PLAIN_OPTION)
@@ -73,7 +72,7 @@ async function runTop(flags: TopFlags, context: Context): Promise<number> {
   // A warning on standard error would tear the dashboard.
   const warn = (message: string): void =>
     hasDashboard ? addWarning(source, message) : context.err.line(`Warning: ${message}`);
-  const { readCertificates } = readClientTls(flags, context.env, warn);
+  const { readCertificates } = readEndpointTls(flags, context.env, warn);
   const source = new RemoteSource({ readCertificates, onEvent: hasDashboard ? undefined : printEvent });
   const { stopped, release } = watchForStop(context);
   try {
