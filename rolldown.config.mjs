@@ -58,11 +58,15 @@ const selfSigned = await bundleLibraries('src/cli/etcd/self-signed.ts');
 // Fixtures run this file of a clone directly; only an installation would make it executable.
 chmodSync('dist/bin/oxide-etcd.js', 0o755);
 
-const dashboard = await bundleDashboard();
+// The dashboard contains Ink, React and our components, which package.json leaves out.
+const dashboard = await bundleOnlyLibraries('src/demo/tui/dashboard.tsx');
+
+// As a dependency, msgpackr would bring a native helper with an install script, which pnpm refuses.
+const msgpack = await bundleOnlyLibraries('src/net/msgpack.ts');
 
 const page = await bundlePage();
 
-const bundles = [threads, lab, entryPoints, testServer, runtimeMetrics, selfSigned, dashboard, page];
+const bundles = [threads, lab, entryPoints, testServer, runtimeMetrics, selfSigned, dashboard, msgpack, page];
 writeFileSync('dist/THIRD-PARTY-LICENSES.txt', collectLicenses(bundles));
 writeFileSync('dist/oxide-kv.html', renderPage(page));
 
@@ -108,12 +112,11 @@ function renderPage(bundled) {
 }
 
 /**
- * Bundles Ink and React into the dashboard, so that it starts quickly and users need not install them. The bundle
- * replaces what tsc has made of dashboard.tsx, and contains the components, which package.json leaves out. All our
- * `.ts` files stay outside, so that there is only one copy of each class.
+ * Works like `bundleLibraries`, but the `.ts` files of ours that `input` imports stay outside, so that there is only one
+ * copy of each class.
  */
-function bundleDashboard() {
-  const folder = 'src/demo/tui';
+function bundleOnlyLibraries(input) {
+  const folder = dirname(input);
   const isOurs = (path) => path.startsWith(resolve('src') + sep);
   const keepOursOutside = {
     name: 'keep-ours-outside',
@@ -128,7 +131,7 @@ function bundleDashboard() {
     },
   };
   return build({
-    input: `${folder}/dashboard.tsx`,
+    input,
     platform: 'node',
     plugins: [keepOursOutside],
     makeAbsoluteExternalsRelative: false,

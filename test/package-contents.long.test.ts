@@ -29,13 +29,22 @@ describe('package.json', () => {
     expect(Object.entries(versions).filter(([, version]) => !/^\d+\.\d+\.\d+$/.test(version))).toEqual([]);
   });
 
-  test('has only one production dependency with an install script, and that dependency is optional', () => {
+  test('has no production dependency with an install script, not even an optional one', () => {
     const packagesWithInstallScript = lockedPackages.filter(
       ([, entry]) => entry.dev !== true && entry.hasInstallScript === true,
     );
-    // The native part of msgpackr is optional and never loaded, because "msgpackr/pack" does not use it.
-    expect(packagesWithInstallScript.map(([path]) => path)).toEqual(['node_modules/msgpackr-extract']);
-    expect(packagesWithInstallScript.filter(([, entry]) => entry.optional !== true)).toEqual([]);
+    expect(packagesWithInstallScript.map(([path]) => path)).toEqual([]);
+  });
+
+  test('has no script but the build that compiles into dist/, where it would overwrite the bundles', () => {
+    const tsc = join(ROOT, 'node_modules', 'typescript', 'bin', 'tsc');
+    const projects = Object.values(manifest.scripts).flatMap((script) => script.match(/(?<=tsc -p )\S+/g) ?? []);
+    expect(projects).toContain('test/tsconfig.tools.json');
+    const writesToDist = (project: string): boolean => {
+      const { compilerOptions } = JSON.parse(run(process.execPath, [tsc, '-p', project, '--showConfig'], ROOT));
+      return compilerOptions.noEmit !== true && /\bdist$/.test(compilerOptions.outDir);
+    };
+    expect(projects.filter(writesToDist)).toEqual([]);
   });
 
   test('package-lock.json names the optional packages of every platform, so that npm ci works on each', () => {
@@ -132,6 +141,14 @@ describe('the published package', () => {
     expect(output).toContain('BEGIN CERTIFICATE');
   });
 
+  test('does not import syncBuiltinESMExports by name, which would keep Deno from loading it', () => {
+    const namedImport = /^import .*\bsyncBuiltinESMExports\b/m;
+    const importers = packedFiles.filter((name) =>
+      namedImport.test(readFileSync(join(packageDirectory, name), 'utf8')),
+    );
+    expect(importers).toEqual([]);
+  });
+
   test('prints its version', () => {
     expect(
       run(
@@ -178,6 +195,19 @@ describe('the published package', () => {
     `;
     writeFileSync(join(folder, 'consumer.cjs'), program);
     expect(run(process.execPath, ['consumer.cjs'], folder).trim()).toBe('true true\ntrue');
+  });
+
+  test('can be loaded with `require` where `Module._load` does nothing, as in Bun', () => {
+    const program = `
+      const Module = require('node:module');
+      const load = Module._load;
+      // Node.js itself passes a parent module, and must go on working.
+      Module._load = (name, parent, ...rest) => (parent === undefined ? undefined : load(name, parent, ...rest));
+      console.log(typeof require('oxide-kv').Cluster, typeof require('oxide-kv/client').connect);
+      console.log(typeof require('oxide-kv/simulate').simulate);
+    `;
+    writeFileSync(join(folder, 'bun.cjs'), program);
+    expect(run(process.execPath, ['bun.cjs'], folder)).toBe('function function\nfunction\n');
   });
 
   test.each([

@@ -76,7 +76,7 @@ interface Entry extends Contestant {
   readonly cluster: StoreCluster;
 }
 
-/** The root of this clone, as seen from the compiled file in dist/test/bench. */
+/** The root of this clone, as seen from the compiled file in .tools/test/bench. */
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
 const LOADS = [
   { load: PUT, inFlight: 1 },

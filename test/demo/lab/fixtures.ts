@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 /**
- * The build does not copy the solutions to `dist/`, so they are always read from the source tree. The compiled version
- * of this module is one directory deeper, and needs an extra `../`.
+ * The build does not copy the solutions to `.tools/`, so they are always read from the source tree. The compiled
+ * version of this module is one directory deeper, and needs an extra `../`.
  */
 const SOLUTIONS_FOLDER = fileURLToPath(
   new URL(`${import.meta.url.endsWith('.js') ? '../' : ''}../../../test/demo/lab/solutions`, import.meta.url),
