@@ -124,6 +124,13 @@ describe('the documentation', () => {
     expect(result).toMatchObject({ code: 1, out: `${step?.output}\n` });
   });
 
+  test('has a systemd unit whose command has only options that exist', () => {
+    const joinedLines = PAGES.join('\n').replaceAll('\\\n', '');
+    const words = /^ExecStart=.* oxide-kv (.*)$/m.exec(joinedLines)?.[1]?.split(/ +/) ?? [];
+    expect(words[0]).toBe('node');
+    expect(() => parseCommandLine(words)).not.toThrow();
+  });
+
   test('mentions only commands and options that exist', () => {
     const matches = PAGES.join('\n').matchAll(/^```(?:sh|console)[^\n]*\n(?<block>.*?)^```$|^\| `(?<cell>[^`]+)`/gms);
     const shellText = Array.from(matches, ({ groups }) => groups?.['block'] ?? groups?.['cell']).join('\n');

@@ -24,6 +24,7 @@ const OTHER_BLOCKS = {
   cli: 'guides.long.test.ts runs it',
   status: 'guides.long.test.ts runs it',
   'start-and-write': 'readme.long.test.ts runs it',
+  systemd: 'it needs systemd as the first process; guides.long.test.ts checks the options of its command',
   lsm: 'its dashboard needs a terminal; readme.test.ts runs that demo without one',
 };
 
