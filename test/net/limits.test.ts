@@ -211,9 +211,11 @@ test('a write with too many nested items is refused while it is decoded, but can
 describe('a transaction that the etcd server passes to the node together with its command', () => {
   type Message = DeepPartial<TxnRequestMessage>;
   const step = { request_put: { key: 'k' } };
-  const createNested = (depth: number): Message => ({
-    success: [depth === 0 ? step : { request_txn: createNested(depth - 1) }],
-  });
+  const createNested = (depth: number): Message => {
+    let message: Message = { success: [step] };
+    for (let level = 0; level < depth; level++) message = { success: [{ request_txn: message }] };
+    return message;
+  };
   const MESSAGES: Readonly<Record<string, (size: number) => Message>> = {
     comparisons: (length) => ({ compare: Array.from({ length }, () => ({ key: 'k' })) }),
     steps: (length) => ({ failure: Array.from({ length }, () => step) }),
