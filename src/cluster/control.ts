@@ -68,6 +68,8 @@ export interface WorkerConfig {
       };
   /** Holds one Int32. The thread is frozen while that value is not 0. */
   readonly freezeFlag: SharedArrayBuffer;
+  /** The flags of Node.js and V8 in this process, which determine the size of the thread's heap. */
+  readonly runtimeFlags: string;
   /** The buffer of the node's `SharedHardwareFaults`, which holds the injected disk and clock faults. */
   readonly hardware: SharedArrayBuffer;
   readonly controlPort: MessagePort;

@@ -8,6 +8,7 @@ import { MessageChannel, type MessagePort, Worker, receiveMessageOnPort } from '
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import type { WorkerControl, NodeAddresses, StartMessage, WorkerConfig } from './control.ts';
 import type { WorkerReport } from './thread/driver.ts';
+import { readRuntimeFlags } from './thread/heap-quota.ts';
 import { resolvePackageFile } from './package-files.ts';
 import { StartError } from './start-error.ts';
 
@@ -17,7 +18,10 @@ const CALL_TIMEOUT_MS = 10_000;
 const STDERR_CHARACTERS_MAX = 4000;
 
 /** The configuration of a thread, without the parts that the handle adds. */
-export type BaseWorkerConfig = Omit<WorkerConfig, 'freezeFlag' | 'hardware' | 'controlPort' | 'reportPort'>;
+export type BaseWorkerConfig = Omit<
+  WorkerConfig,
+  'runtimeFlags' | 'freezeFlag' | 'hardware' | 'controlPort' | 'reportPort'
+>;
 
 interface WorkerListener {
   /** See {@link StartMessage}. */
@@ -57,6 +61,7 @@ export class WorkerHandle {
       controlPort: controlChannel.port2,
       reportPort: reportChannel.port2,
       freezeFlag,
+      runtimeFlags: readRuntimeFlags(),
     };
 
     const isDebug = process.env['OXIDE_KV_DEBUG'] === '1';

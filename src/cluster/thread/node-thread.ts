@@ -204,7 +204,7 @@ async function createCertExpiryCheck(getCertificates: () => Certificates): Promi
 }
 
 async function openServer(
-  { server, reportPort }: WorkerConfig,
+  { server, reportPort, runtimeFlags }: WorkerConfig,
   handlers: Pick<ServerSettings, 'service' | 'onFirstClient' | 'onFirstLogin'>,
 ): Promise<NodeServer | undefined> {
   if (server === undefined) return undefined;
@@ -214,12 +214,13 @@ async function openServer(
   // The server module is imported on demand, because loading it takes as long as loading the rest of the node, and most
   // tests use no client ports.
   const { NodeServer: NodeServerClass } = await import('../../server/node-server.ts');
-  const headroomBytes = computeHeadroomBytes(computeHeapQuota(1));
+  const headroomBytes = computeHeadroomBytes(computeHeapQuota(1, runtimeFlags));
   const memoryBudgetBytes = computeClientBytes(headroomBytes, SERVER_LIMITS.memoryBudgetBytes);
   return await NodeServerClass.listen({ limits: { memoryBudgetBytes }, ...server, ...handlers });
 }
 
 function createNodeOptions(config: WorkerConfig, identity: NodeIdentity): NodeOptions {
+  const threadCount = config.network.kind === 'sockets' ? 1 : Math.max(1, config.voters.length);
   return {
     id: config.id,
     voters: config.voters,
@@ -237,7 +238,7 @@ function createNodeOptions(config: WorkerConfig, identity: NodeIdentity): NodeOp
     soleVoterWaitMs: config.network.kind === 'sockets' ? SOLE_VOTER_WAIT_MS : 0,
     requestTimeoutMs: config.requestTimeoutMs,
     snapshotEntries: config.snapshotEntries,
-    memoryBytesMax: computeHeapQuota(config.network.kind === 'sockets' ? 1 : Math.max(1, config.voters.length)),
+    memoryBytesMax: computeHeapQuota(threadCount, config.runtimeFlags),
     ...(config.historyRevisions === undefined ? {} : { historyRevisions: config.historyRevisions }),
   };
 }
