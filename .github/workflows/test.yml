@@ -1,6 +1,7 @@
 # Each push: the newcomer's tests and the smoke test on every supported version of Node.js and on the systems that
-# laptops run, and the whole gate once, split among several machines. If they pass on main, the page that teaches Raft
-# becomes the repository's web site. For that, choose "GitHub Actions" as the source of Pages in its settings.
+# laptops run, and the whole gate on the oldest and the newest version, split among several machines. If they pass on
+# main, the page that teaches Raft becomes the repository's web site. For that, choose "GitHub Actions" as the source of
+# Pages in its settings.
 name: test
 on:
   push:
@@ -17,7 +18,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: ['20', '22', '24']
+        node: ['20', '22', '24', '26']
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
@@ -54,13 +55,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
+        node: ['20', '26']
         # `long I/N` passes --shard=I/N to Vitest, so each I from 1 to N must be listed.
         part: [quick, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: '20'
+          node-version: ${{ matrix.node }}
           cache: npm
       - run: .ci/run ${{ matrix.part }}
 
