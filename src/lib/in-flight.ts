@@ -20,6 +20,11 @@ export class InFlightMap<T> {
   #usedSlots = 0;
   /** Long-lived items, which were moved here when another key needed their slot. */
   readonly #longLivedItems: IdMap<number, T | undefined> = new IdMap();
+  /**
+   * No long-lived item has a higher key. This spares new keys the lookup, which in Node.js 26 leaves garbage in the old
+   * generation.
+   */
+  #longLivedKeyMax = -1;
 
   get size(): number {
     return this.#usedSlots + this.#longLivedItems.size;
@@ -35,7 +40,7 @@ export class InFlightMap<T> {
   }
 
   set(key: number, item: T): void {
-    if (this.#longLivedItems.has(key)) {
+    if (key <= this.#longLivedKeyMax && this.#longLivedItems.has(key)) {
       this.#longLivedItems.set(key, item);
       return;
     }
@@ -49,6 +54,7 @@ export class InFlightMap<T> {
         return this.set(key, item);
       }
       this.#longLivedItems.set(occupant, this.#items[slot]);
+      this.#longLivedKeyMax = Math.max(this.#longLivedKeyMax, occupant);
     }
     this.#keys[slot] = key;
     this.#items[slot] = item;
