@@ -78,7 +78,19 @@ function returnOrCallBack(env: ProcessEnvironment, args: readonly unknown[], res
 function randomUuid(env: ProcessEnvironment): string {
   const bytes = Buffer.alloc(16);
   env.ids.fill(bytes);
-  bytes[6] = 0x40 | (bytes.readUInt8(6) & 0x0f);
+  return formatUuid(bytes, 4);
+}
+
+/** A UUID of version 7 begins with the time in milliseconds. */
+function randomUuidV7(env: ProcessEnvironment): string {
+  const bytes = Buffer.alloc(16);
+  bytes.writeUIntBE(env.wallMs(), 0, 6);
+  env.ids.fill(bytes.subarray(6));
+  return formatUuid(bytes, 7);
+}
+
+function formatUuid(bytes: Buffer, version: number): string {
+  bytes[6] = (version << 4) | (bytes.readUInt8(6) & 0x0f);
   bytes[8] = 0x80 | (bytes.readUInt8(8) & 0x3f);
   return bytes.toString('hex').replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-');
 }
@@ -97,6 +109,7 @@ const randomBytes: Fake = (env, args) => returnOrCallBack(env, args, fillRandom(
 /** Fakes for the random number functions of `node:crypto` and of the global `crypto`. */
 export const RANDOM_FAKES: Fakes = {
   randomUUID: randomUuid,
+  randomUUIDv7: randomUuidV7,
   getRandomValues: (env, [buffer]) => fillRandom(env, buffer),
   randomBytes,
   pseudoRandomBytes: randomBytes,

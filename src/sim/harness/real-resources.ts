@@ -36,6 +36,8 @@ interface Resource {
   readonly type: string;
   /** The reference is weak, because some resources are destroyed only when they are garbage collected. */
   readonly handle: WeakRef<object>;
+  /** Whether this is a job of WebCrypto that settles a promise itself, as such jobs do in Node.js 26. */
+  readonly isPromiseJob: boolean;
 }
 
 /** The state of the simulated code, which determines whether virtual time is held back for a resource. */
@@ -78,12 +80,14 @@ export class RealResources {
 
       // Work that Node.js starts later on behalf of a call has no user code on its stack, so it inherits the line of
       // that call.
-      const line = captureStack().split('\n').find(isUserFrame)?.trim() ?? this.#sourceLines.get(executionAsyncId());
+      const stack = captureStack();
+      const line = stack.split('\n').find(isUserFrame)?.trim() ?? this.#sourceLines.get(executionAsyncId());
       if (line !== undefined) this.#sourceLines.set(id, line);
       if (INTERNAL_TYPES.test(type)) return;
 
       this.hasUsedResources = true;
-      this.#openResources.set(id, { type, handle: new WeakRef(resource) });
+      const isPromiseJob = stack.includes('jobPromise (node:internal/crypto/');
+      this.#openResources.set(id, { type, handle: new WeakRef(resource), isPromiseJob });
 
       const [, description] = RESOURCE_NAMES.find(([pattern]) => pattern.test(type)) ?? [];
       // Work that is not in `RESOURCE_NAMES`, such as hashing, is deterministic and need not be reported.
@@ -167,13 +171,13 @@ export class RealResources {
  * Returns for how many real milliseconds virtual time may be held back for a resource. Returns 0 if there is no need to
  * wait for the resource while the code is in this state.
  */
-function getWaitLimitMs({ type, handle }: Resource, code: CodeState): number {
+function getWaitLimitMs({ type, handle, isPromiseJob }: Resource, code: CodeState): number {
   const resource = handle.deref();
   if (resource === undefined) return 0;
   if (type === 'ZLIB') return isCompressing(resource) ? Infinity : 0;
-  // An asynchronous job of node:crypto always calls its `ondone` callback, so the wait needs no limit. Synchronous jobs
-  // have no callback.
-  if (typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
+  // An asynchronous job of node:crypto always settles its promise or calls its `ondone` callback, so the wait needs no
+  // limit. Synchronous jobs have neither.
+  if (isPromiseJob || typeof Reflect.get(resource, 'ondone') === 'function') return Infinity;
   if (!FINITE_WORK_TYPES.test(type) && !(code.isIdle && keepsProcessAlive(resource))) return 0;
   return SLOW_TYPES.test(type) ? SLOW_WAIT_MS_MAX : WAIT_MS_MAX;
 }

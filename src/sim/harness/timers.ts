@@ -99,7 +99,7 @@ function wrapCallback(callback: unknown, args: readonly unknown[]): (this: unkno
   };
 }
 
-function createAbortError(signal: unknown): Error {
+export function createAbortError(signal: unknown): Error {
   const error = new Error('The operation was aborted', { cause: getValueAtPath(signal, 'reason') });
   return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }

@@ -1,0 +1,73 @@
+/** Tests the clocks, random numbers and waits that Node.js has added since version 20, where this version has them. */
+import crypto from 'node:crypto';
+import perfHooks from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
+import util from 'node:util';
+import { expect, test } from 'vitest';
+import { simulate } from '../../../src/simulate.ts';
+
+function call(owner: object, name: string, ...args: readonly unknown[]): ReturnType<typeof Reflect.get> {
+  return Reflect.apply(Reflect.get(owner, name), owner, args);
+}
+
+test.runIf('randomUUIDv7' in crypto)(
+  'UUIDs of version 7 have the virtual time, and sort alike in every run',
+  async () => {
+    const orders = new Set<string>();
+    await simulate({ seeds: 2 }, () => {
+      const ids = Array.from({ length: 20 }, () => String(call(crypto, 'randomUUIDv7')));
+      for (const id of ids) expect(id.replaceAll('-', '').slice(0, 13)).toBe(`0${Date.now().toString(16)}7`);
+      orders.add(String(ids.toSorted().map((id) => ids.indexOf(id))));
+    });
+    expect(orders.size).toBe(1);
+  },
+);
+
+test.runIf('eventLoopUtilization' in perfHooks)('the event loop is idle for `node:perf_hooks` too', async () => {
+  await simulate({ seeds: 1 }, () => expect(call(perfHooks, 'eventLoopUtilization')).toMatchObject({ active: 0 }));
+});
+
+const locks: object | undefined = Reflect.get(Reflect.get(globalThis, 'navigator') ?? {}, 'locks');
+
+test.runIf(locks)('each process has its own Web Locks', async () => {
+  const manager = locks ?? {};
+  await simulate({ seeds: 2 }, async ({ spawn }) => {
+    const anna = spawn('anna', () => call(manager, 'request', 'cache', () => sleep(60_000)));
+    await sleep(10);
+    anna.crash();
+
+    const startMs = Date.now();
+    const hold = (): unknown => call(manager, 'request', 'cache', () => sleep(100));
+    const holding = Promise.all([hold(), hold()]);
+    await sleep(10);
+    expect(await call(manager, 'query')).toMatchObject({ held: [{ name: 'cache' }], pending: [{ name: 'cache' }] });
+    await holding;
+    expect(Date.now() - startMs).toBe(200);
+  });
+});
+
+test.runIf('throttle' in util).each([
+  { name: 'debounce', args: [100], expected: ['d@195'] },
+  { name: 'debounce', args: [100, { leading: true }], expected: ['a@0', 'd@195'] },
+  { name: 'debounce', args: [100, { rejectOnCancel: true }], expected: ['d@195'] },
+  { name: 'throttle', args: [2, 100], expected: ['a@0', 'b@60', 'c@100', 'd@100'] },
+  { name: 'throttle', args: [2, 100, { strict: true }], expected: ['a@0', 'b@60', 'c@100', 'd@160'] },
+  { name: 'throttle', args: [2, 100, { overflow: 'drop' }], expected: ['a@0', 'b@60'] },
+  { name: 'throttle', args: [2, 100, { maxPending: 1 }], expected: ['a@0', 'b@60', 'c@100'] },
+  { name: 'throttle', args: [9, 100, { concurrency: 1 }], expected: ['a@0', 'b@60', 'c@110', 'd@160'] },
+])('$name with $args waits in virtual time', async ({ name, args, expected }) => {
+  await simulate({ seeds: 1 }, async () => {
+    const startMs = Date.now();
+    const starts: string[] = [];
+    const work = (label: string): Promise<void> => {
+      starts.push(`${label}@${Date.now() - startMs}`);
+      return sleep(50);
+    };
+    const limited = call(util, name, work, ...args);
+    for (const [label, ms] of Object.entries({ a: 60, b: 30, c: 5, d: 1000 })) {
+      limited(label);
+      await sleep(ms);
+    }
+    expect(starts).toEqual(expected);
+  });
+});
