@@ -13,9 +13,11 @@ export interface SimulateOptions {
   readonly seeds?: number;
   /**
    * The test's timeout in real milliseconds, which is ignored if `seeds` is set. If some fault points have not been
-   * tried shortly before the timeout, the simulation rejects with the code `simulation_incomplete`. The default is
-   * 5000, as in test runners. If only failed requests, long pauses and random faults are left, it passes with a
-   * warning. Both say which timeout would suffice. More time never adds runs.
+   * tried shortly before the timeout, the simulation rejects with the code `simulation_incomplete`. If only failed
+   * requests, long pauses and random faults are left, it passes with a warning. Both say which timeout would suffice.
+   * More time never adds runs.
+   *
+   * The default is 5000 in Vitest and Jest, which end a test after that time. Elsewhere there is no limit by default.
    */
   readonly timeoutMs?: number;
   /** The number of nodes in the store, from 1 to 9. The default is 3. */

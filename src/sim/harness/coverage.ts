@@ -2,7 +2,7 @@
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { type FaultPlan, RESUME_MARGIN_MS, type SingleFault } from './faults.ts';
 
-/** How far a simulation got before its time ran out. */
+/** How far a simulation has got. */
 export interface Progress {
   readonly limitMs: number;
   readonly elapsedMs: number;
@@ -58,6 +58,22 @@ With simulate({ timeoutMs: ${seconds}_000 }, …) the simulation may run for up 
   return new OxideError('simulation_incomplete', `${reason}\n\n${traceText}${advice}\n`);
 }
 
+/** Says what a simulation without a time limit is doing. */
+export function describeProgress({
+  elapsedMs,
+  plannedFaults,
+  randomRunCount,
+  triedCount,
+  isLoading,
+}: Progress): string {
+  const heading = `simulate() is still running after ${Math.round(elapsedMs / 1000)} s`;
+  if (plannedFaults !== undefined) {
+    return `${heading}: ${triedCount} of ${plannedFaults.length + randomRunCount} runs with faults have passed.`;
+  }
+  if (isLoading) return `${heading}: a module is still loading.`;
+  return `${heading}: no run has passed yet. Is the test waiting for a server that never returns?`;
+}
+
 /** Returns the warning for a simulation whose time ran out after the required faults. */
 export function describeUntriedFaults(progress: Progress): string {
   const { plannedFaults = [], randomRunCount, triedCount } = progress;
@@ -79,7 +95,9 @@ export function describeEarlyCheck(error: unknown): string {
 
 /** Estimates the timeout that is enough for all runs. */
 function estimateSeconds(progress: Progress): number {
-  const seconds = 5 * Math.ceil((estimateTimeFactor(progress) * progress.elapsedMs) / 5000);
+  // Code that computes without waiting delays the timer, so more time than the limit may have passed.
+  const elapsedMs = Math.max(progress.limitMs, progress.elapsedMs);
+  const seconds = 5 * Math.ceil((estimateTimeFactor(progress) * elapsedMs) / 5000);
   return progress.plannedFaults === undefined ? Math.max(seconds, FALLBACK_SECONDS_MIN) : seconds;
 }
 

@@ -30,6 +30,7 @@ import {
   type Progress,
   describeAbandonedProcesses,
   describeEarlyCheck,
+  describeProgress,
   describeUntriedFaults,
   warnOfMissedCode,
   createIncompleteError,
@@ -44,8 +45,10 @@ const OPTION_VALIDATORS: OptionValidators<SimulateOptions> = {
   hangTimeoutMs: expectNumber(1, 86_400_000),
   signal: expectAbortSignal,
 };
-/** The default timeout of a test in common test runners. */
+/** The default timeout of a test in Vitest and Jest. Elsewhere, a simulation has no time limit by default. */
 export const DEFAULT_TIMEOUT_MS = 5000;
+/** A search without a time limit reports its progress after this time, and whenever its time has doubled since. */
+const FIRST_PROGRESS_MS = 5000;
 /** The fraction of the timeout after which the simulation stops and reports its result. */
 const DEADLINE_FRACTION = 0.9;
 /** Without `seeds`, this many runs with random faults follow the planned faults. */
@@ -89,21 +92,19 @@ export async function searchSeeds(
 ): Promise<SimulationReport> {
   if ('Deno' in globalThis) throw new OxideError('unavailable', DENO_UNSUPPORTED_MESSAGE);
   checkFunction('simulate({}, …)', body);
-  const {
-    seeds,
-    timeoutMs = DEFAULT_TIMEOUT_MS,
-    ...searchOptions
-  } = checkOptions('simulate()', options, OPTION_VALIDATORS);
+  const { seeds, timeoutMs, ...searchOptions } = checkOptions('simulate()', options, OPTION_VALIDATORS);
   if (CURRENT_ENV.getStore() !== undefined) {
     throw new OxideError('bad_request', 'simulate() cannot run in a simulation');
   }
 
-  const restoreGlobals = simulateGlobals(await findGlobalObject(body), EMITTER_FAKES);
+  const realm = await findGlobalObject(body);
+  const defaultTimeoutMs = isVitestOrJest(realm) ? DEFAULT_TIMEOUT_MS : Infinity;
+  const restoreGlobals = simulateGlobals(realm, EMITTER_FAKES);
 
   const search = new SeedSearch(searchOptions, body);
   try {
     const seedRange = parseSeedRange(process.env['OXIDE_SEED']) ?? (seeds === undefined ? undefined : [1, seeds]);
-    if (seedRange === undefined) return await search.runPlan(randomRunCount, timeoutMs);
+    if (seedRange === undefined) return await search.runPlan(randomRunCount, timeoutMs ?? defaultTimeoutMs);
     return await search.runSeedRange(seedRange);
   } finally {
     search.close();
@@ -121,6 +122,11 @@ async function findGlobalObject(body: TestBody): Promise<object> {
   // that constructor in the main realm, but not in those of `node:vm`.
   const realm: unknown = await constructor('return globalThis')();
   return isObject(realm) ? realm : globalThis;
+}
+
+/** The runners are recognized by their globals, because a child process would inherit their environment variables. */
+function isVitestOrJest(realm: object): boolean {
+  return '__vitest_worker__' in realm || Symbol.for('jest-native-promise') in realm;
 }
 
 function parseSeedRange(text: string | undefined): readonly [number, number] | undefined {
@@ -153,6 +159,7 @@ class SeedSearch {
   readonly #abortController: AbortController = new AbortController();
   readonly #forwardAbort = (): void => this.#abortController.abort(this.#options.signal?.reason);
   #timer: NodeJS.Timeout | undefined;
+  #progressTimer: NodeJS.Timeout | undefined;
   /** The real time at which the search must stop, or undefined if it has no time limit. */
   #deadlineMs: number | undefined;
   /** A run without faults that passed. */
@@ -188,7 +195,17 @@ class SeedSearch {
   async runPlan(randomRunCount: number, timeoutMs: number): Promise<SimulationReport> {
     const startMs = performance.now();
     const limitMs = DEADLINE_FRACTION * timeoutMs;
-    this.#deadlineMs = startMs + limitMs;
+    const getProgress = (): Progress => ({
+      limitMs,
+      elapsedMs: performance.now() - startMs,
+      plannedFaults: this.#faultFreeRun && this.#plannedFaults,
+      randomRunCount,
+      triedCount: Math.max(0, this.#runCount - (FIRST_FAULT_SEED - 1)),
+      isLoading: this.#resources?.moduleLoadDetector.isLoading === true,
+      traceLines: this.#failureTrace.lines,
+    });
+    if (timeoutMs === Infinity) this.#reportProgressAfter(FIRST_PROGRESS_MS, getProgress);
+    else this.#deadlineMs = startMs + limitMs;
     this.#startTimer();
 
     try {
@@ -197,22 +214,21 @@ class SeedSearch {
       if (error !== OUT_OF_TIME) throw error;
       if (this.#faultFreeRun !== undefined && this.#runCount === 0) this.#countRun(this.#faultFreeRun);
 
-      const progress: Progress = {
-        limitMs,
-        // Code that computes without waiting delays the timer.
-        elapsedMs: Math.max(limitMs, performance.now() - startMs),
-        plannedFaults: this.#faultFreeRun && this.#plannedFaults,
-        randomRunCount,
-        triedCount: Math.max(0, this.#runCount - (FIRST_FAULT_SEED - 1)),
-        isLoading: this.#resources?.moduleLoadDetector.isLoading === true,
-        traceLines: this.#failureTrace.lines,
-      };
+      const progress = getProgress();
       if (progress.plannedFaults === undefined || progress.triedCount < this.#requiredFaultCount) {
         throw createIncompleteError(progress);
       }
       process.emitWarning(describeUntriedFaults(progress));
     }
     return this.#finish(true);
+  }
+
+  #reportProgressAfter(delayMs: number, getProgress: () => Progress): void {
+    this.#progressTimer = setTimeout(() => {
+      const progress = getProgress();
+      process.stderr.write(`${describeProgress(progress)}\n`);
+      this.#reportProgressAfter(Math.max(delayMs, progress.elapsedMs), getProgress);
+    }, delayMs);
   }
 
   #startTimer(): void {
@@ -262,6 +278,7 @@ class SeedSearch {
   }
 
   close(): void {
+    clearTimeout(this.#progressTimer);
     clearTimeout(this.#timer);
     this.#options.signal?.removeEventListener('abort', this.#forwardAbort);
     this.#resources?.close();
