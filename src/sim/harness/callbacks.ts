@@ -139,9 +139,9 @@ export class ProcessCallbacks {
     return CURRENT_ENV.run(owner, () => this.#waitForTurn().then(runUnlessRemoved));
   }
 
-  /** Each timer starts the oldest call, because a new timer can overtake those that a pause has delayed. */
+  /** Each delivery starts the oldest call, because a new one can overtake those that a pause has delayed. */
   #waitForTurn(): Promise<void> {
-    this.#owner.setTimer(0, () => this.#waitingCalls.shift()?.(), false);
+    this.#owner.deliverFromService(() => this.#waitingCalls.shift()?.());
     return new Promise((resolve) => this.#waitingCalls.push(resolve));
   }
 

@@ -1,8 +1,10 @@
 /** Records the events of a run: the requests, responses and output of each process, and the injected faults. */
 import { LOCK_QUEUE_PREFIX } from '../../client/sharding/reserved-keys.ts';
+import { isWatchQuery } from '../../client/watch.ts';
 import { describeCommand } from '../../kv/describe.ts';
 import {
   NEWEST_REVISION_QUERY,
+  PAGE_KEYS_MAX,
   type KeyValue,
   type Operation,
   type OperationResult,
@@ -15,7 +17,7 @@ import {
   decodeSingleKeyLeaseTtl,
 } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
-import { decodeUtf8Lossy, fromLatin1, isBytes, toLatin1 } from '../../lib/bytes.ts';
+import { decodeUtf8Lossy, fromLatin1, getPrefixEnd, isBytes, toLatin1 } from '../../lib/bytes.ts';
 import { type KeyRange, getSingleKey } from '../../lib/key-range.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
@@ -245,8 +247,9 @@ function formatQuery(query: Query): string {
       const key = getSingleKey(query.range);
       if (key === '') return '';
       if (key !== undefined && isRevisionQuery(query)) return `watch ${formatData(key)}`;
+      if (isWatchQuery(query)) return `${`watch ${formatData(findPrefix(query.range))}`.trimEnd()} after revision 0`;
       // Outside of a transaction, a client reads with `get` and `page`.
-      return `${query.kind === 'range' ? 'transaction: ' : ''}${formatRead(query.range)}`;
+      return `${query.kind === 'range' ? 'transaction: ' : ''}${formatRead(query)}`;
     }
     case 'txn':
       return formatList(query.success, formatTxnStep);
@@ -297,12 +300,27 @@ function formatTransaction({ compares, success }: Txn): string {
 }
 
 export function formatTxnStep(step: TxnStep): string {
-  return step.kind === 'range' ? formatRead(step.range) : formatOperation(step);
+  return step.kind === 'range' ? formatRead(step) : formatOperation(step);
 }
 
-/** A sharded client scans all keys from `\x01` on, which skips the reserved ones. */
-function formatRead(range: KeyRange): string {
-  return `${getSingleKey(range) === undefined ? 'scan' : 'get'} ${formatData(range.start === '\x01' ? '' : range.start)}`.trimEnd();
+function formatRead({ range, limit }: { readonly range: KeyRange; readonly limit: number }): string {
+  if (getSingleKey(range) !== undefined) return `get ${formatData(range.start)}`.trimEnd();
+
+  const prefix = findPrefix(range);
+  const words = ['scan', formatData(prefix)];
+  const startsAfterKey = range.start !== prefix && range.start.endsWith('\0');
+  if (range.start === range.end) words.push('after its last key');
+  else if (startsAfterKey) words.push('after', formatData(range.start.slice(0, -1)));
+  if (limit > 0 && limit < PAGE_KEYS_MAX) words.push(`limit ${limit}`);
+  return words.filter((word) => word !== '').join(' ');
+}
+
+/** Returns the prefix that a range was made from. If a scan starts after a key, only the end shows it. */
+function findPrefix({ start, end }: KeyRange): string {
+  if (getPrefixEnd(start) === end) return start;
+  // A sharded client scans all keys from `\x01` on, which skips the reserved ones.
+  if (end === undefined) return '';
+  return end.slice(0, -1) + String.fromCharCode(end.charCodeAt(end.length - 1) - 1);
 }
 
 /** Formats a key, or a prefix with a star. */

@@ -2,7 +2,9 @@
 import { types } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isUserFrame } from './real-resources.ts';
+import { isAssertionError } from './request-failures.ts';
 import type { RunResult } from './run.ts';
+import { isServiceError } from './service.ts';
 
 interface RerunContext {
   /** Repeats the run. If `faultNames` is given, only those faults are injected. */
@@ -16,8 +18,8 @@ interface RerunContext {
   readonly hasSingleFault: boolean;
 }
 
-const REQUEST_FAILURE_HINT = `The simulation made a request fail, as an outage of the store would.
-If the error only passes that failure on, say so with new Error(…, { cause }), and the run passes.
+const REQUEST_FAILURE_NOTE = 'The simulation made a request fail, as an outage of the store would.';
+const REQUEST_FAILURE_ADVICE = `If the error only passes that failure on, say so with new Error(…, { cause }), and the run passes.
 If the test may assume that every read and write succeeds, use simulate({ requestFailures: false }, …).`;
 
 const SERVICE_HINT =
@@ -48,7 +50,7 @@ export async function explainFailure(
   const faultsText = count === 0 ? 'without faults' : `with ${count}${totalText} fault${total === 1 ? '' : 's'}`;
   const resourcesText =
     resourceLocations.size === 0 ? '' : `The test uses real resources:\n${formatResourceList(resourceLocations)}\n\n`;
-  const requestFailureText = minimalRun.hasFailedRequest ? `${REQUEST_FAILURE_HINT}\n\n` : '';
+  const requestFailureText = minimalRun.hasFailedRequest ? `${describeRequestFailure(minimalRun)}\n\n` : '';
   const isStoreUnused = minimalRun.processes.every(({ process }) => process.requestCount === 0);
   const serviceText = count > 0 && isStoreUnused && !minimalRun.hasService ? `${SERVICE_HINT}\n\n` : '';
 
@@ -61,6 +63,12 @@ ${failureTrace.lines.join('\n')}
 ${requestFailureText}${serviceText}${resourcesText}Repeat only this seed: OXIDE_SEED=${seed}
 `,
   );
+}
+
+/** A check that has failed has found a bug, so its report gives no advice on making the test pass. */
+function describeRequestFailure({ error, isErrorOfTest }: RunResult): string {
+  const hasCheckFailed = isErrorOfTest === true || isAssertionError(error) || isServiceError(error);
+  return hasCheckFailed ? REQUEST_FAILURE_NOTE : `${REQUEST_FAILURE_NOTE}\n${REQUEST_FAILURE_ADVICE}`;
 }
 
 /**

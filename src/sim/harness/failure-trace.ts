@@ -4,6 +4,7 @@ import { at } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { type LoggedEvent, type ProcessEvent, formatEvent } from './event-log.ts';
+import { removeIds } from './ids.ts';
 import { formatShardRequest } from './shard-text.ts';
 
 export interface TraceOptions {
@@ -82,7 +83,8 @@ function foldRepetitions(lines: readonly Line[]): readonly Row[] {
   let repeats: Line[] = [];
 
   for (const line of lines) {
-    const { source, text, faultTarget } = line;
+    const { source, faultTarget } = line;
+    const text = removeIds(line.text);
     // Events that repeat after a fault are shown again, because they may explain the failure.
     if (faultTarget !== undefined) recentTextsBySource.clear();
     const recentTexts = recentTextsBySource.get(source) ?? [];

@@ -84,6 +84,7 @@ export function hasNodeFaults(plan: FaultPlan): boolean {
 const DURATION_MS_MIN = 5;
 /** The maximum number of steps before a process's next fault. The actual number is chosen on a logarithmic scale. */
 const STEPS_BETWEEN_FAULTS_MAX = 150;
+const WRONG_CLOCK_AT_START_CHANCE = 0.2;
 const NODE_FAULT_GAP_MS = 4000;
 const NODE_FAULT_MS_MAX = 4000;
 /** The minimum time between two node faults, which lets the node catch up. */
@@ -106,6 +107,11 @@ interface PlannedFault {
   readonly faultNumber: number;
   readonly atStep: number;
   readonly random: Random;
+}
+
+/** Chooses the duration of a random fault on a logarithmic scale. */
+function generateDurationMs(random: Random, durationMsMax: number): number {
+  return DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.fraction();
 }
 
 export class FaultInjector {
@@ -147,6 +153,15 @@ export class FaultInjector {
     if (hasNodeFaults(plan)) this.#injectNodeFaults(random);
   }
 
+  /** Called before a new process runs. Only a wrong clock can affect its code before the first step. */
+  beforeStart(supervised: SupervisedProcess): void {
+    if (this.#hasEnded || this.#plan.kind !== 'random' || !this.#kinds.includes('skew')) return;
+    const faultName = `${supervised.name}.start`;
+    const random = this.#createRandom(faultName);
+    if (!random.chance(WRONG_CLOCK_AT_START_CHANCE)) return;
+    this.#inject(supervised, 'skew', generateDurationMs(random, FAULTS.skew.durationMsMax), faultName);
+  }
+
   /** Called before each step of a process. */
   beforeStep(supervised: SupervisedProcess): void {
     const plan = this.#plan;
@@ -178,7 +193,7 @@ export class FaultInjector {
     const fault = random.pick(this.#kinds);
     const ttlMs = fault === 'isolate' ? 0 : (this.#locks.listTtls(name, this.#firstCluster.time.nowMs())[0] ?? 0);
     const durationMsMax = Math.max(FAULTS[fault].durationMsMax, ttlMs + LOCK_EXPIRY_MARGIN_MS);
-    const durationMs = DURATION_MS_MIN * (durationMsMax / DURATION_MS_MIN) ** random.fraction();
+    const durationMs = generateDurationMs(random, durationMsMax);
     if (fault !== 'crash' || supervised.restarts) {
       this.#inject(supervised, fault, durationMs, `${name}${bootId}.${faultNumber}`);
     }
@@ -225,7 +240,9 @@ export class FaultInjector {
   #planNext(supervised: SupervisedProcess, faultNumber: number): PlannedFault {
     const { name, bootId, process } = supervised;
     const random = this.#createRandom(`${name}${bootId}.${faultNumber}`);
-    const atStep = process.stepCount + Math.floor(STEPS_BETWEEN_FAULTS_MAX ** random.fraction());
+    // The first fault is planned when the first step has been counted but has not run yet, so it can still hit that step.
+    const finishedSteps = faultNumber === 1 ? process.stepCount - 1 : process.stepCount;
+    const atStep = finishedSteps + Math.floor(STEPS_BETWEEN_FAULTS_MAX ** random.fraction());
     const plannedFault = { bootId, faultNumber, atStep, random };
     this.#plannedFaults.set(supervised, plannedFault);
     return plannedFault;

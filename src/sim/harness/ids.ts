@@ -79,3 +79,14 @@ export class IdNormalizer {
     return `#${number}`;
   }
 }
+
+/** Matches the result of `Math.random()`, and a word that a report has cut off. */
+const FRACTION_OR_CUT_WORD = /\b0\.\d{10,}|[\w-]+…/g;
+/** Matches most random numbers in base 36, and the placeholders of `IdNormalizer`. */
+const BASE_36_OR_PLACEHOLDER = /\b(?=[a-z\d]*\d[a-z])[a-z\d]{6,}|#\d+/g;
+
+/** Returns the same text for all lines of a report that differ only in what looks like random ids. */
+export function removeIds(line: string): string {
+  const normalizedLine = new IdNormalizer().normalize(line.replaceAll(FRACTION_OR_CUT_WORD, '#'));
+  return normalizedLine.replaceAll(BASE_36_OR_PLACEHOLDER, '#');
+}

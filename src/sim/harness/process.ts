@@ -1,5 +1,7 @@
 /** A simulated process: its clocks, its timers, its connection to the store, and its faults. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../client/clock.ts';
+import { isWatchQuery } from '../../client/watch.ts';
 import { Random } from '../../lib/random.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { ClientProcess } from '../time-travel/virtual-clients.ts';
@@ -45,6 +47,9 @@ export interface ProcessObserver {
   onExit(code: number): void;
 }
 
+/** What resumes a process. A callback of another process counts as coming from a service. */
+type Source = 'timer' | 'service' | 'store';
+
 /** What a service gets from a callback whose process is dead. A service may leave it unhandled. */
 export class KilledError extends Error {}
 
@@ -87,8 +92,10 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   #clockReadCount = 0;
   /** The time by which busy-waiting has advanced the clocks of the process. */
   #busyWaitMs = 0;
+  /** The pending reads of watches. The store gets copies, which cannot be told from those of a scan. */
+  readonly #watchReads: Set<Request> = new Set();
   /** The callbacks that became due while the process was frozen. */
-  #deferredCallbacks: { readonly run: () => void; readonly isTimer: boolean }[] = [];
+  #deferredCallbacks: { readonly run: () => void; readonly source: Source }[] = [];
 
   constructor(name: string, bootId: number, firstCluster: HarnessCluster, observer: ProcessObserver, mask: IdMask) {
     const seed = `${firstCluster.seed}/${name}/${bootId}`;
@@ -143,19 +150,28 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
 
   /** Begins a step for a callback that another process calls. A fault at that step may stop the process. */
   beginStep(place: string): void {
-    this.#resume(() => this.#recordStep(place), { isStep: true, isTimer: true });
+    this.#resume(() => this.#recordStep(place), { isStep: true, source: 'service' });
   }
 
   /** Counts a request, and returns how it must fail, if at all. */
   beginRequest(call: StoreCall): RequestFailure | undefined {
     this.requestCount += 1;
-    return this.#observer.beforeRequest(call);
+    const failure = this.#observer.beforeRequest(call);
+    if (failure === undefined && call.kind === 'query' && isWatchQuery(call.query)) this.#watchReads.add(call);
+    return failure;
   }
 
   setTimer(ms: number, run: () => void, isRepeating: boolean, place = this.faultPoints?.recordCall()): () => void {
     this.isLoading = false;
     this.timerCount += 1;
     return this.#startTimer(ms === 0 ? this.#countClockRead() : ms, run, isRepeating, place ?? '');
+  }
+
+  /** Delivers a result or a call from a service. After a pause, it comes after the timers that are due, as I/O does. */
+  deliverFromService(run: () => void, place = this.faultPoints?.recordCall()): void {
+    this.isLoading = false;
+    this.timerCount += 1;
+    this.#startTimer(this.#countClockRead(), run, false, place ?? '', 'service');
   }
 
   /**
@@ -195,14 +211,14 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
 
   deliver(run: () => void, request?: Request, reply?: Reply): void {
     const isStep = request !== undefined;
-    if (request !== undefined && reply !== undefined) this.#observer.onResponse(request, reply);
+    if (request !== undefined && reply !== undefined) this.#observer.onResponse(this.#takeOriginal(request), reply);
     if (!isStep) this.hasWaitedForTimerOrWatch = true;
     this.#clockReadCount = 0;
     const receive = (): void => {
       if (isStep) this.#recordStep(request, reply);
       run();
     };
-    this.#resume(receive, { isStep, isTimer: false });
+    this.#resume(receive, { isStep, source: 'store' });
   }
 
   /** Pauses the process, but not its clocks. */
@@ -216,10 +232,12 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     if (!this.isDead) this.trace('resumes');
     // Timers run first, as in Node.js. Each callback is scheduled as a separate event, so that microtasks run between
     // the callbacks.
-    const callbacks = this.#deferredCallbacks.toSorted((a, b) => Number(b.isTimer) - Number(a.isTimer));
+    const callbacks = this.#deferredCallbacks.toSorted(
+      (a, b) => Number(b.source === 'timer') - Number(a.source === 'timer'),
+    );
     this.#deferredCallbacks = [];
-    for (const { run, isTimer } of callbacks) {
-      this.firstCluster.setExternalTimer(0, () => this.#resume(run, { isStep: false, isTimer }));
+    for (const { run, source } of callbacks) {
+      this.firstCluster.setExternalTimer(0, () => this.#resume(run, { isStep: false, source }));
     }
   }
 
@@ -244,6 +262,13 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     this.#wallOffsetMs = 0;
   }
 
+  /** Returns the watch's read of which `request` is a copy, or else `request` itself. */
+  #takeOriginal(request: Request): Request {
+    const original = [...this.#watchReads].find((read) => isDeepStrictEqual(read, request)) ?? request;
+    this.#watchReads.delete(original);
+    return original;
+  }
+
   #recordStep(cause: Request | string, reply?: Reply): void {
     this.hasWaitedForTimerOrWatch ||= typeof cause === 'string';
     this.faultPoints?.recordStep(this.stepCount, cause);
@@ -257,7 +282,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   /** A timer with a `place` belongs to the user's code. Returns a function that stops the timer. */
-  #startTimer(ms: number, run: () => void, isRepeating: boolean, place?: string): () => void {
+  #startTimer(ms: number, run: () => void, isRepeating: boolean, place?: string, source: Source = 'timer'): () => void {
     const isStep = place !== undefined;
     let isActive = true;
     const stop = (): void => {
@@ -275,7 +300,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
     const scheduleFire = (): void =>
       this.firstCluster.setExternalTimer(ms, () => {
         if (ms >= 1) this.#clockReadCount = 0;
-        if (isActive) this.#resume(fire, { isStep, isTimer: true });
+        if (isActive) this.#resume(fire, { isStep, source });
       });
 
     scheduleFire();
@@ -283,17 +308,17 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   }
 
   /** Runs a callback of the process now, or defers it until the process is thawed. */
-  #resume(run: () => void, { isStep, isTimer }: { readonly isStep: boolean; readonly isTimer: boolean }): void {
+  #resume(run: () => void, { isStep, source }: { readonly isStep: boolean; readonly source: Source }): void {
     if (this.isDead) return;
     if (isStep && !this.#isFrozen) {
       this.stepCount += 1;
       this.lastStepMs = this.nowMs();
       this.#observer.beforeStep();
       // A fault at this step may have disconnected the process, in which case the response is lost.
-      if (!isTimer && !this.isConnected) return;
+      if (source === 'store' && !this.isConnected) return;
     }
     if (this.#isFrozen) {
-      this.#deferredCallbacks.push({ run, isTimer });
+      this.#deferredCallbacks.push({ run, source });
     } else if (!this.isDead) {
       this.firstCluster.time.runClientCode(() => CURRENT_ENV.run(this, () => this.#runAndReportErrors(run)));
     }

@@ -35,13 +35,16 @@ const MESSAGES: Readonly<Record<RequestFailure['code'], string>> = {
   unknown: `The write may or may not have happened: ${INJECTED_TEXT}`,
 };
 
+export function isAssertionError(error: unknown): boolean {
+  // Jest's assertion errors have no name of their own.
+  return isObject(error) && (error['name'] === 'AssertionError' || 'matcherResult' in error);
+}
+
 /** Returns whether an error is an injected failure, or only wraps one: as its cause, or in its message. */
 export function isInjectedError(error: unknown, wrappers: readonly unknown[] = []): boolean {
   if (!isObject(error) || wrappers.includes(error)) return false;
   // A failed assertion also quotes the failure if the program has mistaken it for data, and that is a finding.
-  // Jest's assertion errors have no name of their own.
-  const isAssertionError = error['name'] === 'AssertionError' || 'matcherResult' in error;
-  if (!isAssertionError && getErrorMessage(error).includes(INJECTED_TEXT)) return true;
+  if (!isAssertionError(error) && getErrorMessage(error).includes(INJECTED_TEXT)) return true;
 
   const { cause, errors } = error;
   const causes: readonly unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];

@@ -324,6 +324,7 @@ class Run {
       supervised.process.faultPoints = new FaultPoints(nowMs, () => this.#locks.listTtls(name, nowMs()));
     }
     this.#supervisedProcesses.push(supervised);
+    this.#faults.beforeStart(supervised);
     this.#testProcess.isLoading = false;
     return { name, done: supervised.done, ...this.#createLoggedControls(name, supervised) };
   }

@@ -52,7 +52,7 @@ test.each<[string, string, Work]>([
 ])('%s is found by a write that fails with %s', async (_, code, credit) => {
   const { message } = await captureError(simulatePlannedFaults({}, createCreditTest(credit)));
   expect(message).toMatch(
-    new RegExp(`^The balance is [^]*a write of anna fails with "${code}"[^]*requestFailures: false`),
+    new RegExp(`^The balance is [^]*a write of anna fails with "${code}"[^]*made a request fail`),
   );
 });
 
@@ -103,7 +103,7 @@ test.each<[string, Work]>([
   ],
 ])('a fallback after a failed read is found: %s', async (text, read) => {
   const { message } = await captureError(simulatePlannedFaults({}, createCreditTest(creditAfter(read))));
-  expect(message).toMatch(/^The balance is 0[^]*requestFailures: false/);
+  expect(message).toMatch(/^The balance is 0[^]*made a request fail/);
   expect(message).toContain(`a read of anna fails with "unavailable": ${text}\n`);
 });
 

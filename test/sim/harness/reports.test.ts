@@ -1,7 +1,9 @@
 /** Tests that a failure report shows each way in which a process learns or changes something. */
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
+import { formatText } from '../../../src/sim/harness/event-log.ts';
 import { FailureTrace } from '../../../src/sim/harness/failure-trace.ts';
 import { type Simulation, simulate } from '../../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
@@ -173,4 +175,50 @@ test('the steps of a process around its fault are neither folded nor omitted', (
     'fault web',
     'web write',
   ]);
+});
+
+test('polls that differ only in a random id are folded, but numbered keys are not', () => {
+  const ids = [() => randomUUID(), () => randomUUID() + randomUUID(), (i: number) => String((i + 1) / 13)];
+  for (const createId of ids) {
+    const polls = Array.from({ length: 10 }, (_, i) => `web claim=${formatText(createId(i))}`);
+    expect(formatTrace(polls)[1]).toBe('… 8 more like these');
+  }
+  expect(formatTrace(Array.from({ length: 10 }, (_, i) => `web customer${i}`))).toHaveLength(10);
+});
+
+test.each(['a:9001', 'a:9001+b:9001'])('a report of %s shows scans and watches with their options', async (address) => {
+  const events = await listEvents(async () => {
+    const client = await connect(address);
+    await client.set('{feed}/3', 'x');
+    await client.scan('{feed}/', { after: '{feed}/2', limit: 5 });
+    for await (const _ of client.watch('{feed}/', { after: 0 })) break;
+  });
+
+  expect(events).toContain('test scan {feed}/ after {feed}/2 limit 5 → {feed}/3=x');
+  expect(events).toContain('test watch {feed}/ after revision 0 → {feed}/3=x');
+});
+
+test('a watch that fails while it reads the existing keys is not called a scan', async () => {
+  const { message } = await captureFailure({ seeds: 10 }, async ({ spawn, client }) => {
+    await client.set('doc/1', 'x');
+    await spawn('anna', async ({ client: own }) => {
+      const changes = own.watch('doc/', { after: 0 })[Symbol.asyncIterator]();
+      await changes.next().catch(() => Promise.reject(new Error('no documents')));
+    }).done;
+  });
+
+  expect(message).toContain('fails with "unavailable": watch doc/');
+  expect(message).toContain('requestFailures: false');
+});
+
+test.each(['test', 'fake'])('a report gives no advice on passing if a check of the %s has failed', async (checker) => {
+  const { message } = await captureFailure({ seeds: 10 }, async ({ spawn, client, service }) => {
+    const bank = service(new Bank());
+    const onFailure = (): unknown => checker === 'fake' && bank.pay(undefined);
+    await spawn('anna', ({ client: own }) => own.set('a', '1').catch(onFailure)).done;
+    if ((await client.get('a')) === undefined) throw new Error('the write is lost');
+  });
+
+  expect(message).toContain('made a request fail');
+  expect(message).not.toMatch(/requestFailures|cause/);
 });
