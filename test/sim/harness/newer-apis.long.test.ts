@@ -3,7 +3,7 @@ import crypto from 'node:crypto';
 import perfHooks from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import util from 'node:util';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { simulate } from '../../../src/simulate.ts';
 
 function call(owner: object, name: string, ...args: readonly unknown[]): ReturnType<typeof Reflect.get> {
@@ -69,5 +69,24 @@ test.runIf('throttle' in util).each([
       await sleep(ms);
     }
     expect(starts).toEqual(expected);
+  });
+});
+
+test('virtual time waits for a job of WebCrypto, however long it takes', async () => {
+  // Each reading of the real clock is ten seconds later than the one before.
+  let realMs = 0;
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => (realMs += 10_000));
+  onTestFinished(() => clock.mockRestore());
+  const key = await crypto.subtle.importKey('raw', Buffer.from('password'), 'PBKDF2', false, ['deriveBits']);
+
+  await simulate({ seeds: 1 }, async () => {
+    const startMs = Date.now();
+    setInterval(() => undefined, 100);
+    await crypto.subtle.deriveBits(
+      { name: 'PBKDF2', hash: 'SHA-256', salt: Buffer.alloc(8), iterations: 5e5 },
+      key,
+      256,
+    );
+    expect(Date.now()).toBe(startMs);
   });
 });
