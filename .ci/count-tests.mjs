@@ -1,7 +1,7 @@
 /**
  * Reads a JSON report of Vitest for `.ci/run`. It prints "PASSED FAILED", and appends failures and skipped tests to the
  * summary. As root everything can be installed, so a skipped test counts as failed unless the kernel refused what it
- * needs.
+ * needs, or it is meant for a newer Node.js.
  *
  * Usage: node count-tests.mjs REPORT SUMMARY
  */
@@ -23,7 +23,7 @@ for (const file of JSON.parse(readFileSync(reportPath, 'utf8')).testResults) {
       failed++;
       summarize(`FAILED ${path}: ${fullName}\n${failureMessages.join('\n').slice(0, 3000)}\n`);
     } else {
-      const isAllowed = !isRoot || meta?.isRefusedByKernel === true;
+      const isAllowed = !isRoot || meta?.isUnavoidable === true;
       if (!isAllowed) failed++;
       const label = isAllowed ? 'SKIPPED' : 'FAILED (skipped as root)';
       summarize(`${label} ${path}: ${fullName} (${meta?.skipReason ?? 'no reason given'})`);

@@ -1,35 +1,35 @@
-/** Tests the clocks, random numbers and waits that Node.js has added since version 20, where this version has them. */
+/** Tests the clocks, random numbers and waits that Node.js has added since version 20. */
 import crypto from 'node:crypto';
 import perfHooks from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import util from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { simulate } from '../../../src/simulate.ts';
+import { requireNode } from '../../support/requirements.ts';
+
+const NEEDS_NODE_26 = requireNode(26);
 
 function call(owner: object, name: string, ...args: readonly unknown[]): ReturnType<typeof Reflect.get> {
   return Reflect.apply(Reflect.get(owner, name), owner, args);
 }
 
-test.runIf('randomUUIDv7' in crypto)(
-  'UUIDs of version 7 have the virtual time, and sort alike in every run',
-  async () => {
-    const orders = new Set<string>();
-    await simulate({ seeds: 2 }, () => {
-      const ids = Array.from({ length: 20 }, () => String(call(crypto, 'randomUUIDv7')));
-      for (const id of ids) expect(id.replaceAll('-', '').slice(0, 13)).toBe(`0${Date.now().toString(16)}7`);
-      orders.add(String(ids.toSorted().map((id) => ids.indexOf(id))));
-    });
-    expect(orders.size).toBe(1);
-  },
-);
+test('UUIDs of version 7 have the virtual time, and sort alike in every run', NEEDS_NODE_26, async () => {
+  const orders = new Set<string>();
+  await simulate({ seeds: 2 }, () => {
+    const ids = Array.from({ length: 20 }, () => String(call(crypto, 'randomUUIDv7')));
+    for (const id of ids) expect(id.replaceAll('-', '').slice(0, 13)).toBe(`0${Date.now().toString(16)}7`);
+    orders.add(String(ids.toSorted().map((id) => ids.indexOf(id))));
+  });
+  expect(orders.size).toBe(1);
+});
 
-test.runIf('eventLoopUtilization' in perfHooks)('the event loop is idle for `node:perf_hooks` too', async () => {
+test('the event loop is idle for `node:perf_hooks` too', NEEDS_NODE_26, async () => {
   await simulate({ seeds: 1 }, () => expect(call(perfHooks, 'eventLoopUtilization')).toMatchObject({ active: 0 }));
 });
 
 const locks: object | undefined = Reflect.get(Reflect.get(globalThis, 'navigator') ?? {}, 'locks');
 
-test.runIf(locks)('each process has its own Web Locks', async () => {
+test('each process has its own Web Locks', NEEDS_NODE_26, async () => {
   const manager = locks ?? {};
   await simulate({ seeds: 2 }, async ({ spawn }) => {
     const anna = spawn('anna', () => call(manager, 'request', 'cache', () => sleep(60_000)));
@@ -46,7 +46,7 @@ test.runIf(locks)('each process has its own Web Locks', async () => {
   });
 });
 
-test.runIf('throttle' in util).each([
+test.each([
   { name: 'debounce', args: [100], expected: ['d@195'] },
   { name: 'debounce', args: [100, { leading: true }], expected: ['a@0', 'd@195'] },
   { name: 'debounce', args: [100, { rejectOnCancel: true }], expected: ['d@195'] },
@@ -55,7 +55,7 @@ test.runIf('throttle' in util).each([
   { name: 'throttle', args: [2, 100, { overflow: 'drop' }], expected: ['a@0', 'b@60'] },
   { name: 'throttle', args: [2, 100, { maxPending: 1 }], expected: ['a@0', 'b@60', 'c@100'] },
   { name: 'throttle', args: [9, 100, { concurrency: 1 }], expected: ['a@0', 'b@60', 'c@110', 'd@160'] },
-])('$name with $args waits in virtual time', async ({ name, args, expected }) => {
+])('$name with $args waits in virtual time', NEEDS_NODE_26, async ({ name, args, expected }) => {
   await simulate({ seeds: 1 }, async () => {
     const startMs = Date.now();
     const starts: string[] = [];
