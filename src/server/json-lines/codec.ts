@@ -71,7 +71,7 @@ import {
   createDelete,
   createUnlockTxn,
   createValueCompare,
-  createLockTokenCompare,
+  createModRevisionCompare,
   encodeSingleKeyLeaseTtl,
   createPut,
   createRangeQuery,
@@ -285,8 +285,9 @@ function createTxnValidator(
   const valueCompare = mapValidator(expectFields({ key, value: allowNull(value) }), (fields) =>
     createValueCompare(toLatin1(fields.key), fields.value === null ? undefined : toLatin1(fields.value)),
   );
+  // A renewal creates no revision, so the key of a lock keeps its token as its revision until it is overwritten.
   const tokenCompare = mapValidator(expectFields({ key, token: expectNatural(1) }), (fields) =>
-    createLockTokenCompare(toLatin1(fields.key), fields.token),
+    createModRevisionCompare(toLatin1(fields.key), fields.token),
   );
   const compare: Validator<Compare> = (input, name) => {
     const hasToken = isObject(input) && input['token'] !== undefined;

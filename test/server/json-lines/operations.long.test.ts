@@ -123,6 +123,20 @@ test('Lock has one holder at a time, is renewed and released with a token, and a
   expect(await sendRequests({ Txn: write })).toMatchObject([{ status: 'ok', succeeded: false, results: [] }]);
 });
 
+test.each(['data', ''])('a lock that is overwritten with %j is lost, and Unlock keeps the value', async (value) => {
+  const name = `overwritten with ${value}`;
+  const [lockResponse] = await sendRequests({ Lock: { name, ttl_ms: 60_000 } });
+  const { token } = Object(lockResponse);
+  await cluster.client().set(name, value);
+
+  // oxlint-disable-next-line no-thenable -- `then` is an array, so the object is not a thenable
+  const write = { if: [{ key: name, token }], then: [{ Delete: { key: name } }] };
+  expect(
+    await sendRequests({ Txn: write }, { Lock: { name, ttl_ms: 60_000, token } }, { Unlock: { name, token } }),
+  ).toMatchObject([{ succeeded: false }, { code: 'compare_failed' }, { code: 'compare_failed' }]);
+  expect(await cluster.client().getText(name)).toBe(value);
+});
+
 test('Watch sends one line per change, even after a half-close, and starts at the given revision', async () => {
   const client = cluster.client();
   const connection = await openRawConnection(port, { allowHalfOpen: true });
