@@ -6,6 +6,7 @@ export type {
   ClusterClient,
   Data,
   FencedClient,
+  IncrementOptions,
   LockOptions,
   LockCallback,
   KeyValue,
@@ -13,6 +14,7 @@ export type {
   ScanOptions,
   SetOptions,
   Transaction,
+  TransactionScanOptions,
   WatchOptions,
 } from './client/api.ts';
 export { type ConnectOptions, type RemoteClient, connect } from './client/connect.ts';

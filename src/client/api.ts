@@ -42,6 +42,22 @@ export interface SetOptions {
   readonly ttlMs?: number;
 }
 
+export interface IncrementOptions {
+  /**
+   * The time to live in milliseconds, at least 1. It applies only if this call creates the key, so later calls do not
+   * postpone the expiry. By default, a new key never expires.
+   */
+  readonly ttlMs?: number;
+}
+
+export interface TransactionScanOptions {
+  /**
+   * The maximum number of keys to return. If that many are found, the keys after them do not count as read, and writes
+   * to them cause no conflict. By default there is no limit.
+   */
+  readonly limit?: number;
+}
+
 /**
  * A transaction reads one revision of the store, and sees its own writes. `set` and `delete` are buffered until it
  * commits. It may read up to 128 keys and write up to 128.
@@ -49,8 +65,8 @@ export interface SetOptions {
 export interface Transaction {
   get(key: Data): Promise<Buffer | undefined>;
   getText(key: Data): Promise<string | undefined>;
-  /** Returns all keys with a prefix, in byte order. */
-  scan(prefix: Data): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]>;
+  /** Returns the keys with a prefix, in byte order. */
+  scan(prefix: Data, options?: TransactionScanOptions): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]>;
   set(key: Data, value: Data, options?: SetOptions): void;
   delete(key: Data): void;
 }
@@ -99,6 +115,12 @@ export interface LockOptions {
    * Aborts the wait, so that `lock()` rejects with the signal's reason. The signal has no effect once the lock is held.
    */
   readonly signal?: AbortSignal;
+  /**
+   * If false, `lock()` fails with `compare_failed` if others hold the lock or wait for it, and like any write if the
+   * store is unreachable. The callback has then not run. After `unknown`, the lock may stay taken for `ttlMs`. The
+   * default is true.
+   */
+  readonly wait?: boolean;
 }
 
 /**
@@ -230,21 +252,26 @@ export interface ClusterClient {
   transaction<T>(run: (transaction: Transaction) => T | Promise<T>): Promise<T>;
   /**
    * Atomically adds `by` (1 by default) to the integer that a key holds as text. An absent key counts as 0, and an
-   * existing key keeps its time to live.
+   * existing key keeps its time to live. Conflicts with other writes are retried without a limit. Concurrent calls for
+   * one key share a transaction, but each returns its own sum, and an invalid one fails alone.
    *
    * @example
    *   const visits = await client.increment('visits');
+   *   const isAllowed = (await client.increment('requests/ada', 1, { ttlMs: 60_000 })) <= 100;
    *
    * @returns the sum
    * @throws OxideError `bad_request` when the value or the sum is not a safe integer (at most 2^53 - 1)
    */
-  increment(key: Data, by?: number): Promise<number>;
+  increment(key: Data, by?: number, options?: IncrementOptions): Promise<number>;
   /**
    * Calls `run` while holding the lock `name`, which is a key of the store. Waits while the lock is taken, and while
    * the store is unreachable. Waiters are served in order of arrival. The lock is released when `run` ends. If the
    * process dies, the lock expires `ttlMs` after its last renewal. Locks are not reentrant: a call for the same lock
    * from within `run` waits, and emits a warning. `run` must await everything it starts. Code that still uses a client
    * after the release causes a process warning.
+   *
+   * The key `name` cannot also hold data. If it is overwritten, the new value stays and the lock is lost: the signal is
+   * aborted with that reason, or the release emits a process warning.
    *
    * If the wait cannot end until a person acts, as on a full store, or if the store has been unreachable for more than
    * 30 s, the call emits one process warning and keeps waiting.
@@ -256,7 +283,8 @@ export interface ClusterClient {
    *   });
    *
    * @returns the result of `run`
-   * @throws OxideError `bad_request` when a key `name` already exists and is not a lock
+   * @throws OxideError `bad_request` when a key `name` already exists and is not a lock, `compare_failed` when `wait` is
+   *   false and the lock is taken
    */
   lock<T>(name: Data, run: LockCallback<T>, options?: LockOptions): Promise<T>;
   /**
@@ -311,6 +339,7 @@ export type LockCallback<T> = (signal: AbortSignal, token: number, store: Fenced
 
 /**
  * The client that is passed to a lock's callback. Each write also checks that the lock is still held. In a transaction,
- * that check counts as one of the 128 keys that may be read.
+ * that check counts as two of the 128 keys that may be read or written. A write or deletion that includes the lock's
+ * own key fails with `bad_request`.
  */
 export type FencedClient = Omit<ClusterClient, 'lock' | 'close' | typeof Symbol.asyncDispose>;

@@ -12,7 +12,7 @@ import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeSingleKeyLeaseTtl, cr
 const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
 /** Returns the value for the `lease` field of a put: the encoded time to live, or 0 if the key does not expire. */
-function parseLeaseOption(options: SetOptions, methodName: string): bigint {
+export function parseLeaseOption(options: SetOptions, methodName: string): bigint {
   const { ttlMs } = checkOptions(methodName, options, SET_VALIDATORS);
   return ttlMs === undefined ? 0n : encodeSingleKeyLeaseTtl(ttlMs);
 }

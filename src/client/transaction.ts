@@ -7,12 +7,19 @@
  * several clusters are in sharding/two-phase.ts.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Data, KeyValue, SetOptions, Transaction } from './api.ts';
+import type { Data, KeyValue, SetOptions, Transaction, TransactionScanOptions } from './api.ts';
 import { decodeUtf8Lossy, fromLatin1, isBytes, toLatin1, toOwnedBuffer, latin1ToOwnedBuffer } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { contains, createSingleKeyRange, type KeyRange, createPrefixRange } from '../lib/key-range.ts';
-import { type NoOptions, checkArgument, checkFunction, checkNoOptions, runArgumentChecks } from '../lib/options.ts';
-import { type Validator, throwValidationError, describeValue } from '../lib/validate.ts';
+import {
+  type NoOptions,
+  type OptionValidators,
+  checkFunction,
+  checkNoOptions,
+  checkOptions,
+  runArgumentChecks,
+} from '../lib/options.ts';
+import { describeValue, expectNatural } from '../lib/validate.ts';
 import {
   RANGE_QUERY_DEFAULTS,
   type Compare,
@@ -28,7 +35,6 @@ import {
   createDelete,
   createModRevisionCompare,
   createUnchangedSinceCompare,
-  createPut,
 } from '../kv/operation.ts';
 import { type Clock, sleepFor } from './clock.ts';
 import { parseData, buildSetOperation, decodeTextValue } from './data.ts';
@@ -43,12 +49,17 @@ export interface StoreConnection {
   readonly executeOperation: (operation: Operation, options?: RequestOptions) => Promise<OperationResult>;
 }
 
+/** A range whose keys a scan has seen completely, with the revision at which it was first scanned. */
+interface ScannedRange {
+  readonly range: KeyRange;
+  readonly revision: number;
+}
+
 /** The read set and write set of one attempt at a transaction. Keys are Latin-1 strings. */
 export interface ReadWriteSet {
   /** Maps each key that was read to its modification revision, or to 0 if the key was absent. */
   readonly reads: ReadonlyMap<string, number>;
-  /** The revision at which each prefix was first scanned. */
-  readonly prefixes: ReadonlyMap<string, number>;
+  readonly scans: readonly ScannedRange[];
   /** The buffered writes. An undefined value stands for a deletion. */
   readonly writes: ReadonlyMap<string, Put | undefined>;
 }
@@ -59,7 +70,8 @@ export interface StoreView {
   readonly isRevisionPinned: boolean;
   /** Throws for keys and prefixes that this view does not accept. */
   readonly checkRange?: (range: KeyRange) => void;
-  readonly read: (range: KeyRange) => Promise<Pick<RangeResult, 'revision' | 'keyValues'>>;
+  /** Reads the first `limit` keys of a range, or all of them if `limit` is 0. */
+  readonly read: (range: KeyRange, limit: number) => Promise<Pick<RangeResult, 'revision' | 'keyValues'>>;
   /**
    * Commits the writes. Without writes, it only checks that the reads form a consistent snapshot.
    *
@@ -76,16 +88,14 @@ export class ConflictError extends Error {}
 
 export const ATTEMPTS_MAX = 100;
 const BACKOFF_MS_MAX = 64;
-const INTEGER_PATTERN = /^-?\d+$/;
-const validateInteger: Validator<number> = (value, name) =>
-  Number.isSafeInteger(value) ? Number(value) : throwValidationError(value, name, 'a whole number');
+const SCAN_VALIDATORS: OptionValidators<TransactionScanOptions> = { limit: expectNatural(1) };
 
 /** Creates a view in which all reads see the same revision as the first read. */
 export function createSnapshotView(connection: StoreConnection): StoreView {
   let revision = 0;
   let firstRead: Promise<RangeResult> | undefined;
-  const readRange = async (range: KeyRange): Promise<RangeResult> => {
-    const result = await connection.query({ ...RANGE_QUERY_DEFAULTS, range, revision });
+  const readRange = async (range: KeyRange, limit: number): Promise<RangeResult> => {
+    const result = await connection.query({ ...RANGE_QUERY_DEFAULTS, range, revision, limit });
     if (result.kind === 'rejected' && result.reason === 'compacted') throw new ConflictError();
     if (result.kind !== 'range') throw createRejectionError(result);
     if (revision === 0) revision = result.revision;
@@ -96,13 +106,13 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
     get isRevisionPinned() {
       return firstRead !== undefined;
     },
-    read: (range) => {
+    read: (range, limit) => {
       // Concurrent reads wait for the first one, which pins the revision for all of them.
-      const result = firstRead?.then(() => readRange(range)) ?? readRange(range);
+      const result = firstRead?.then(() => readRange(range, limit)) ?? readRange(range, limit);
       firstRead ??= result;
       return result;
     },
-    commit: async ({ reads, prefixes, writes }) => {
+    commit: async ({ reads, scans, writes }) => {
       if (writes.size === 0) return revision;
 
       const compares: Compare[] = Array.from(reads, ([key, readRevision]) =>
@@ -110,9 +120,7 @@ export function createSnapshotView(connection: StoreConnection): StoreView {
       );
       // The compares above cover the keys that existed. The following compares detect keys that were created since the
       // scan.
-      for (const [prefix, readRevision] of prefixes) {
-        compares.push(createUnchangedSinceCompare(createPrefixRange(prefix), readRevision));
-      }
+      for (const scan of scans) compares.push(createUnchangedSinceCompare(scan.range, scan.revision));
 
       const success = Array.from(writes, ([key, put]) => put ?? createDelete(key));
       if (Math.max(compares.length, success.length) > TXN_OPERATIONS_MAX) {
@@ -158,7 +166,7 @@ export class TransactionAttempt implements Transaction {
   readonly #trackedReads: TrackedRead<unknown>[] = [];
   readonly #pendingReads: Set<KeyRange> = new Set();
   readonly #reads: Map<string, number> = new Map();
-  readonly #prefixes: Map<string, number> = new Map();
+  readonly #scans: ScannedRange[] = [];
   readonly #writes: Map<string, Put | undefined> = new Map();
   /**
    * The ranges that the client has written outside this transaction since the first read pinned the view's revision.
@@ -177,11 +185,12 @@ export class TransactionAttempt implements Transaction {
 
   /** All keys and prefixes that the attempt has read or written. */
   get keys(): readonly string[] {
-    return [...new Set([...this.#reads.keys(), ...this.#prefixes.keys(), ...this.#writes.keys()])];
+    const prefixes = this.#scans.map(({ range }) => range.start);
+    return [...new Set([...this.#reads.keys(), ...prefixes, ...this.#writes.keys()])];
   }
 
-  get hasWrites(): boolean {
-    return this.#writes.size > 0;
+  get writtenKeys(): readonly string[] {
+    return [...this.#writes.keys()];
   }
 
   /**
@@ -209,7 +218,7 @@ export class TransactionAttempt implements Transaction {
   checkNoSelfConflict(queues: KeyQueues, range: KeyRange): void {
     if (this.#isEnded || queues !== this.#queues) return;
     for (const key of this.#reads.keys()) checkDisjoint(createSingleKeyRange(key), range);
-    for (const prefix of this.#prefixes.keys()) checkDisjoint(createPrefixRange(prefix), range);
+    for (const scan of this.#scans) checkDisjoint(scan.range, range);
     if (this.#view.isRevisionPinned) this.#outsideWrites.push(range);
   }
 
@@ -223,34 +232,31 @@ export class TransactionAttempt implements Transaction {
     return start;
   }
 
-  /** Validates the arguments of a read, and tracks its promise. */
-  #trackRead<T>(
-    methodName: string,
-    [argumentName, data]: readonly ['key' | 'prefix', Data],
-    options: NoOptions | undefined,
-    read: (start: string) => Promise<T>,
-  ): Promise<T> {
-    const promise = new TrackedRead<T>((resolve) => {
-      const start = runArgumentChecks(() => {
-        checkNoOptions(methodName, options);
-        return this.#parseKey(data, argumentName);
-      });
-      resolve(read(start));
-    });
+  /** Tracks the promise of a read. If `read` throws because an argument is invalid, the promise is rejected. */
+  #trackRead<T>(data: Data, read: () => Promise<T>): Promise<T> {
+    const promise = new TrackedRead<T>((resolve) => resolve(runArgumentChecks(read)));
     promise.keyOrPrefix = data;
     this.#trackedReads.push(promise);
     return promise;
   }
 
   get(key: Data, options?: NoOptions): Promise<Buffer | undefined> {
-    return this.#trackRead('get()', ['key', key], options, (parsedKey) => this.#readValue(parsedKey));
+    return this.#trackRead(key, () => {
+      checkNoOptions('get()', options);
+      return this.#readValue(this.#parseKey(key, 'key'));
+    });
   }
 
   getText(key: Data, options?: NoOptions): Promise<string | undefined> {
-    return this.#trackRead('getText()', ['key', key], options, async (parsedKey) => {
-      const value = await this.#readValue(parsedKey);
-      return value && decodeTextValue(value);
+    return this.#trackRead(key, () => {
+      checkNoOptions('getText()', options);
+      return this.#readText(this.#parseKey(key, 'key'));
     });
+  }
+
+  async #readText(key: string): Promise<string | undefined> {
+    const value = await this.#readValue(key);
+    return value && decodeTextValue(value);
   }
 
   async #readValue(key: string): Promise<Buffer | undefined> {
@@ -258,34 +264,45 @@ export class TransactionAttempt implements Transaction {
       const put = this.#writes.get(key);
       return put && latin1ToOwnedBuffer(put.value);
     }
-    const keyValue = await this.#readKey(key);
+    const keyValue = await this.readKey(key);
     return keyValue && toOwnedBuffer(keyValue.value);
   }
 
-  /** Reads the revision at which a key was last modified, which is 0 for an absent key. */
-  async readModRevision(key: string): Promise<number> {
-    return (await this.#readKey(key))?.modRevision ?? 0;
+  scan(prefix: Data, options: TransactionScanOptions = {}): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
+    return this.#trackRead(prefix, () => {
+      const { limit } = checkOptions('scan()', options, SCAN_VALIDATORS);
+      return this.#readPrefix(this.#parseKey(prefix, 'prefix'), limit);
+    });
   }
 
-  scan(prefix: Data, options?: NoOptions): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
-    return this.#trackRead('scan()', ['prefix', prefix], options, (start) => this.#readPrefix(start));
-  }
+  async #readPrefix(start: string, limit: number | undefined): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
+    const prefixRange = createPrefixRange(start);
+    const ownWrites = [...this.#writes].filter(([key]) => key.startsWith(start));
+    // Each buffered deletion may hide one of the stored keys.
+    const deletionCount = ownWrites.filter(([, put]) => put === undefined).length;
+    const storedLimit = limit === undefined ? 0 : Math.min(limit + deletionCount, Number.MAX_SAFE_INTEGER);
+    const { revision, keyValues } = await this.#readRange(prefixRange, storedLimit);
 
-  async #readPrefix(start: string): Promise<readonly Pick<KeyValue, 'key' | 'value'>[]> {
-    const valuesByKey = new Map<string, Buffer>();
-    const { revision, keyValues: storedKeyValues } = await this.#readRange(createPrefixRange(start));
-    for (const keyValue of storedKeyValues) {
-      this.#recordRead(keyValue.key, keyValue.modRevision);
-      valuesByKey.set(keyValue.key, toOwnedBuffer(keyValue.value));
-    }
-    if (!this.#prefixes.has(start)) this.#prefixes.set(start, revision);
-    for (const [key, put] of this.#writes) {
+    const valuesByKey = new Map(keyValues.map(({ key, value }) => [key, toOwnedBuffer(value)]));
+    for (const [key, put] of ownWrites) {
       if (put === undefined) valuesByKey.delete(key);
-      else if (key.startsWith(start)) valuesByKey.set(key, latin1ToOwnedBuffer(put.value));
+      else valuesByKey.set(key, latin1ToOwnedBuffer(put.value));
     }
-    return [...valuesByKey]
-      .toSorted(([a], [b]) => (a < b ? -1 : 1))
-      .map(([key, value]) => ({ key: latin1ToOwnedBuffer(key), value }));
+    const entries = [...valuesByKey].toSorted(([a], [b]) => (a < b ? -1 : 1)).slice(0, limit);
+
+    // The keys after a full result cannot change it, so appending to a queue does not conflict with taking its head.
+    const lastKey = entries.length === limit ? entries.at(-1)?.[0] : undefined;
+    const range = lastKey === undefined ? prefixRange : { start, end: `${lastKey}\0` };
+    this.#recordScan({ range, revision }, keyValues);
+    return entries.map(([key, value]) => ({ key: latin1ToOwnedBuffer(key), value }));
+  }
+
+  #recordScan(scan: ScannedRange, keyValues: readonly StoredKeyValue[]): void {
+    for (const { key, modRevision } of keyValues) if (contains(scan.range, key)) this.#recordRead(key, modRevision);
+    const isRepeated = this.#scans.some(
+      ({ range }) => range.start === scan.range.start && range.end === scan.range.end,
+    );
+    if (!isRepeated) this.#scans.push(scan);
   }
 
   set(key: Data, value: Data, options?: SetOptions): void {
@@ -303,28 +320,13 @@ export class TransactionAttempt implements Transaction {
     this.#writes.set(put.key, put);
   }
 
-  /** Adds `delta` to the integer in a key, and returns the sum. The key keeps its time to live. */
-  async add(key: string, delta: number): Promise<number> {
-    const value = await this.#readValue(key);
-    const text = value && decodeTextValue(value);
-    const sum = Number(text ?? 0) + delta;
-    if (!INTEGER_PATTERN.test(text ?? '0') || !Number.isSafeInteger(sum)) {
-      throw new OxideError(
-        'bad_request',
-        `Cannot add ${delta} to ${describeValue(text ?? '0')}: both operands and the sum must be whole numbers below 2^53`,
-      );
-    }
-    this.put({ ...createPut(key, String(sum)), ignoreLease: text !== undefined });
-    return sum;
-  }
-
   /**
    * Buffers a put made by {@link buildCasOperation} if the key has the expected value.
    *
    * @returns whether the value matched
    */
   async cas({ onlyIf, ...put }: Put): Promise<boolean> {
-    const keyValue = await this.#readKey(put.key);
+    const keyValue = await this.readKey(put.key);
     if ((keyValue && toLatin1(keyValue.value)) !== onlyIf?.value) return false;
     this.put(put);
     return true;
@@ -345,20 +347,21 @@ export class TransactionAttempt implements Transaction {
   commit(hasFailed: boolean): Promise<number> {
     if (hasFailed) this.#writes.clear();
     for (const [key, put] of this.#writes) checkNoSelfConflict(this.#queues, put ?? createDelete(key));
-    return this.#view.commit({ reads: this.#reads, prefixes: this.#prefixes, writes: this.#writes });
+    return this.#view.commit({ reads: this.#reads, scans: this.#scans, writes: this.#writes });
   }
 
-  async #readKey(key: string): Promise<StoredKeyValue | undefined> {
+  /** Reads a key as it is stored, without regard to the buffered writes. */
+  async readKey(key: string): Promise<StoredKeyValue | undefined> {
     const [keyValue] = (await this.#readRange(createSingleKeyRange(key))).keyValues;
     this.#recordRead(key, keyValue?.modRevision ?? 0);
     return keyValue;
   }
 
-  async #readRange(range: KeyRange): Promise<Pick<RangeResult, 'revision' | 'keyValues'>> {
+  async #readRange(range: KeyRange, limit = 0): Promise<Pick<RangeResult, 'revision' | 'keyValues'>> {
     for (const writtenRange of this.#outsideWrites) checkDisjoint(range, writtenRange);
     this.#pendingReads.add(range);
     try {
-      return await this.#view.read(range);
+      return await this.#view.read(range, limit);
     } finally {
       this.#pendingReads.delete(range);
     }
@@ -391,6 +394,11 @@ export function checkNoSelfConflict(queues: KeyQueues, write: Put | DeleteRange)
   for (const attempt of enclosingAttempts) attempt.checkNoSelfConflict(queues, range);
 }
 
+/** Calls `run` outside the async context of all transactions. */
+export function leaveTransactions<T>(run: () => T): T {
+  return ENCLOSING_ATTEMPTS.getStore() === undefined ? run() : ENCLOSING_ATTEMPTS.run([], run);
+}
+
 function checkDisjoint(readRange: KeyRange, writtenRange: KeyRange): void {
   if (!contains(readRange, writtenRange.start) && !contains(writtenRange, readRange.start)) return;
   const key = describeValue(decodeUtf8Lossy(fromLatin1(readRange.start)));
@@ -400,23 +408,11 @@ function checkDisjoint(readRange: KeyRange, writtenRange: KeyRange): void {
   throw new OxideError('bad_request', message);
 }
 
-/** Validates the arguments of `increment()`, and returns the transaction function that increments the key. */
-export function createIncrementFunction(
-  key: Data,
-  delta: number,
-  options?: NoOptions,
-): (transaction: TransactionAttempt) => Promise<number> {
-  checkNoOptions('increment()', options);
-  const parsedKey = parseData(key, 'key');
-  checkArgument('increment()', 'by', delta, validateInteger);
-  return (transaction) => transaction.add(parsedKey, delta);
-}
-
 export interface TransactOptions {
   readonly clock: Clock;
   readonly queues: KeyQueues;
   /** The default is 100. */
-  readonly attemptsMax?: number;
+  readonly attemptsMax?: number | undefined;
 }
 
 export interface CommitResult<T> {

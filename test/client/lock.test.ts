@@ -71,7 +71,7 @@ test('a lock survives a renewal that takes almost half of its TTL', async () => 
   const lockClient = await LockClient.start();
   await lockClient.respond(5);
   await advanceTime(TTL_MS * 0.21);
-  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 5));
   await advanceTime(TTL_MS * 0.44);
   expect(lockClient.signal?.aborted).toBe(false);
 });
@@ -82,7 +82,7 @@ test('a lock is renewed, and its signal is aborted two thirds of a TTL after the
   let abortedAtMs = Infinity;
   lockClient.signal?.addEventListener('abort', () => (abortedAtMs = performance.now()));
   await advanceTime(TTL_MS / 2);
-  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 5));
   const renewedAtMs = performance.now();
   await lockClient.respond(6);
   await advanceTime(TTL_MS / 2);
@@ -97,7 +97,7 @@ test('a lock is renewed before it is used if the response that granted it arrive
   await advanceTime(TTL_MS);
   await lockClient.respond(5);
   expect(lockClient.signal).toBeUndefined();
-  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 5));
   await lockClient.respond(6);
   expect([lockClient.token, lockClient.signal?.aborted]).toEqual([5, false]);
 });
@@ -112,7 +112,7 @@ test('recognizes a lock that was acquired by an attempt whose response was lost'
   expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 0));
   const keyValue = { key: 'job', createRevision: 5, modRevision: 5, version: 1, lease: -5n, value };
   await lockClient.respond(8, [keyValue]);
-  expect(lockClient.lastTxn.compares).toEqual([createLockTokenCompare('job', 5)]);
+  expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 5));
   // The lock has expired just before the renewal.
   await lockClient.respond(9, []);
   expect(lockClient.lastTxn.compares[0]).toEqual(createLockTokenCompare('job', 0));

@@ -118,7 +118,7 @@ describe.each(listTransports(() => currentCluster))('a client over %s', (_transp
     await client.set('\0', 'bytes');
     expect(await client.clear('')).toBe(4);
     await client.set('a', '1');
-    expect(await client.lock('name', (_signal, _token, lockedClient) => lockedClient.clear(''))).toBe(2);
+    expect(await client.lock('name', (_signal, _token, lockedClient) => lockedClient.clear('a'))).toBe(1);
   });
 
   test('treats the names of built-in JavaScript properties as ordinary keys', async () => {

@@ -24,7 +24,7 @@ const INVALID_CLIENT_CALLS: readonly Call[] = [
   ['cas', 'a', 'a', 'b', { ttlMs: -1 }],
   ['increment', 'a', 0.5],
   ['increment', {}],
-  ['increment', 'a', 1, { ttlMs: 5 }],
+  ['increment', 'a', 1, { ttlMs: 0 }],
   ['scan', 5],
   ['scan', 'a', { limit: -1 }],
   ['watch', 5],

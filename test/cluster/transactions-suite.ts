@@ -112,6 +112,7 @@ export function describeIncrement(transports: readonly NamedTransport[]): void {
       ['', 1, 'Cannot add 1 to ""'],
       ['1.5', 1, 'Cannot add 1 to "1.5"'],
       [String(Number.MAX_SAFE_INTEGER), 1, 'Cannot add 1 to "9007199254740991"'],
+      ['9007199254740993', -5, 'Cannot add -5 to "9007199254740993"'],
       ['1', 0.5, 'increment(): by is 0.5, expected a whole number'],
     ])('rejects incrementing %j by %d', async (value, delta, message) => {
       const client = await open();

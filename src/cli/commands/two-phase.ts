@@ -176,8 +176,8 @@ function findShard({ start }: { readonly start: string }): number {
 
 function createPayment(amount: number): (tx: TransactionAttempt) => Promise<void> {
   return async (tx) => {
-    await tx.add('ann', -amount);
-    await tx.add('bob', amount);
+    tx.set('ann', String(Number(await tx.getText('ann')) - amount));
+    tx.set('bob', String(Number(await tx.getText('bob')) + amount));
   };
 }
 

@@ -7,6 +7,7 @@ import type {
   ClusterClient,
   Data,
   FencedClient,
+  IncrementOptions,
   LockOptions,
   LockCallback,
   Scan,
@@ -16,15 +17,17 @@ import type {
   WatchOptions,
 } from '../api.ts';
 import { assert, at, defined } from '../../lib/assert.ts';
-import { fromLatin1, getPrefixEnd } from '../../lib/bytes.ts';
+import { fromLatin1, getPrefixEnd, toLatin1 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { type OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/errors.ts';
 import { type KeyRange, createPrefixRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
 import { type NoOptions, checkFunction, checkNoCallback, checkNoOptions } from '../../lib/options.ts';
 import { iterateAbortable } from '../abort.ts';
 import { type Clock, waitAtMost } from '../clock.ts';
+import { Counters } from '../counters.ts';
 import { buildCasOperation, parseData, buildSetOperation } from '../data.ts';
 import { deleteInBatches } from '../delete-range.ts';
+import { type Fence, checkSparesLock } from '../fence.ts';
 import { Locks, warnIfLockEnded } from '../lock.ts';
 import { mergeByArrival, mergeSorted } from '../merge.ts';
 import { SHARDED_KEY_RULES, isValidShardedKey, excludeReservedKeys } from './reserved-keys.ts';
@@ -38,7 +41,7 @@ import {
   type TransactionAttempt,
   type CommitResult,
   type StoreConnection,
-  createIncrementFunction,
+  checkNoSelfConflict,
 } from '../transaction.ts';
 import { TwoPhaseCommit } from './two-phase.ts';
 import { checkWatchOptions } from '../watch.ts';
@@ -225,16 +228,6 @@ class Shards {
 }
 
 /**
- * The lock (see `lock()`) that guards the writes of a fenced client. `token` is the fencing token, which is the mod
- * revision of the lock's key.
- */
-interface Fence {
-  readonly key: string;
-  readonly token: number;
-  readonly markLockLost: () => OxideError;
-}
-
-/**
  * The methods of a sharded client that read and write keys. With a fence, writes take effect only while the lock is
  * held.
  *
@@ -244,10 +237,15 @@ interface Fence {
 class ShardedKeyClient implements FencedClient {
   readonly #shards: Shards;
   readonly #fence: Fence | undefined;
+  readonly #counters: Counters;
 
   constructor(shards: Shards, fence?: Fence) {
     this.#shards = shards;
     this.#fence = fence;
+    this.#counters = new Counters(
+      (run, attemptsMax) => this.#commit(run, attemptsMax),
+      shards.twoPhaseCommit.keyQueues,
+    );
   }
 
   async set(key: Data, value: Data, options?: SetOptions): Promise<number> {
@@ -279,11 +277,13 @@ class ShardedKeyClient implements FencedClient {
 
   async cas(key: Data, expected: Data | null | undefined, value: Data, options?: SetOptions): Promise<boolean> {
     const put = buildCasOperation(parseShardedKey(key), expected, value, options);
+    if (this.#fence !== undefined) checkSparesLock(this.#fence, createSingleKeyRange(put.key));
     return this.#transactForValue((tx) => tx.cas(put));
   }
 
-  async increment(key: Data, delta = 1, options?: NoOptions): Promise<number> {
-    return this.#transactForValue(createIncrementFunction(parseShardedKey(key), delta, options));
+  async increment(key: Data, delta = 1, options?: IncrementOptions): Promise<number> {
+    warnIfLockEnded();
+    return this.#counters.increment(parseShardedKey(key), delta, options);
   }
 
   async transaction<T>(run: (tx: Transaction) => T | Promise<T>, options?: NoOptions): Promise<T> {
@@ -296,17 +296,19 @@ class ShardedKeyClient implements FencedClient {
     return (await this.#transact(run)).value;
   }
 
-  async #transact<T>(run: (tx: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
+  #transact<T>(run: (tx: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
     warnIfLockEnded();
-    const fence = this.#fence;
-    const { twoPhaseCommit } = await this.#shards.open();
-    return twoPhaseCommit.transact(async (tx) => {
+    return this.#commit(run);
+  }
+
+  async #commit<T>(run: (tx: TransactionAttempt) => T | Promise<T>, attemptsMax?: number): Promise<CommitResult<T>> {
+    const runFenced = async (tx: TransactionAttempt): Promise<T> => {
       const value = await run(tx);
-      if (fence !== undefined && tx.hasWrites && (await tx.readModRevision(fence.key)) !== fence.token) {
-        throw fence.markLockLost();
-      }
+      if (this.#fence !== undefined && tx.writtenKeys.length > 0) await checkFence(tx, this.#fence);
       return value;
-    });
+    };
+    const { twoPhaseCommit } = await this.#shards.open();
+    return twoPhaseCommit.transact(runFenced, attemptsMax);
   }
 
   async clear(prefix: Data, options?: NoOptions): Promise<number> {
@@ -317,7 +319,7 @@ class ShardedKeyClient implements FencedClient {
       throwBadRequest('A sharded client cannot clear() within a lock: delete keys in transactions');
     }
     const deletion = { kind: 'deleteRange', range, prevKv: false } as const;
-    this.#shards.twoPhaseCommit.checkNoSelfConflict(deletion);
+    checkNoSelfConflict(this.#shards.twoPhaseCommit.keyQueues, deletion);
 
     const shards = await this.#shards.open();
     const deletedCounts = shards.listShards(range).map((shard) =>
@@ -410,7 +412,7 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
         return twoPhaseCommit.write(await findShard(range), range, txn);
       },
       openStore: async (key) => shards.getClient(await findShard(createSingleKeyRange(key))),
-      createFencedClient: (key, token, markLockLost) => new ShardedKeyClient(shards, { key, token, markLockLost }),
+      createFencedClient: (fence) => new ShardedKeyClient(shards, fence),
       clock,
       retryWarnings: at(clients, 0).retryWarnings,
     });
@@ -446,6 +448,15 @@ export class ShardedClient extends ShardedKeyClient implements ClusterClient {
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
+}
+
+/** Reads the lock within a transaction that writes, so that the transaction commits only while the lock is held. */
+async function checkFence(tx: TransactionAttempt, fence: Fence): Promise<void> {
+  for (const key of tx.writtenKeys) checkSparesLock(fence, createSingleKeyRange(key));
+
+  const found = await tx.readKey(fence.key);
+  const isHeld = found?.createRevision === fence.token && toLatin1(found.value) === fence.holderId;
+  if (!isHeld) throw fence.markLockLost(found);
 }
 
 /** Validates and copies a key. @throws OxideError `bad_request` if a sharded store does not allow the key */

@@ -28,7 +28,6 @@ import { OxideError, throwBadRequest, ignoreExpectedError } from '../../lib/erro
 import { createSingleKeyRange, type KeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import {
   type Compare,
-  type DeleteRange,
   type KeyValue,
   type RangeResult,
   type Txn,
@@ -65,7 +64,6 @@ import {
   type TransactOptions,
   type StoreConnection,
   type StoreView,
-  checkNoSelfConflict,
   runTransaction,
 } from '../transaction.ts';
 import { KeyQueues } from '../key-queue.ts';
@@ -121,7 +119,7 @@ class ShardConflictError extends ConflictError {
 export class TwoPhaseCommit {
   readonly #shards: ReadonlyMap<number, StoreConnection>;
   readonly #options: TwoPhaseOptions;
-  readonly #keyQueues: KeyQueues = new KeyQueues();
+  readonly keyQueues: KeyQueues = new KeyQueues();
   /** The coordinators that are not running a transaction. */
   readonly #idleCoordinators: CoordinatorState[] = [];
   /** The finish phases that are still running in the background after their callers got a response. */
@@ -139,10 +137,14 @@ export class TwoPhaseCommit {
    * Runs {@link runTransaction} across the shards. Each shard has its own revisions; the returned revision is from the
    * shard of the first key that the transaction writes.
    */
-  transact<T>(run: (transaction: TransactionAttempt) => T | Promise<T>): Promise<CommitResult<T>> {
+  transact<T>(
+    run: (transaction: TransactionAttempt) => T | Promise<T>,
+    attemptsMax = this.#options.attemptsMax,
+  ): Promise<CommitResult<T>> {
     return runTransaction((attempt) => this.#createView(attempt), run, {
       ...this.#options,
-      queues: this.#keyQueues,
+      queues: this.keyQueues,
+      attemptsMax,
     });
   }
 
@@ -150,7 +152,7 @@ export class TwoPhaseCommit {
     return {
       isRevisionPinned: false,
       checkRange: (range) => void this.#options.findShard(range),
-      read: (range) => this.#readCommitted(this.#options.findShard(range), [range]),
+      read: (range, limit) => this.#readCommitted(this.#options.findShard(range), [range], limit),
       commit: async (readWriteSet) => {
         try {
           return await this.#commit(readWriteSet, attempt);
@@ -161,11 +163,6 @@ export class TwoPhaseCommit {
         }
       },
     };
-  }
-
-  /** See {@link checkNoSelfConflict}. */
-  checkNoSelfConflict(write: DeleteRange): void {
-    checkNoSelfConflict(this.#keyQueues, write);
   }
 
   /** Writes to a range of one shard, as soon as nothing there is locked. */
@@ -301,15 +298,21 @@ export class TwoPhaseCommit {
   /**
    * Reads ranges of one shard at one revision. It never waits, because the old values are valid while a transaction is
    * undecided.
+   *
+   * @param limit the maximum number of keys, or 0 for all. A limit needs a single range
    */
-  async #readCommitted(shard: number, ranges: readonly KeyRange[]): Promise<RangeRead> {
+  async #readCommitted(shard: number, ranges: readonly KeyRange[], limit = 0): Promise<RangeRead> {
+    const queries = [
+      ...ranges.map((range) => ({ ...createRangeQuery(range), limit })),
+      ...ranges.map(getLockRange).map(createRangeQuery),
+    ];
     for (;;) {
-      const { revision, keyValues: keyValuesAndLocks } = await this.#read(shard, [
-        ...ranges,
-        ...ranges.map(getLockRange),
-      ]);
+      const { revision, keyValues: keyValuesAndLocks } = await this.#query(shard, queries);
       const keyValues = keyValuesAndLocks.filter(({ key }) => !key.startsWith(LOCK_PREFIX));
-      const lockReleases = parseLocks(shard, keyValuesAndLocks).map(async (lock) => {
+      // The keys beyond the limit were not read, so their locks do not matter.
+      const lastKey = keyValues.length === limit ? keyValues.at(-1)?.key : undefined;
+      const locks = parseLocks(shard, keyValuesAndLocks).filter(({ key }) => lastKey === undefined || key <= lastKey);
+      const lockReleases = locks.map(async (lock) => {
         // A key can expire while it is locked. The locking transaction read the key before it expired, so it must be
         // ordered before any reader that sees the expiry. Such a reader therefore aborts the transaction if it is still
         // undecided.
@@ -435,7 +438,7 @@ export class TwoPhaseCommit {
    * Splits a transaction by shard. The shard of the last part becomes the home shard. All clients sort the shards in
    * the same order, so that two conflicting transactions cannot keep blocking each other.
    */
-  #splitByShard({ reads, prefixes, writes }: ReadWriteSet): readonly ShardPart[] {
+  #splitByShard({ reads, scans, writes }: ReadWriteSet): readonly ShardPart[] {
     const parts = new Map<number, { ranges: KeyRange[]; compares: Compare[]; writes: TxnStep[] }>();
     const addToPart = (range: KeyRange) => {
       const shard = this.#options.findShard(range);
@@ -451,13 +454,12 @@ export class TwoPhaseCommit {
       if (revision !== undefined) part.compares.push(createModRevisionCompare(key, revision));
       if (writes.has(key)) part.writes.push(writes.get(key) ?? createDelete(key));
     }
-    for (const [prefix, revision] of prefixes) {
-      const range = createPrefixRange(prefix);
+    for (const { range, revision } of scans) {
       const part = addToPart(range);
       part.compares.push(createUnchangedSinceCompare(range, revision));
     }
 
-    if (prefixes.size > 0 && parts.size > 1) {
+    if (scans.length > 0 && parts.size > 1) {
       throwBadRequest('scan() needs all keys of the transaction on one shard: give them the same {tag}');
     }
     const maxKeyCount = Math.max(0, ...Array.from(parts.values(), ({ ranges }) => ranges.length));
@@ -552,8 +554,12 @@ export class TwoPhaseCommit {
     return result.kind === 'txn' ? result : Promise.reject(createRejectionError(result, 'write'));
   }
 
-  async #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<RangeRead> {
+  #read(shard: number, ranges: readonly KeyRange[], keysOnly = false): Promise<RangeRead> {
     const steps = ranges.map((range) => ({ ...createRangeQuery(range), keysOnly }));
+    return this.#query(shard, steps);
+  }
+
+  async #query(shard: number, steps: readonly TxnStep[]): Promise<RangeRead> {
     const result = await this.#getConnection(shard).query(createTxn([], steps));
     if (result.kind !== 'txn') throw createRejectionError(result);
     return { revision: result.revision, keyValues: collectKeyValues(result) };
