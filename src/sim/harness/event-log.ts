@@ -325,7 +325,11 @@ function findPrefix({ start, end }: KeyRange): string {
 
 /** Formats a key, or a prefix with a star. */
 export function formatRange(range: KeyRange): string {
-  return `${formatData(range.start)}${getSingleKey(range) === undefined ? '*' : ''}`;
+  const startText = formatData(range.start);
+  if (getSingleKey(range) !== undefined) return startText;
+  // A transaction's scan that reaches its limit has read the prefix only up to the last key that it returned.
+  const lastKey = range.end?.endsWith('\0') === true ? range.end.slice(0, -1) : undefined;
+  return lastKey === undefined ? `${startText}*` : `${startText}* up to ${formatData(lastKey)}`;
 }
 
 function formatTtl(put: Put): string {

@@ -222,3 +222,15 @@ test.each(['test', 'fake'])('a report gives no advice on passing if a check of t
   expect(message).toContain('made a request fail');
   expect(message).not.toMatch(/requestFailures|cause/);
 });
+
+test.each(['a:9001', 'a:9001+b:9001'])('a commit on %s names only the scanned part of a prefix', async (address) => {
+  const events = await listEvents(async () => {
+    const client = await connect(address);
+    for (const key of ['{jobs}/1', '{jobs}/2']) await client.set(key, 'x');
+    await client.transaction(async (tx) => {
+      for (const { key } of await tx.scan('{jobs}/', { limit: 1 })) tx.delete(key);
+    });
+  });
+
+  expect(events.at(-1)).toBe('test transaction: del {jobs}/1 if {jobs}/1, {jobs}/* up to {jobs}/1 are unchanged');
+});
