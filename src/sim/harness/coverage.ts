@@ -131,7 +131,8 @@ export class LockCoverage {
     if (seconds === 0) return;
     const problem = 'the test ended before the lock of a paused process could expire and be taken over';
     const remedy = `Let the test run ${seconds} s longer in virtual time, before any settle(), or use a shorter ttlMs`;
-    process.emitWarning(`The simulation passed, but ${problem}. ${remedy}`);
+    const note = 'A claim or a counter with ttlMs counts as a lock too';
+    process.emitWarning(`The simulation passed, but ${problem}. ${note}. ${remedy}`);
   }
 }
 

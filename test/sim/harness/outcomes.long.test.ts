@@ -234,6 +234,16 @@ test.each([false, true])(
   },
 );
 
+test('the warning about a short test says that a counter with a TTL counts as a lock', async () => {
+  const warnings = await captureWarnings(() =>
+    simulatePlannedFaults({}, async ({ spawn }) => {
+      spawn('anna', ({ client }) => client.increment('requests', 1, { ttlMs: 60_000 }));
+      await sleep(1000);
+    }),
+  );
+  expect(warnings).toContain('A claim or a counter with ttlMs counts as a lock too');
+});
+
 const expectTicks: TestBody = async ({ spawn }) => {
   let tickCount = 0;
   spawn('anna', () => setInterval(() => (tickCount += 1), 1000));
