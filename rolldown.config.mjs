@@ -73,8 +73,8 @@ writeFileSync('dist/oxide-kv.html', renderPage(page));
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */
 function bundlePage() {
   const shims = resolve('src/demo/web/node-shims.ts');
-  // The shims replace the modules of Node.js, ports and backup files, and the connection to a real etcd.
-  const replaced = /^node:|\/(?:virtual-servers|bolt-file|etcd\/connection)\.ts$/;
+  // The shims replace the modules of Node.js, backup files, and the connection to a real etcd.
+  const replaced = /^node:|\/(?:bolt-file|etcd\/connection)\.ts$/;
   return build({
     input: 'src/demo/web/start-page.tsx',
     platform: 'browser',

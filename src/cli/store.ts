@@ -41,7 +41,6 @@ const READINESS_TIMEOUT_MS = 900;
 const NOT_SERVED_EXIT_CODES: ReadonlyMap<ErrorCode, number> = new Map([
   ['unavailable', EXIT.unavailable],
   ['overloaded', EXIT.unavailable],
-  ['paused', EXIT.unavailable],
   ['storage_failed', EXIT.unavailable],
   ['unknown', EXIT.unknown],
 ]);

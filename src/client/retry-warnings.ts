@@ -16,7 +16,6 @@ const OUTAGE_CODES: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'not_leader',
   'session_expired',
   'closed',
-  'paused',
 ]);
 /** The client cannot tell whether an outage will end by itself, so it reports one that has lasted this long. */
 export const OUTAGE_WARNING_MS = 30_000;

@@ -76,9 +76,9 @@ export class EventStream {
     this.#emitUntil(Infinity);
   }
 
-  /** Drops the events after `atMs`, because the simulation was rewound to that time. */
-  discardAfter(atMs: number): void {
-    this.#history = this.#history.filter((event) => event.atMs <= atMs);
+  /** Drops all past events, because a simulated cluster begins another run. */
+  clear(): void {
+    this.#history = [];
     this.#repetitions.clear();
   }
 

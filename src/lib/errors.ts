@@ -24,9 +24,8 @@ export const ERROR_CODES = [
   'too_many_members',
   'change_pending',
   'storage_full',
-  'paused',
-  'other_cluster',
   'simulation_incomplete',
+  'other_cluster',
 ] as const;
 
 /** The reason for a failure. {@link OxideError.code} explains each code. */
@@ -71,7 +70,6 @@ export class OxideError extends Error {
    * - `too_many_members`: The cluster already has the maximum number of members.
    * - `change_pending`: Another membership change is in progress. Retry later.
    * - `storage_full`: The memory quota or a majority of the disks is full, or directories were deleted. Reads still work.
-   * - `paused`: The cluster's virtual time is stopped until the user resumes it.
    * - `other_cluster`: The node belongs to a different cluster than the client.
    * - `simulation_incomplete`: A simulation ran out of time before it had injected each possible fault once.
    */

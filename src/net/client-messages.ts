@@ -33,7 +33,7 @@ const memberChange: Schema<MemberChange> = taggedUnion({
   promote: [3, { node: nodeId }],
   remove: [4, { node: nodeId }],
 });
-/** The schema of client requests. Recordings of simulation runs use it too. */
+/** The schema of client requests. */
 export const request: Schema<Request> = taggedUnion(
   {
     write: [1, { command: bytes(COMMAND_BYTES_MAX) }],

@@ -26,7 +26,6 @@ const ARGUMENT_LINES = [
   'lesson FILE',
   'lesson check FILE',
   'lesson link FILE',
-  'replay FILE',
   'snapshot save FILE',
   'snapshot restore FILE --data FILE/restored',
 ];

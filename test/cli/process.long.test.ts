@@ -290,20 +290,14 @@ async function startDemo() {
 }
 
 describe('demo without a terminal', () => {
-  test.each([
-    ['real', []],
-    ['simulated', ['--simulated']],
-  ])(
-    'explains why it prints plain lines instead of the dashboard, and stops cleanly: %s cluster',
-    async (_, options) => {
-      const port = String(await findFreePorts(1));
-      const demo = new CliProcess(['demo', ...options, '--nodes', '1', '--client-port', port]);
-      await demo.waitForOutput(/leader/);
-      const { exitStatus, err } = await demo.stop('SIGINT');
-      expect(exitStatus).toBe(0);
-      expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
-    },
-  );
+  test('explains why it prints plain lines instead of the dashboard, and stops cleanly', async () => {
+    const port = String(await findFreePorts(1));
+    const demo = new CliProcess(['demo', '--nodes', '1', '--client-port', port]);
+    await demo.waitForOutput(/leader/);
+    const { exitStatus, err } = await demo.stop('SIGINT');
+    expect(exitStatus).toBe(0);
+    expect(err).toBe('Standard output is not a terminal: printing plain lines instead of the dashboard\n');
+  });
 
   test('plays its story to the verdict, and then serves clients', async () => {
     const { demo, port } = await startDemo();

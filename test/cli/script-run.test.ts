@@ -24,17 +24,6 @@ test('--json prints an object for each command, each event and the result', asyn
   expect(JSON.parse(lines.at(-1) ?? '')).toMatchObject({ ok: true, expectations: 1 });
 });
 
-test.each(['slow n3>n2 1ms', 'set color red', 'crash n3', 'load on', 'snapshot n1'])(
-  'after "step back" and "%s", the next command waits until the simulation has been replayed',
-  async (action) => {
-    const script = ['run until leader n1', 'set color blue via n1', 'step', 'step', 'step back', action];
-    const { code, err } = await runScript(
-      [...script, 'set fruit fig', 'run until fruit = fig on n1 within 3s'].join('\n'),
-    );
-    expect({ code, err }).toEqual({ code: 0, err: expect.stringContaining('The script completed') });
-  },
-);
-
 test.each([
   ['crash n1\ncrahs n2', [], /-, line 2: There is no command "crahs": did you mean "crash"\?/],
   ['crash n1', ['--client-port', '9001'], /'--script <FILE>' cannot be used with option '--client-port/],

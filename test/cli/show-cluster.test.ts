@@ -6,15 +6,15 @@ import { temporaryDirectory } from '../cluster/support.ts';
 import { createFakeContext, type FakeContextOptions } from './fake-context.ts';
 
 test.each<[boolean, string, FakeContextOptions]>([
-  [true, '--simulated --nodes 3', {}],
-  [true, '--simulated --nodes 3', { isTty: true, env: { TERM: 'dumb' } }],
-  [false, '--simulated --nodes 2', {}],
-  [false, '--simulated --nodes 3 --plain', {}],
-  [false, '--simulated --nodes 3 --json', {}],
+  [true, '--nodes 3', {}],
+  [true, '--nodes 3', { isTty: true, env: { TERM: 'dumb' } }],
+  [false, '--nodes 2', {}],
+  [false, '--nodes 3 --plain', {}],
+  [false, '--nodes 3 --json', {}],
   [false, '--nodes 3 --data DIR', {}],
-  [false, '--simulated --nodes 3 --screen-reader', {}],
-  [false, '--simulated --nodes 3', { env: { INK_SCREEN_READER: 'true' } }],
-  [false, '--simulated --nodes 3', { isInBackground: true }],
+  [false, '--nodes 3 --screen-reader', {}],
+  [false, '--nodes 3', { env: { INK_SCREEN_READER: 'true' } }],
+  [false, '--nodes 3', { isInBackground: true }],
 ])('the story is announced: %s, with %s and %j', async (hasStory, options, contextOptions) => {
   const context = createFakeContext(contextOptions);
   const words = options.split(' ').map((word) => (word === 'DIR' ? join(temporaryDirectory(), 'data') : word));

@@ -131,7 +131,6 @@ const ERROR_CODES: readonly ErrorCode[] = [
   'session_expired',
   'storage_failed',
   'storage_full',
-  'paused',
   'closed',
   'unknown',
   'already_member',

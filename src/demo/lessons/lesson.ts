@@ -69,8 +69,7 @@ export async function startLesson(
   executor: Executor,
   perform: (action: Action, executor: Executor) => Promise<unknown> = performAction,
 ): Promise<void> {
-  await executor.time.restart({ ...lesson, isTraced: true });
-  executor.rewindToClockTime();
+  await executor.restartRun({ ...lesson, isTraced: true });
   for (const line of lesson.prelude) {
     const action = resolveLeader(parseAction(line), executor.cluster.view().leader);
     await waitForNextLine(action, perform(action, executor));

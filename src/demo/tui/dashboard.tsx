@@ -28,10 +28,8 @@ interface DashboardOptions {
 /**
  * Shows a cluster until the user quits or `stopped` settles. It does not stop the cluster. The caller provides an empty
  * screen, and restores the terminal afterwards.
- *
- * @returns a text to print on the restored terminal, such as the command that replays the run; it may be empty
  */
-export async function runDashboard(options: DashboardOptions): Promise<{ exitMessage: string }> {
+export async function runDashboard(options: DashboardOptions): Promise<void> {
   const { source, stopped, hasLoad } = options;
   const session = new DashboardSession(source, () => app.unmount());
   if (hasLoad) void session.run(`load ${LOAD_RATES[0]}`);
@@ -50,7 +48,6 @@ export async function runDashboard(options: DashboardOptions): Promise<{ exitMes
 
   try {
     await Promise.race([app.waitUntilExit(), stopped]);
-    return { exitMessage: session.exitMessage };
   } finally {
     app.unmount();
     await session.close();

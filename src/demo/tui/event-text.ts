@@ -89,9 +89,6 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'removed':
     case 'removeFailed':
     case 'replace':
-    case 'user':
-    case 'undo':
-    case 'fork':
     case 'begin':
       return createUserActionText(text);
     case 'notice':

@@ -3,9 +3,9 @@
  * background load come last. The last key that anybody else wrote is pinned, so that it is shown wherever the window
  * is.
  *
- * Each replica is read at the revision that the dashboard shows for it, even if a simulation has been rewound. A
- * replica that is frozen or down keeps the values that were last read from it, and its other values are unknown. They
- * are never taken from another replica, because the panel is there to show whether the replicas agree.
+ * Each replica is read at the revision that the dashboard shows for it. A replica that is frozen or down keeps the
+ * values that were last read from it, and its other values are unknown. They are never taken from another replica,
+ * because the panel is there to show whether the replicas agree.
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
@@ -162,7 +162,7 @@ export class KeyspaceWindowReader {
     return { ...replica, values: new Map(), ...this.#findLastRead(replica) };
   }
 
-  /** Returns undefined if the replica has lost that state by a wipe or a rewind, or is running and has moved on. */
+  /** Returns undefined if the replica has lost that state by a wipe, or is running and has moved on. */
   #findLastRead({ id, revision, isRunning }: Replica): ReplicaValues | undefined {
     const readRevision = this.#lastRead.get(id)?.revision ?? 0;
     if (readRevision > revision) this.#lastRead.delete(id);

@@ -7,8 +7,6 @@ import { adaptRemedy } from './event-text.ts';
 
 /** At most this many lines are queued for a slow reader. Further lines are dropped and counted. */
 const QUEUED_LINES_MAX = 1000;
-/** These events have level 0, like the user's actions, but they are only consequences of an action. */
-const INDIRECT_EVENT_KINDS: ReadonlySet<string> = new Set(['ports', 'fork', 'begin']);
 
 /** The destination of lines, such as `process.stdout`. */
 export interface LineOutput {
@@ -79,7 +77,8 @@ export function formatPlainLine(event: ClusterEvent): string {
 /** Names the subject of an event: a node, the user, or `-` for neither. */
 function formatSubject(event: ClusterEvent): string {
   if (event.node > 0) return `n${event.node}`;
-  return event.level === 0 && !INDIRECT_EVENT_KINDS.has(event.kind) ? 'user' : '-';
+  // A notice about ports has level 0, like the user's actions, but it is only a consequence of an action.
+  return event.level === 0 && event.kind !== 'ports' ? 'user' : '-';
 }
 
 /** Formats an event as JSON that contains only ASCII, so that no data is lost and no byte can control a terminal. */

@@ -96,7 +96,6 @@ export function toEtcdError({ code, message }: ErrorReply): EtcdError {
     case 'compare_failed':
     case 'other_cluster':
     case 'simulation_incomplete':
-    case 'paused':
     case 'session_expired':
     case 'storage_failed':
     case 'too_many_members':

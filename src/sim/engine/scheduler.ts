@@ -191,21 +191,6 @@ export class Scheduler {
   }
 
   /**
-   * Replays up to a point of an earlier run, given by its step count and time. Stops early if `isDone` returns true
-   * after a step.
-   *
-   * @returns whether the point was reached. The caller must compare the hashes, because the run may have diverged.
-   */
-  runTo({ step, atMs }: { readonly step: number; readonly atMs: number }, isDone: () => boolean): boolean {
-    while (this.stepCount < step && this.#queue.nextMs <= atMs) {
-      this.#step();
-      if (isDone()) return false;
-    }
-    this.nowMs = Math.max(this.nowMs, atMs);
-    return true;
-  }
-
-  /**
    * Sends a request to a node, and calls `onResponse` with the response. Returns the id under which the observer sees
    * the request.
    */

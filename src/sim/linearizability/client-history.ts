@@ -14,7 +14,6 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { hadNoEffect } from '../../lib/errors.ts';
-import { RewindableCounter } from './rewindable-counter.ts';
 
 /** At least this many ended operations of a key are kept. */
 const KEPT_OPERATIONS_MIN = 32;
@@ -27,11 +26,6 @@ const KEPT_OPERATIONS_MAX = 500;
 export const KEYS_MAX = 1000;
 /** Longer keys and values are truncated, and a checksum is appended. */
 const CHARACTERS_MAX = 200;
-/**
- * `rewind()` keeps operations up to this long after its target time, because `HistoryClock` gives simultaneous events
- * slightly increasing timestamps.
- */
-const REWIND_TOLERANCE_MS = 0.001;
 /** The limit on the search steps of one check, which amounts to a few milliseconds. */
 const SEARCH_STEPS_MAX = 20_000;
 
@@ -98,7 +92,7 @@ export class ClientHistory implements History {
   readonly #uncheckableKeys = new Set<string>();
   /** Whether every write was recorded. If not, an apparent violation may be caused by a missing write. */
   #hasAllWrites = true;
-  readonly #responseCounter = new RewindableCounter();
+  #responseCount = 0;
   #violation: Explanation | undefined;
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
@@ -109,32 +103,20 @@ export class ClientHistory implements History {
   get status(): HistoryStatus {
     for (const [key, history] of this.#keyHistories) this.#check(key, history);
     return {
-      responseCount: this.#responseCounter.count,
+      responseCount: this.#responseCount,
       violation: this.#violation,
       uncheckableKeys: [...this.#uncheckableKeys],
     };
   }
 
-  /**
-   * Rewinds the history to `atMs`. Later requests are removed, and writes that were pending at that time get an unknown
-   * outcome.
-   */
-  rewind(atMs: number): void {
+  /** Forgets all requests, because the cluster has begun another run with an empty store. */
+  clear(): void {
     this.#historyClock = new HistoryClock();
-    const now = this.#historyClock.createTimestamp(atMs + REWIND_TOLERANCE_MS);
-    this.#violation = undefined;
+    this.#keyHistories.clear();
     this.#uncheckableKeys.clear();
-    this.#responseCounter.rewind(atMs);
-    for (const history of this.#keyHistories.values()) {
-      const startedOperations = [...history.endedOperations, ...history.pendingOperations].filter(
-        ({ start }) => start <= now,
-      );
-      history.pendingOperations.clear();
-      history.endedOperations = startedOperations.flatMap((operation) =>
-        operation.end !== undefined && operation.end <= now ? [operation] : withoutResponse(operation),
-      );
-      history.isChecked = false;
-    }
+    this.#hasAllWrites = true;
+    this.#responseCount = 0;
+    this.#violation = undefined;
   }
 
   /** Must be called when a write could not be recorded. */
@@ -156,7 +138,7 @@ export class ClientHistory implements History {
     return {
       end: (outcome, completedStep) => {
         history.pendingOperations.delete(pendingOperation);
-        if (outcome !== 'unknown') this.#responseCounter.add(this.#clock.nowMs());
+        if (outcome !== 'unknown') this.#responseCount += 1;
         const end = outcome === 'ok' ? this.#historyClock.createTimestamp(this.#clock.nowMs()) : undefined;
 
         // A request without effect, or a read without a response, does not constrain the order.
@@ -233,14 +215,6 @@ export class ClientHistory implements History {
     history.endedOperations = keptOperations.slice(-KEPT_OPERATIONS_MAX);
     history.trimThreshold = 2 * Math.max(KEPT_OPERATIONS_MIN, history.endedOperations.length);
   }
-}
-
-/**
- * Returns the operation as it was before its response. A pending read is dropped, because it does not constrain the
- * order.
- */
-function withoutResponse(operation: Operation): readonly Operation[] {
-  return operation.action.kind === 'get' ? [] : [{ ...operation, end: undefined, outcome: 'unknown' }];
 }
 
 function createHistory(): KeyHistory {

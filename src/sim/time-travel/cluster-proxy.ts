@@ -29,7 +29,7 @@ import {
 import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
 import { ProxySession } from '../../node/requests/proxy-session.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
-import type { ClientRequestListener } from './api.ts';
+import type { ClientRequestListener } from './request-recorder.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 
@@ -172,7 +172,7 @@ export class ClusterProxy implements NodeService {
     };
   }
 
-  /** Like a watch, a backup only reads the state of a node, so it is not recorded as an action of the run. */
+  /** Like a watch, a backup only reads the state of a node, so it is not an action of the run. */
   openBackup(): Backup {
     const node = this.#selectNode();
     const backup = node === 0 ? undefined : this.#options.openBackup(node);

@@ -1,17 +1,22 @@
 /**
  * Adds the requests that nodes receive to a history, for the linearizability check. The requests come from external
- * clients at the client ports, or from a traced run.
+ * clients of the test server, or from a traced run.
  */
-import type { Request } from '../../net/protocol.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import type { Outcome, Step } from '../linearizability/history.ts';
-import type { ClientRequestListener } from './api.ts';
 import type { Operation } from '../../kv/operation.ts';
 import { defined, unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { getSingleKey } from '../../lib/key-range.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { ClientHistory, RecordedRequest } from '../linearizability/client-history.ts';
+
+/**
+ * Called with each request from an external client. The returned function receives the reply, or `lost` if the node
+ * crashed first.
+ */
+export type ClientRequestListener = (request: Request) => (response: Reply | 'lost') => void;
 
 /**
  * The number of session operations that are remembered in order to recognize retries. A small number is enough, because

@@ -162,7 +162,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
 
 type SelectableSettings = Omit<RunSetup, 'nodes' | 'isTraced'>;
 
-/** Copies only those settings that a lesson or a recorded run may choose. */
+/** Copies only those settings that a lesson may choose. */
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {

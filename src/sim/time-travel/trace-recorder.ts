@@ -3,9 +3,9 @@
  * run.
  */
 import type { LinkView } from '../../cluster/view.ts';
+import type { Request } from '../../net/protocol.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
-import type { VirtualAction } from './api.ts';
 import { SafetyChecker, findEntry } from './safety.ts';
 import { ClientTracer } from './trace-clients.ts';
 import { ServerTracer } from './trace-servers.ts';
@@ -22,6 +22,11 @@ const FRAMES_TIMES_ENTRIES_MAX = 10_000_000;
 /** The frames that lead up to a violation are never dropped, so that it can still be explained. */
 const FRAMES_BEFORE_VIOLATION = 500;
 
+/** An action that appears in the trace as an event. Other actions show only in the state that they leave. */
+type TracedAction =
+  | { readonly kind: 'command'; readonly text: string }
+  | { readonly kind: 'request'; readonly id: number; readonly node: number; readonly request: Request };
+
 export class TraceRecorder {
   readonly #scheduler: Scheduler;
   readonly #listFaultyLinks: () => readonly LinkView[];
@@ -37,10 +42,16 @@ export class TraceRecorder {
   #links: Frame['links'] = [];
   #lastRecordedStep = 0;
 
-  constructor(scheduler: Scheduler, host: InProcessHost, listFaultyLinks: () => readonly LinkView[]) {
+  /** @param electionMs the minimum election timeout of the servers */
+  constructor(
+    scheduler: Scheduler,
+    host: InProcessHost,
+    electionMs: number,
+    listFaultyLinks: () => readonly LinkView[],
+  ) {
     this.#scheduler = scheduler;
     this.#listFaultyLinks = listFaultyLinks;
-    this.#servers = new ServerTracer(scheduler, host);
+    this.#servers = new ServerTracer(scheduler, host, electionMs);
     this.#traffic = new MessageTracer(scheduler, host);
     this.#clients = new ClientTracer({ nowMs: () => scheduler.nowMs });
   }
@@ -57,15 +68,15 @@ export class TraceRecorder {
   }
 
   /** Records the effects of an action that has just been executed. */
-  recordAction(action: VirtualAction): void {
+  recordAction(action: TracedAction | undefined): void {
     const links = this.#listFaultyLinks().map(({ from, to, blocked, loss }) => {
       if (blocked) return { from, to, fault: 'cut' } as const;
       return { from, to, fault: loss > 0 ? 'lossy' : 'slow' } as const;
     });
     if (JSON.stringify(links) !== JSON.stringify(this.#links)) this.#links = links;
     let event: TraceEvent | undefined;
-    if (action.kind === 'command') event = { kind: 'command', text: action.text };
-    if (action.kind === 'request') event = this.#clients.recordRequest(action.id, action.node, action.request);
+    if (action?.kind === 'command') event = { kind: 'command', text: action.text };
+    if (action?.kind === 'request') event = this.#clients.recordRequest(action.id, action.node, action.request);
     this.#record('action', event);
   }
 

@@ -5,7 +5,6 @@ import { RULES } from '../../raft/rules.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
-import { ELECTION_MS } from './run-settings.ts';
 import { isSameEntry } from './safety.ts';
 import { describeEntry } from './trace-messages.ts';
 import type { LogEntry, Message, ServerState } from './trace.ts';
@@ -36,13 +35,16 @@ const EMPTY_RAFT_STATE = {
 export class ServerTracer {
   readonly #scheduler: Scheduler;
   readonly #host: InProcessHost;
+  /** The minimum election timeout. */
+  readonly #electionMs: number;
   readonly #cachedStates: Map<number, CachedState> = new Map();
   /** When each follower last heard from its current leader, measured on the follower's clock. */
   readonly #leaderContactMs: Map<number, number> = new Map();
 
-  constructor(scheduler: Scheduler, host: InProcessHost) {
+  constructor(scheduler: Scheduler, host: InProcessHost, electionMs: number) {
     this.#scheduler = scheduler;
     this.#host = host;
+    this.#electionMs = electionMs;
   }
 
   /**
@@ -116,7 +118,8 @@ export class ServerTracer {
       ...convertRaftState(observation),
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
       electionTimer: hasTimer ? { startMs, deadlineMs: clock.toTrueTime(deadlineMs) } : undefined,
-      trustsLeaderUntilMs: leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + ELECTION_MS),
+      trustsLeaderUntilMs:
+        leaderContactMs === undefined ? undefined : clock.toTrueTime(leaderContactMs + this.#electionMs),
       lostLog: observation.lostLog,
     };
   }

@@ -1,14 +1,14 @@
-/** Decides which moments of a run the user can step to. */
+/** Decides which turns of a run have changed something, and after which of them a view is published. */
 import type { HostResult, Observation } from '../engine/host.ts';
 
 /**
- * After an event or a request, a view is stored for every turn (event loop iteration) during this many milliseconds.
- * That is long enough for a message and its reply.
+ * After an event or a request, a view is published for every turn (event loop iteration) during this many
+ * milliseconds. That is long enough for a message and its reply.
  */
 const CAPTURE_WINDOW_MS = 12;
 /**
- * Requests that follow each other within this interval count as a continuous workload. Views are stored only for the
- * first request of a workload.
+ * Requests that follow each other within this interval count as a continuous workload. Views are published only for
+ * the first request of a workload.
  */
 const WORKLOAD_GAP_MS = 100;
 
@@ -34,8 +34,8 @@ export class TurnClassifier {
   #lastRequestMs = -Infinity;
 
   /**
-   * Records a change, and returns whether a view of it should be stored for the user to step back to. Storing a view of
-   * every turn would cost too much under load.
+   * Records a change, and returns whether a view of it should be published. Building a view of every turn would cost
+   * too much under load.
    */
   recordChange(kind: ChangeKind, nowMs: number): boolean {
     const isCapturing = nowMs < this.#captureUntilMs;

@@ -50,7 +50,7 @@ export class VirtualClients {
   readonly #transportOwners: Map<PortTransport, ClientProcess> = new Map();
   /**
    * The clients that must not outlive the current run, such as those that change the membership. They are closed before
-   * each replay.
+   * another run begins.
    */
   readonly #runScopedClients: Set<StoreClient> = new Set();
   /** The requests that await a response, by id, with their callbacks and the times at which they were sent. */
@@ -145,7 +145,7 @@ export class VirtualClients {
     await Promise.all([...this.#openClients.keys()].map((client) => client.close()));
   }
 
-  /** Fails all requests with an unknown outcome and the message `reason`. It is called before the run is replayed. */
+  /** Fails all requests with an unknown outcome and the message `reason`. It is called before another run begins. */
   async failAllRequests(reason: string): Promise<void> {
     // A failed membership change opens another client to roll itself back. The loop closes that client too, so that it
     // cannot affect the next run.
@@ -180,7 +180,7 @@ export class VirtualClients {
     { forward, retryInNodeSession = false }: SubmitOptions,
     onResponse: (response: ClientResponse) => void,
   ): () => void {
-    // An oversized request is rejected here, because a recording that contained it could not be decoded.
+    // An oversized request is rejected here, so that it never becomes an event of the run.
     const rejection = validateRequest(request);
     if (rejection !== undefined) {
       onResponse(rejection);
@@ -193,10 +193,11 @@ export class VirtualClients {
     if (isUserRequest) this.#onRequest(false);
 
     const id = this.#run.nextRequestId;
-    this.expectResponse(id, (response) => {
+    const handleResponse = (response: ClientResponse): void => {
       if (isUserRequest && response !== 'lost' && response.kind !== 'error') this.#onRequest(true);
       this.#time.runClientCode(() => onResponse(response));
-    });
+    };
+    this.#pendingRequests.set(id, { onResponse: handleResponse, sentMs: this.#time.nowMs() });
     this.#run.perform({
       kind: 'request',
       node,
@@ -210,8 +211,8 @@ export class VirtualClients {
   }
 
   /**
-   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run, and is not
-   * recorded. When the watch needs the current revision of the cluster, it sends a read request with `submit`.
+   * Opens a watch at a node. A watch only reads the node's state, so it is not an event of the run. When the
+   * watch needs the current revision of the cluster, it sends a read request with `submit`.
    */
   watch(
     node: number,
@@ -227,18 +228,9 @@ export class VirtualClients {
     return ENDED_WATCH;
   }
 
-  countWatches(node: number): number {
-    return this.#watches.get(node)?.openCount ?? 0;
-  }
-
   /** Must be called after each turn (event loop iteration) of a node, so that its watches send their new events. */
   afterTurn(node: number): void {
     this.#watches.get(node)?.advance(this.#time.nowMs());
-  }
-
-  /** Registers the callback for the response to a request. The replay of a recorded run uses this method too. */
-  expectResponse(id: number, onResponse: (response: ClientResponse) => void): void {
-    this.#pendingRequests.set(id, { onResponse, sentMs: this.#time.nowMs() });
   }
 
   /**
@@ -251,7 +243,7 @@ export class VirtualClients {
     return false;
   }
 
-  /** Passes a response to the callback of its request. In a replay there may be no callback. */
+  /** Passes a response to the callback of its request. An abandoned request has no callback. */
   deliverResponse(id: number, response: ClientResponse): void {
     const pendingRequest = this.#pendingRequests.get(id);
     this.#pendingRequests.delete(id);
@@ -274,7 +266,7 @@ export class VirtualClients {
       submitToNode(request, options, (reply) => deliver(() => onResponse(reply), request, reply));
     const watch: NodeService['watch'] = (request, options, onEvent) => {
       const forwardEvent = (event: WatchEvent): void => deliver(() => onEvent(event));
-      // The read is deferred until any replay has ended.
+      // The read is deferred, because a watch may ask for it in the middle of a node's turn.
       return this.watch(node, request, forwardEvent, (read, onResponse) =>
         this.#time.runSoon(() => submitToNode(read, options, onResponse)),
       );

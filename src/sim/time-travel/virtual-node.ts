@@ -15,8 +15,6 @@ export interface NodeContext {
   readonly run: VirtualRun;
   /** Reads the status of a running node. */
   readStatus(node: number): Required<NodeStatus>;
-  /** Returns the node's client address, or an empty string if it has no client port. */
-  getClientAddress(node: number): string;
   /** Logs an event, and refreshes the view. */
   readonly logAction: LogAction;
   onChange(): void;
@@ -30,6 +28,8 @@ interface StartWaiter {
 
 export class VirtualNode implements ClusterNode {
   readonly id: number;
+  /** The address of the client port, which a node in virtual time does not have. */
+  readonly client: string = '';
   readonly #context: NodeContext;
   #state: NodeState = 'starting';
   #stateReason = '';
@@ -58,11 +58,6 @@ export class VirtualNode implements ClusterNode {
 
   get isWiped(): boolean {
     return this.#isWiped;
-  }
-
-  /** The address of the client port. The name is part of the public {@link ClusterNode} interface. */
-  get client(): string {
-    return this.#context.getClientAddress(this.id);
   }
 
   async crash(): Promise<void> {
@@ -126,9 +121,9 @@ export class VirtualNode implements ClusterNode {
     return this.#context.compact(this.id);
   }
 
-  /** Called before each action on this node, including those of a replay. */
+  /** Called before each action on this node. */
   beforeAction(action: VirtualAction): void {
-    // The last status is saved now, because nothing refreshes views during a replay.
+    // The last status is saved now, because it cannot be read once the node has stopped.
     if (this.#state === 'running' && ['freeze', 'crash', 'cutPower'].includes(action.kind)) this.#refreshStatus();
     if (action.kind === 'start') this.#setState('starting', '');
     if (action.kind === 'freeze') this.#setState('frozen', 'frozen on purpose');

@@ -5,7 +5,6 @@ import { editInput } from '../../../src/demo/tui/keys.ts';
 import { chooseColumns } from '../../../src/demo/tui/log-window.ts';
 import { makePrintable } from '../../../src/demo/tui/text.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
 import { SIZES, expectWellFormed, expectEveryPageFits } from './frames.ts';
 import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
@@ -70,21 +69,15 @@ describe('a frame', () => {
     for (const size of SIZES) expect(await draw(size)).toMatch(/ reset +clear keys, faults/);
   });
 
-  test('mentions threads only for a real cluster', async () => {
-    const { session, draw } = await openSession(3);
+  test('names the threads and the transport', async () => {
+    const { session } = await openSession(3);
     for (const size of [SMALL_TERMINAL, LARGE_TERMINAL]) {
-      const simulatedFrame = await draw(size);
-      expect(simulatedFrame).toMatch(/simulated.*Space.*step.*rewind/s);
-      expect(simulatedFrame).not.toMatch(/\bthr|real/);
       const { summary, nodes, ...rest } = session.getState();
       const nodesWithThreads = nodes.map((node) => ({ ...node, threadId: 70 + node.id }));
-      const realFrame = drawScreen(
-        { ...rest, nodes: nodesWithThreads, summary: { ...summary, time: undefined } },
-        size,
-      );
+      const realFrame = drawScreen({ ...rest, nodes: nodesWithThreads, summary }, size);
       expect(realFrame).toMatch(/real cluster.*\bthr.* 71 .* 73 /s);
       for (const baseDelayMs of [0, 500]) {
-        const tcpSummary = { ...summary, time: undefined, title: describeRealCluster('tcp', baseDelayMs), baseDelayMs };
+        const tcpSummary = { ...summary, title: describeRealCluster('tcp', baseDelayMs), baseDelayMs };
         expect(drawScreen({ ...rest, nodes, summary: tcpSummary }, size)).toMatch(/quorum 2 +real.*TCP/);
       }
     }
@@ -132,33 +125,6 @@ describe('key presses', () => {
   test('at the command prompt can also open the help and quit', () => {
     for (const text of ['q', 'quit', ' quit ']) expect(submitCommand(text)).toMatchObject({ shouldQuit: true });
     for (const text of ['?', 'help']) expect(submitCommand(text)).toEqual({ input: undefined, page: 'help' });
-  });
-
-  test('that rewind the cluster also rewind the count of acknowledged writes', async () => {
-    const { cluster, session, type, draw } = await openSession(3);
-    await type(':set a 1\r');
-    await type(':set b 2\r');
-    await type('c');
-    expect(await draw(SMALL_TERMINAL)).toContain(' 2 acked');
-    while (session.getState().keyspace.matchCount > 1) {
-      await type(',', 0);
-      await cluster.time.waitForStep();
-      await draw(SMALL_TERMINAL);
-    }
-    expect(await draw(SMALL_TERMINAL)).toMatch(/ [01] acked/);
-  });
-
-  test('can rewind a simulated cluster, and print a command that replays its run', async () => {
-    const { cluster, session, type, draw } = await openSession(3);
-    await type('c');
-    await type(',', 0);
-    await cluster.time.waitForStep();
-    expect(await draw(LARGE_TERMINAL)).toContain('rewound');
-    await type('u', 0);
-    await expect.poll(() => draw(LARGE_TERMINAL)).toContain('HEALTHY');
-    expect(await draw(LARGE_TERMINAL)).not.toContain('wins term 2');
-    await type('y', 0);
-    await expect.poll(() => session.exitMessage).toContain('oxide-kv replay "');
   });
 });
 
@@ -243,15 +209,6 @@ describe('the log panel', () => {
     });
     expect(new Set(nodes.map(({ lastIndex, commitIndex }) => `${commitIndex} ${lastIndex}`)).size).toBe(1);
   });
-});
-
-test('the linearizability verdict is "unchecked" if the executor missed the start of the run, as it does in a replay', async () => {
-  const { cluster, session, type } = await openSession(3);
-  await type(':set a 1\r');
-  const lateExecutor = new Executor(cluster);
-  const { verdict } = lateExecutor.summary;
-  await lateExecutor.close();
-  expect([session.getState().summary.verdict.text, verdict]).toEqual(['✓ linearizable', 'unchecked']);
 });
 
 test('a dashboard session returns the same UI snapshot object while nothing changes', async () => {

@@ -8,7 +8,7 @@
  * `SEED=7` in the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
  */
 import { expect, test } from 'vitest';
-import { HOTKEYS, TIME_KEYS } from '../../../src/demo/tui/actions.ts';
+import { HOTKEYS } from '../../../src/demo/tui/actions.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { findLeader } from './oracle/comparison.ts';
@@ -157,7 +157,7 @@ test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout
   const random = new Random(seed);
   const counters: Counters = new Map();
   const inputs = await listAllInputs(chooseOptions(random));
-  const hotkeyNames = [...HOTKEYS, ...TIME_KEYS].map(({ key }) => `key ${key}`);
+  const hotkeyNames = HOTKEYS.map(({ key }) => `key ${key}`);
   expect(inputs.map(({ name }) => name)).toEqual(expect.arrayContaining(hotkeyNames));
 
   // The inputs are dealt to the episodes like cards, so that each is used.

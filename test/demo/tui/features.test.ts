@@ -1,7 +1,6 @@
 /** Tests that the dashboard shows how reads are confirmed. */
 import { expect, test } from 'vitest';
 import { listWaitingReads } from '../../../src/demo/tui/queries.ts';
-import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { openEventLog, openSession } from './support.ts';
 
 test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
@@ -33,7 +32,7 @@ test('a healthy get causes no warning, even if a view shows it during its round 
 });
 
 test('with lease reads, a get names the lease only if the lease confirmed it', async () => {
-  const { run, session } = await openEventLog(3, 'memory', true);
+  const { run } = await openEventLog(3, 'memory', true);
   expect(await run('get x')).toContain("(confirmed by the leader's lease)");
   expect(await run('get x via n2')).toContain('(confirmed by ReadIndex)');
   // While the followers are frozen the lease expires, and nobody else is elected.
@@ -43,6 +42,4 @@ test('with lease reads, a get names the lease only if the lease confirmed it', a
   await run('thaw n1', 0);
   await run('get x via n1', 5);
   expect(await run('thaw n2', 1000)).toContain('get x via n1 → no such key (confirmed by ReadIndex)');
-  await session.run('share');
-  expect(await decodeRun(session.exitMessage)).toMatchObject({ leaseReads: true });
 });

@@ -29,11 +29,10 @@ async function startSimulatedCluster(engine: 'memory' | 'lsm' = 'memory') {
 }
 
 describe('the keyspace of a simulated cluster', () => {
-  test('shows the differing values of stale replicas, also after a rewind', async () => {
+  test('shows the differing values of stale replicas', async () => {
     const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
     await runUntilDone(Promise.all([client.set('x', '1'), client.set('gone', '1')]));
     await waitForReplication();
-    const healthyMs = cluster.view().atMs;
     cluster.isolate(3);
     await runUntilDone(Promise.all([client.set('x', '2'), client.set('new', '2'), client.delete('gone')]));
     await waitForReplication();
@@ -45,10 +44,6 @@ describe('the keyspace of a simulated cluster', () => {
     expect(await readRows(cluster, reader)).toEqual(staleRows);
     await cluster.node(3).wipe();
     expect(await readRows(cluster, reader)).toEqual(['new=2 = = ?', 'x=2 = = ?']);
-    do cluster.time.control('previousTurn');
-    while (cluster.view().atMs > healthyMs);
-    // The wipe has destroyed the past values of n3.
-    expect(await readRows(cluster, reader)).toEqual(['gone=1 = = ?', 'x=1 = = ?']);
   });
 
   test('marks the values that were never read from a crashed replica as unknown', async () => {

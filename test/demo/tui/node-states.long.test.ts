@@ -8,7 +8,7 @@ import { LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 test('a node that is down or starting shows nothing that only its last thread knew', async () => {
   const { cluster, type, draw } = await openSession(3);
   await type('1c');
-  expect(await draw(SMALL_TERMINAL)).toMatch(/n1 × down +1 +– crashed/);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/n1 × down +1 +– +– crashed/);
   await type('r', 0);
   expect(await draw(SMALL_TERMINAL)).toMatch(/n1 ◌ starting +1 +– /);
   expect(cluster.view().nodes.filter(({ status }) => status?.raft.role === 'leader')).toHaveLength(1);
@@ -104,9 +104,6 @@ test.each([
   ['', ':restart all\r', 'no node is down'],
   [':power cut\r', ':power cut\r', 'every node is down'],
   ['', ':load off\r', 'already 0'],
-  ['', ':stop\r', 'already paused'],
-  [']'.repeat(20), ']', 'highest speed'],
-  ['', ','.repeat(50), 'no earlier moment'],
   ['', ':reset\r', 'no keys and no faults'],
   ['', ':release\r', 'Nothing to release'],
   [':hold\r', ':hold\r', 'Nothing to hold'],

@@ -24,7 +24,6 @@ async function start(options: Partial<VirtualClusterOptions> = {}) {
   const give = async (...steps: readonly (string | number)[]): Promise<void> => {
     for (const step of steps) {
       if (typeof step === 'number') await cluster.time.runFor(step, () => false);
-      else if (step === 'undo') await runner.executor.undo();
       else void runner.run(step, () => undefined);
       await setImmediate();
     }
@@ -210,38 +209,6 @@ describe('the line turns red', () => {
       tone: 'bad',
       text: expect.stringMatching(/ LOST: 1 of 5 writes acknowledged by then\. The first is x=4\.$/),
     });
-  });
-});
-
-describe('a rewind', () => {
-  test('shows the line of that time, and the present one again', async () => {
-    const { cluster, outcomes, give, play } = await start();
-    const first = await play('crash n1');
-    await give(100, 'set x 4', 100);
-    const second = await play('restart n1');
-    const texts = new Set<string | undefined>();
-    for (let step = 0; step < 200; step++) {
-      texts.add(outcomes.current?.stage === 'waiting' ? second?.text : outcomes.current?.text);
-      await give('back');
-    }
-    expect([...texts]).toEqual([second?.text, first?.text, undefined]);
-    while (cluster.view().time?.isPast === true) await give('next');
-    expect(outcomes.current).toEqual(second);
-  });
-
-  test('by undo takes back the line, and the writes that were undone do not count as lost', async () => {
-    const { outcomes, give, play } = await start();
-    await play('crash n1');
-    await give(100);
-    const before = outcomes.current;
-    await play('restart n1');
-    await give('undo');
-    expect(outcomes.current).toEqual(before);
-    await give('set x 4', 100, 'undo');
-    expect(outcomes.current).toEqual(before);
-    expect((await play('restart n1'))?.text).toMatch(
-      /^n1 restarted\. .* All 3 writes acknowledged by then were read back/,
-    );
   });
 });
 

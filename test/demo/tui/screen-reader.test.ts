@@ -37,20 +37,17 @@ test('reports events, responses and the status as sentences', async () => {
   const { enterLine } = await startScreenReader();
   await enterLine('status', /^There is no leader\.$/m);
   await enterLine('run 1s', /^n1 wins term 1: .*\.$[^]*run 1s: done/m);
-  await enterLine('set color red', /Time is paused/);
-  await enterLine('run 1s', /^set color red: at index \d+\.$[^]*run 1s: done/m);
+  await enterLine('set color red\nrun 1s', /^set color red: at index \d+\.$[^]*run 1s: done/m);
   await enterLine('crash n2', /^crash n2: done\.$/m);
   await enterLine('isolate n3', /done/);
   const status = await enterLine('status', /Acknowledged writes: 1\. The history is linearizable\./);
   expect(status).toMatch(/^n1 is leader in term 1, .*\nn2 is down .*crashed.*\nn3 is follower .*isolated/m);
-  await enterLine('set color blue via n1', /Time is paused/);
-  await enterLine('run 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
+  await enterLine('set color blue via n1\nrun 1s', /^set color blue via n1 has an unknown outcome: [^]*run 1s: done/m);
 });
 
 test('speaks the outcome of a fault', async () => {
   const { enterLine } = await startScreenReader();
-  await enterLine('set color red', /Time is paused/);
-  await enterLine('run 2s', /run 2s: done/);
+  await enterLine('set color red\nrun 2s', /run 2s: done/);
   await enterLine('crash n1', /done/);
   await enterLine(
     'run 2s',
@@ -61,11 +58,9 @@ test('speaks the outcome of a fault', async () => {
 test('says how a read was confirmed, or what it waits for', async () => {
   const { enterLine } = await startScreenReader();
   await enterLine('run 1s', /run 1s: done/);
-  await enterLine('get x', /Time is paused/);
-  await enterLine('run 1s', /^get x: no such key \(confirmed by ReadIndex\)\.$[^]*run 1s: done/m);
+  await enterLine('get x\nrun 1s', /^get x: no such key \(confirmed by ReadIndex\)\.$[^]*run 1s: done/m);
   await enterLine('isolate n2', /done/);
-  await enterLine('get x via n2', /Time is paused/);
-  await enterLine('run 1s', /^get x via n2 waits for a majority: /m);
+  await enterLine('get x via n2\nrun 1s', /^get x via n2 waits for a majority: /m);
 });
 
 test('explains why a command cannot be executed', async () => {

@@ -1,15 +1,16 @@
 /** Plays the story of a demo without a terminal, on a simulated cluster. */
 import { once } from 'node:events';
-import { connect } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Story } from '../../../src/demo/tui/story.ts';
+import { FIRST_CLIENT_EVENT } from '../../../src/node/events.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 const LAST_LINE = /^The cluster keeps running/m;
 
-async function startStory(nodes: number, clientPorts = false) {
+async function startStory(nodes: number) {
   // A manual cluster has no real timer, so the story stalls here if any of its steps waits for real time.
-  const cluster = await VirtualCluster.start({ nodes, seed: 5, timeoutOrder: [1], clientPorts, isManual: true });
+  const cluster = await VirtualCluster.start({ nodes, seed: 5, timeoutOrder: [1], isManual: true });
+  const onEvent = vi.spyOn(cluster, 'onEvent');
   const lines: string[] = [];
   const controller = new AbortController();
   const stopped = once(controller.signal, 'abort').then(() => undefined);
@@ -26,7 +27,12 @@ async function startStory(nodes: number, clientPorts = false) {
     return lines.join('\n');
   };
   const listCommands = (): string[] => lines.flatMap((line) => / \$ (.*)/.exec(line)?.[1] ?? []);
-  return { cluster, lines, runUntil, listCommands, stop };
+  /** A simulated node has no port, so this sends the event with which a real node reports its first client. */
+  const reportClient = (node: number): void => {
+    const event = { ...FIRST_CLIENT_EVENT, node, atMs: cluster.time.nowMs(), detail: { kind: 'notice' } } as const;
+    for (const [listener] of onEvent.mock.calls) listener(event);
+  };
+  return { cluster, lines, runUntil, listCommands, reportClient, stop };
 }
 
 test.each([4, 9])('%i nodes go through four faults and their repairs, in order', async (nodes) => {
@@ -52,15 +58,10 @@ test.each([
   ['the partition', /\$ partition/, 'heal', 4],
   ['the loss of the majority', /\$ crash n\d; crash/, 'restart all', 6],
 ])('a connection during %s ends the story with a repair', async (_, pattern, repair, commandCount) => {
-  const { cluster, runUntil, listCommands } = await startStory(3, true);
+  const { cluster, runUntil, listCommands, reportClient } = await startStory(3);
   await runUntil(pattern);
-  const { id, client } = cluster.view().nodes.find(({ state }) => state === 'running') ?? { id: 0, client: '' };
-  await once(
-    connect(Number(client.split(':')[1]), '127.0.0.1')
-      .end()
-      .resume(),
-    'close',
-  );
+  const id = cluster.view().nodes.find(({ state }) => state === 'running')?.id ?? 0;
+  reportClient(id);
   expect(await runUntil(LAST_LINE)).toContain(`another program has connected to n${id}. Everything is repaired.`);
   expect(listCommands()).toHaveLength(commandCount);
   expect(listCommands().at(-1)).toBe(repair);

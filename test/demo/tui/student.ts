@@ -65,7 +65,7 @@ export class Student {
     expect(text).not.toMatch(/undefined|NaN|n0\b/);
     // The page offers "skip" as long as the step is waiting for a command or for the cluster. This student never skips.
     if (nextAction === 'skip') {
-      return await (command === undefined || command === 'run' ? this.wait() : this.type(command));
+      return await (command === undefined ? this.wait() : this.type(command));
     }
     this.explanations[stepIndex] = `${this.explanations[stepIndex] ?? ''}${text}\n`;
     this.tour.turnPage();

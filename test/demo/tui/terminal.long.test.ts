@@ -82,13 +82,9 @@ async function expectTerminalRestored(): Promise<void> {
   expect(pty.history()).not.toContain('LEADER');
 }
 
-test.each([
-  ['q', ''],
-  ['C-c', ''],
-  ['q', '--simulated'],
-])('quitting with the key %s restores the terminal (options: %j)', async (key, options) => {
+test.each(['q', 'C-c'])('quitting with the key %s restores the terminal', async (key) => {
   // By default, Ink draws nothing when `CI` is set. The dashboard must appear nevertheless.
-  await startDashboard(options, 'CI=true DEV=true');
+  await startDashboard('', 'CI=true DEV=true');
   pty.sendKeys(key);
   await expectCleanExit(0);
   await expectTerminalRestored();
@@ -219,7 +215,6 @@ test('stray output stays off the dashboard, and is printed afterwards', async ()
 test.each([
   ['dashboard, with SIGHUP', '', '', /★ LEADER/],
   ['dashboard, without SIGHUP', 'setsid -w', '', /★ LEADER/],
-  ['simulated cluster, without SIGHUP', 'setsid -w', '--simulated', /★ LEADER/],
   ['plain output, without SIGHUP', 'setsid -w', '--plain', /leader in term/],
   ['screen reader mode, without SIGHUP', 'setsid -w', '--screen-reader', /wins term/],
 ])('the demo ends when its terminal is closed: %s', async (_name, prefix, options, readyPattern) => {

@@ -54,20 +54,10 @@ test('explains a restart that the user typed before the tour asked for it', asyn
   expect(student.page.text).toContain(`n${leader} started as a follower`);
 });
 
-test('suggests the `run` command while time is paused', async () => {
-  const student = await startStudent(3, 1);
-  await student.followTour(2);
-  await student.executor.perform({ kind: 'crash', node: student.leader });
-  expect(student.page.command).toBe('run');
-});
-
-test('skipping the crash step also skips the restart step, and undoing the partition returns to the partition step', async () => {
+test('skipping the crash step also skips the restart step', async () => {
   const student = await startStudent(3, 1);
   await student.followTour(2);
   student.tour.turnPage();
-  expect(student.page.title).toContain('Partition');
-  await student.followTour(5);
-  await student.executor.undo();
   expect(student.page.title).toContain('Partition');
 });
 

@@ -4,9 +4,10 @@ import { parseAction } from '../../../src/demo/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/demo/lessons/level.ts';
 import { LEVELS } from '../../../src/demo/lessons/levels.ts';
 import { IDLE_MS } from '../../../src/demo/web/play/player.ts';
+import { COMMANDS_MAX, RUN_MS_MAX } from '../../../src/demo/web/play/scene.ts';
 import { listOfferedCommands } from '../../../src/demo/web/play/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { decodeRun, encodeRun } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun, encodeRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);
@@ -92,20 +93,20 @@ describe('a shared link', () => {
   test('with hostile content shows an error message, and the player remains usable', async () => {
     const player = await openPlayer('free');
     const run = await decodeRun(defined(await player.share(), 'link'));
-    const endlessRun = await encodeRun({ ...run, position: { ...run.position, atMs: 80_000_000 } });
-    const action = { kind: 'command', text: 'run 20h' } as const;
-    const actions = [{ position: run.position, action }];
-    const longCommandRun = await encodeRun({ ...run, actions, position: { ...run.position, actionCount: 1 } });
-    const unknownRuleRun = await encodeRun({ ...run, mutantName: 'nothing' });
+    const forgeLink = async (fields: Partial<SharedRun>): Promise<string> =>
+      `free&${await encodeRun({ ...run, ...fields })}`;
+    const command = { atMs: run.endMs, text: 'heal' };
     const links = [
       '__proto__',
       'level=',
       'level=AAAA',
       'free&',
-      'okv1.a.00000000',
-      endlessRun,
-      `free&${longCommandRun}`,
-      unknownRuleRun,
+      'free&okv2.a.00000000',
+      await encodeRun(run),
+      await forgeLink({ endMs: RUN_MS_MAX + 1 }),
+      await forgeLink({ commands: Array.from({ length: COMMANDS_MAX + 1 }, () => command) }),
+      await forgeLink({ commands: [{ ...command, text: 'run 20h' }] }),
+      await forgeLink({ commands: [{ ...command, text: 'no such command' }] }),
     ];
     for (const link of links) {
       await player.open(link);

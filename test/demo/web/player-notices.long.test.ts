@@ -58,6 +58,5 @@ describe('a level', () => {
 });
 
 describe('a shared link', () => {
-  test('reopens the same run of the scene "free", even if the link omits the scene', () =>
-    expectLinkReopensRun('free'));
+  test('reopens the same run of the scene "free"', () => expectLinkReopensRun('free'));
 });

@@ -1,7 +1,7 @@
 /** Opens headless players for tests, and closes them. */
 import { expect } from 'vitest';
 import { Player } from '../../../src/demo/web/play/player.ts';
-import { at, defined } from '../../../src/lib/assert.ts';
+import { defined } from '../../../src/lib/assert.ts';
 
 const players: Player[] = [];
 
@@ -36,12 +36,10 @@ export async function expectLinkReopensRun(sceneName: string): Promise<void> {
     for (let i = 0; i < 12; i++) await player.tick(100);
   }
   const link = defined(await player.share(), 'link');
-  for (const fragment of [link, at(link.split('&'), 1)]) {
-    const { view } = await openPlayer(fragment);
-    expect(view.notice).toBe('');
-    expect(view.endMs).toBeCloseTo(player.view.endMs);
-    const summarize = ({ trace }: typeof view): unknown =>
-      trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
-    expect(summarize(view)).toEqual(summarize(player.view));
-  }
+  const { view } = await openPlayer(link);
+  expect(view.notice).toBe('');
+  expect(view.endMs).toBeCloseTo(player.view.endMs);
+  const summarize = ({ trace }: typeof view): unknown =>
+    trace.at(-1)?.servers.map(({ log, role, commitIndex }) => ({ log, role, commitIndex }));
+  expect(summarize(view)).toEqual(summarize(player.view));
 }

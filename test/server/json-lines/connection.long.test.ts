@@ -207,7 +207,6 @@ describe('json lines: errors that the node returns', () => {
     'storage_failed',
     'session_expired',
     'too_large',
-    'paused',
     'closed',
   ] as const)('the error %s is reported, and the connection stays open', async (code) => {
     service.intercept = (request) =>

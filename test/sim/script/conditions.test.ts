@@ -4,11 +4,11 @@ import type { ActionResult } from '../../../src/sim/script/action.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import type { ClusterViewWithTime } from '../../../src/sim/time-travel/view.ts';
+import type { ClusterView } from '../../../src/cluster/view.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { LONG_TEXT, play } from './play-script.ts';
 
-function findMismatch(text: string, view: ClusterViewWithTime, requestStatus?: 'ok' | 'waiting'): string | undefined {
+function findMismatch(text: string, view: ClusterView, requestStatus?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
   if (condition === undefined) throw new Error(`Not a condition: ${text}`);
   const history = { responseCount: 0, violation: undefined, uncheckableKeys: [] };

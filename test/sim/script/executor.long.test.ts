@@ -7,12 +7,12 @@ import { openExecutor } from './open-executor.ts';
 
 const getSharedCluster = sharedCluster({ clientPorts: true });
 
-test('actions that need virtual time fail with a message that suggests the simulated demo', async () => {
+test('actions that need virtual time fail with a message that suggests a simulated cluster', async () => {
   const { run } = openExecutor(await getSharedCluster());
-  const timeCommands = ['run', 'stop', 'run 1s', 'run until leader', 'step', 'back', 'faster', 'undo', 'share'];
+  const timeCommands = ['run', 'stop', 'run 1s', 'run until leader'];
   const messageCommands = ['drop next', 'hold votes', 'release', 'deliver next', 'duplicate next'];
   for (const line of [...timeCommands, ...messageCommands, 'power cut']) {
-    await expect(run(line), line).rejects.toThrow('demo --simulated');
+    await expect(run(line), line).rejects.toThrow('demo --script');
   }
 });
 
@@ -64,7 +64,7 @@ test('another program that writes and deletes the same keys causes no false viol
   await until('every key is checked again', () => executor.summary.verdict === 'linearizable');
 });
 
-test('the workload writes at the requested rate, and undoing a rate change restores the previous rate', async () => {
+test('the workload writes at the requested rate', async () => {
   const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   onTestFinished(() => cluster.stop());
   const { executor, run } = openExecutor(cluster);
@@ -73,7 +73,5 @@ test('the workload writes at the requested rate, and undoing a rate change resto
   expect(executor.summary).toEqual({ acknowledgedCount: 4, verdict: 'linearizable' });
   for (const line of ['load 130', 'run 1040ms']) await run(line);
   expect(executor.summary.acknowledgedCount).toBe(134);
-  await run('undo');
-  expect(executor.workload.rate).toBe(2);
   expect(() => executor.workload.setRate(Number.NaN)).toThrow('0 to 500');
 });

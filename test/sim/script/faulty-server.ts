@@ -82,7 +82,7 @@ export async function expectResetUndoes(script: string): Promise<void> {
   await call('Maintenance/Alarm', {});
   await run('reset');
   await pendingPut;
-  expect(store.cluster.view().time?.isRunning).toBe(false);
+  expect(store.cluster.time.isRunning).toBe(false);
   const watch = await openWatch();
   await run('run 1s');
   const fullRange = await call('KV/Range', { key: toBase64('\0'), range_end: toBase64('\0') });

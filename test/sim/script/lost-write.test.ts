@@ -19,6 +19,7 @@ async function startExecutor(mutantName?: string): Promise<Executor> {
     mutantRegistry,
     nodes: 5,
     seed: 3,
+    autoAdvances: true,
     ...(mutantName === undefined ? {} : { mutantName }),
   });
   const executor = new Executor(cluster);
@@ -26,8 +27,6 @@ async function startExecutor(mutantName?: string): Promise<Executor> {
     () => executor.close(),
     () => cluster.stop(),
   );
-  for (let i = 0; i < 5; i++) cluster.time.control('faster');
-  cluster.time.control('run');
   return executor;
 }
 
@@ -38,9 +37,9 @@ function runCommand(executor: Executor, text: string): Promise<ActionResult> {
 }
 
 /** Waits for a leader other than `oldLeader`, and returns it. */
-async function waitForNewLeader({ cluster }: Executor, oldLeader: number): Promise<number> {
+async function waitForNewLeader({ cluster, time }: Executor, oldLeader: number): Promise<number> {
   const hasNewLeader = (): boolean => cluster.view().leader !== 0 && cluster.view().leader !== oldLeader;
-  while (!hasNewLeader()) await new Promise((resolve) => setImmediate(resolve));
+  expect(await time.runFor(10_000, hasNewLeader)).toBe(true);
   return cluster.view().leader;
 }
 

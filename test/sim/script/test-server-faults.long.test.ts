@@ -219,7 +219,7 @@ describe('requests', () => {
 test('"help" lists the commands, an unknown command refers to "help", and invalid arguments show the correct usage', async () => {
   expect((await store.run('help')).text).toMatch(/^fail 3 +fail the next/m);
   expect((await store.run('help')).text.match(/^restart all .*/gm)).toEqual([expect.stringMatching(/whole store/)]);
-  for (const command of ['xyzzy', 'crahs n1', 'undo', 'tour', 'step back']) {
+  for (const command of ['xyzzy', 'crahs n1', 'tour']) {
     expect((await store.run(command)).text).toMatch(/"help" lists/);
   }
   for (const command of ['fail 0', 'fail x', 'delay 3', 'delay 1 0s', 'compact 0', 'lose it', 'fail 1 a b']) {

@@ -27,7 +27,7 @@ test.each(['run', 'stop'])(
   'after "%s", advancing the clock with a command does not change whether the clock is running',
   async (command) => {
     await run(`${command}\nrun 62m\nrun until leader`);
-    expect(store.cluster.view().time?.isRunning).toBe(command === 'run');
+    expect(store.cluster.time.isRunning).toBe(command === 'run');
   },
 );
 
@@ -39,7 +39,7 @@ test('a request that needs an election advances a stopped clock until the respon
   const beforeMs = store.cluster.time.nowMs();
   expect(await hasKey('session')).toBe(true);
   expect(store.cluster.time.nowMs()).toBeGreaterThan(beforeMs);
-  expect(store.cluster.view().time?.isRunning).toBe(false);
+  expect(store.cluster.time.isRunning).toBe(false);
 });
 
 test('a lease expires after exactly its TTL, although its keep-alive stream is open', async () => {

@@ -4,8 +4,6 @@
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
-import type { Extension } from '../../../src/sim/time-travel/api.ts';
-import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
 
 async function startCluster(options: VirtualClusterOptions): Promise<VirtualCluster> {
@@ -39,20 +37,3 @@ test.each([
   const cluster = await startCluster({ nodes: 3, seed: 1, timeoutOrder: [1] });
   await expect(runCommands(cluster, `run until leader; ${source}`)).rejects.toThrow(expectedMessage);
 });
-
-test.each<{ extensions?: readonly Extension[] }>([{}, { extensions: [] }, { extensions: ['check-quorum'] }])(
-  'a recorded run preserves its "timeout" commands and its Raft extensions: %j',
-  async (setup) => {
-    const first = await startCluster({ nodes: 3, seed: 1 });
-    await first.time.restart({ nodes: 3, seed: 2, timeoutOrder: [1], ...setup });
-    await runCommands(
-      first,
-      'timeout n2; run until leader; run 70ms; timeout n3; timeout n3; run 50ms; isolate leader; run 1s',
-    );
-    const run = await decodeRun(await first.time.share());
-    expect(run.extensions).toEqual(setup.extensions);
-    const second = await startCluster({ ...run, isForReplay: true });
-    await second.playRecordedRun(run);
-    expect(second.hash).toBe(first.hash);
-  },
-);

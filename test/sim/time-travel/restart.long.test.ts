@@ -11,8 +11,7 @@ test.each(['add', 'replace n3'])('a run that is abandoned during "%s" does not a
     await executor.cluster.stop();
   });
   const recordRun = async (): Promise<unknown> => {
-    await executor.time.restart({ nodes: 3, seed: 1, timeoutOrder: [1], extensions: [], isTraced: true });
-    executor.rewindToClockTime();
+    await executor.restartRun({ nodes: 3, seed: 1, timeoutOrder: [1], extensions: [], isTraced: true });
     const lines = ['run until leader n1', 'run 100ms', change, 'run until joint consensus'];
     for (const action of [...lines, 'crash n2', 'crash n3', 'run 100ms'].map(parseAction)) {
       await waitForNextLine(action, executor.perform(action));

@@ -1,9 +1,7 @@
 /** Tests that the trace of a simulated cluster matches its run, and that tracing does not change the run. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import { decodeRun } from '../../../src/sim/time-travel/run-text.ts';
 import type { Frame } from '../../../src/sim/time-travel/trace.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 import { runCommands, withExecutor, readLastFrame } from './traced-executor.ts';
 
 /** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */
@@ -80,31 +78,10 @@ describe('a trace', () => {
       expect(findMessage()).toMatchObject({ status: 'lost', selector: undefined });
     }));
 
-  test('stays consistent with the run after undo, an action in the past, a replay of the recorded run, and a restart', () =>
+  test('begins anew after a restart', () =>
     withExecutor(PAPER_SETUP, async (executor) => {
       const { time } = executor;
       await runCommands(executor, `${ELECTION_SCRIPT}; set x 1; run 170ms`);
-      const earlierTrace = time.trace();
-      await runCommands(executor, 'crash n1; run 1s; undo');
-      expect(time.trace()).toEqual(earlierTrace);
-
-      for (let i = 0; i < 3; i++) time.control('previousTurn');
-      const { atMs } = executor.cluster.view();
-      expect(atMs).toBeLessThan(at(earlierTrace, earlierTrace.length - 1).atMs);
-      await executor.perform({ kind: 'crash', node: 3 });
-      expect(time.trace().slice(0, -2)).toEqual(earlierTrace.filter((frame) => frame.atMs <= atMs));
-      expect(readLastFrame(executor).atMs).toBe(atMs);
-
-      await runCommands(executor, 'run 100ms');
-      const run = await decodeRun(await time.share());
-      const replayCluster = await VirtualCluster.start({ ...run, isForReplay: true, isTraced: true });
-      try {
-        await replayCluster.playRecordedRun(run);
-      } finally {
-        await replayCluster.stop();
-      }
-      expect(replayCluster.time.trace()).toEqual(time.trace());
-
       await time.restart({ nodes: 5, seed: 2, timeoutOrder: [], isTraced: true });
       expect(time.trace().map(({ servers }) => servers.length)).toEqual([5]);
     }));

@@ -7,7 +7,7 @@ import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts'
 
 export const NODES = [1, 2, 3, 4, 5];
 
-/** A user who types commands, and advances virtual time step by step. */
+/** A user who types commands, and advances virtual time. */
 export class User {
   readonly events: ClusterEvent[] = [];
   readonly cluster: VirtualCluster;
@@ -29,7 +29,7 @@ export class User {
   }
 
   /**
-   * Begins each command without waiting for its result. A command that needs virtual time completes during later steps.
+   * Begins each command without waiting for its result. A command that needs virtual time completes in `runUntil`.
    */
   async beginCommands(...commands: readonly string[]): Promise<void> {
     for (const command of commands) {
@@ -43,18 +43,10 @@ export class User {
     }
   }
 
-  /** Steps from event to event until the condition holds. */
-  async stepUntil(condition: () => boolean): Promise<void> {
-    for (let steps = 0; !condition(); steps++) {
-      expect(steps, `${this.events.at(-1)?.text}`).toBeLessThan(200);
-      await this.step('nextEvent');
-    }
-  }
-
-  async step(action: 'nextEvent' | 'nextTurn'): Promise<void> {
-    this.cluster.time.control(action);
-    while (this.cluster.view().time?.isRunning === true) await waitForImmediate();
-    await waitForImmediate();
+  /** Advances virtual time until the condition holds. */
+  async runUntil(condition: () => boolean): Promise<void> {
+    const isReached = await this.cluster.time.runFor(60_000, condition);
+    expect(isReached, `${this.events.at(-1)?.text}`).toBe(true);
   }
 
   hasSucceeded(command: string): boolean {

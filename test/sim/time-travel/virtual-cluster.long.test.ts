@@ -8,21 +8,21 @@ import { User, readColor } from './user.ts';
  */
 async function runFailoverScenario(user: User): Promise<void> {
   const { cluster } = user;
-  await user.stepUntil(() => cluster.view().leader !== 0);
+  await user.runUntil(() => cluster.view().leader !== 0);
   const firstLeader = cluster.view().leader;
   await user.beginCommands('set color red');
-  await user.stepUntil(() => user.hasSucceeded('set color red'));
+  await user.runUntil(() => user.hasSucceeded('set color red'));
   await user.beginCommands(`crash n${firstLeader}`);
   await user.beginCommands('set color blue');
-  await user.stepUntil(() => user.hasSucceeded('set color blue'));
+  await user.runUntil(() => user.hasSucceeded('set color blue'));
   expect(cluster.view().leader).not.toBe(firstLeader);
   await user.beginCommands(`restart n${firstLeader}`);
   await user.beginCommands(`isolate n${firstLeader}`);
-  await user.step('nextTurn');
+  await cluster.time.runFor(60, () => false);
   await user.beginCommands('heal');
-  await user.stepUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'blue'));
+  await user.runUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'blue'));
   await user.beginCommands('add');
-  await user.stepUntil(() => user.hasSucceeded('add'));
+  await user.runUntil(() => user.hasSucceeded('add'));
 }
 
 /** Adds, removes and replaces members, while the leader crashes and restarts. */
@@ -33,30 +33,30 @@ async function runMemberChanges(user: User): Promise<void> {
       .view()
       .nodes.map(({ id, memberRole }) => `${id} ${memberRole}`)
       .join(', ');
-  await user.stepUntil(() => cluster.view().leader !== 0);
+  await user.runUntil(() => cluster.view().leader !== 0);
   await user.beginCommands('add');
   expect(cluster.node(6).state).toBe('starting');
-  await user.stepUntil(() => user.hasSucceeded('add'));
+  await user.runUntil(() => user.hasSucceeded('add'));
   expect(formatMemberRoles()).toBe('1 voter, 2 voter, 3 voter, 4 voter, 5 voter, 6 voter');
   expect(cluster.view()).toMatchObject({ quorum: 4, runningCount: 6 });
   await user.beginCommands('add learner');
-  await user.stepUntil(() => user.hasSucceeded('add learner'));
+  await user.runUntil(() => user.hasSucceeded('add learner'));
   expect(formatMemberRoles()).toContain('6 voter, 7 learner');
   const firstLeader = cluster.view().leader;
   await user.beginCommands(`crash n${firstLeader}`);
   await user.beginCommands(`restart n${firstLeader}`);
   expect(cluster.node(firstLeader).state).toBe('starting');
   await user.beginCommands('promote n7');
-  await user.stepUntil(() => user.hasSucceeded('promote n7'));
+  await user.runUntil(() => user.hasSucceeded('promote n7'));
   await user.beginCommands('remove leader');
-  await user.stepUntil(() => user.hasSucceeded('remove leader'));
+  await user.runUntil(() => user.hasSucceeded('remove leader'));
   expect(cluster.nodes).toHaveLength(6);
   await user.beginCommands('replace leader');
-  await user.stepUntil(() => user.hasSucceeded('replace leader'));
+  await user.runUntil(() => user.hasSucceeded('replace leader'));
   expect(formatMemberRoles()).toMatch(/^(\d voter, ){5}8 voter$/);
   await user.beginCommands('set color green');
-  await user.stepUntil(() => user.hasSucceeded('set color green'));
-  await user.stepUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'green'));
+  await user.runUntil(() => user.hasSucceeded('set color green'));
+  await user.runUntil(() => cluster.view().nodes.every(({ id }) => readColor(cluster, id) === 'green'));
 }
 
 describe('VirtualCluster', () => {
