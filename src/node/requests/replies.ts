@@ -16,7 +16,7 @@ import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import { type ChangeProblem, MEMBERS_MAX } from '../../raft/membership.ts';
 import type { Rejection, TransferProblem } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
-import { type AdditionContext, validateAdditions } from '../peers/member-checks.ts';
+import { type AdditionContext, validateAdditions } from './member-checks.ts';
 import type { DiskQuota } from '../space/disk-quota.ts';
 import type { Peers } from '../peers/peers.ts';
 

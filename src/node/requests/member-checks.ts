@@ -7,9 +7,9 @@ import { type MemberChange, listMembers } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { formatMebibytes } from '../space/disk-quota.ts';
 import type { NodeOptions } from '../env.ts';
-import type { Handshakes } from './handshakes.ts';
+import type { Handshakes } from '../peers/handshakes.ts';
 import type { MemoryQuota } from '../space/memory-quota.ts';
-import type { Peers } from './peers.ts';
+import type { Peers } from '../peers/peers.ts';
 
 type MemberAddition = Extract<MemberChange, { readonly address: string }>;
 
