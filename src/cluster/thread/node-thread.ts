@@ -12,7 +12,7 @@ import { Random } from '../../lib/random.ts';
 import { formatAddress } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls.ts';
 import { WatchFaults } from '../../net/watch-faults.ts';
-import { BLOCK_REASON_TEXTS } from '../../node/space/disk-quota.ts';
+import { BLOCK_REASON_TEXTS } from '../../node/log/disk-guard.ts';
 import type { NodeOptions } from '../../node/env.ts';
 import { computeClientBytes, computeHeadroomBytes } from '../../node/space/heap-shares.ts';
 import { Node } from '../../node/node.ts';

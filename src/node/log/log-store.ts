@@ -11,7 +11,6 @@ import type { FileSystem } from '../../storage/fs.ts';
 import type { WalTruncation } from '../../storage/wal/recovery.ts';
 import { formatSegmentName } from '../../storage/wal/segment.ts';
 import type { Wal } from '../../storage/wal/wal.ts';
-import type { Checkpoints } from '../snapshot/checkpoints.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
 import {
   type OpenedLog,
@@ -48,7 +47,7 @@ export interface RecoveredLog {
 
 interface LogStoreOptions extends LogOptions {
   /** The checkpoints of the state machine. The newest one covers the log up to `position`. */
-  readonly checkpoints: Pick<Checkpoints, 'position'>;
+  readonly checkpoints: { readonly position: LogPosition };
   /**
    * Whether a newer checkpoint may have been skipped because its checksum failed. A gap between the loaded checkpoint
    * and the start of the log is then reported as disk damage.
@@ -67,7 +66,7 @@ export class LogStore {
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #wal: Readonly<Wal>;
-  readonly #checkpoints: Pick<Checkpoints, 'position'>;
+  readonly #checkpoints: { readonly position: LogPosition };
   /**
    * The highest log index in each segment. Segments without a record are absent. A segment may be deleted once its
    * highest index is compacted.

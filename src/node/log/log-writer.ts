@@ -7,7 +7,7 @@ import { IncompleteFileChangeError, StorageError } from '../../lib/errors.ts';
 import { RAFT_CONFIG } from '../../raft/config.ts';
 import type { SnapshotToInstall, Write } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
-import { BLOCK_REASON_TEXTS, type DiskQuota } from '../space/disk-quota.ts';
+import { BLOCK_REASON_TEXTS, type DiskGuard } from './disk-guard.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from './log-store.ts';
@@ -33,7 +33,7 @@ interface LogWriterContext extends EventSink {
   readonly metrics: Pick<Metrics, 'syncDurations'>;
   readonly logStore: Pick<LogStore, 'write' | 'sync'>;
   readonly raft: Pick<Raft, 'step' | 'leader'>;
-  readonly diskQuota: Readonly<DiskQuota>;
+  readonly diskQuota: DiskGuard;
   /** Installs the snapshot that is part of a write. */
   readonly snapshots: { install(snapshot: SnapshotToInstall): void };
   /** The time of the current turn, which {@link LogWriter.reportPersisted} advances after a sync. */

@@ -9,7 +9,7 @@ import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { PeerEndpoint, NodeOptions } from '../env.ts';
-import type { DiskQuota } from '../space/disk-quota.ts';
+import type { DiskGuard } from '../log/disk-guard.ts';
 import type { EventSink } from '../events.ts';
 import type { Handshakes } from './handshakes.ts';
 import type { Outbox } from './outbox.ts';
@@ -26,7 +26,7 @@ interface PeersContext extends EventSink {
   readonly handshakes: Handshakes;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
-  readonly diskQuota: Pick<DiskQuota, 'ignoreExhaustion'>;
+  readonly diskQuota: Pick<DiskGuard, 'ignoreExhaustion'>;
   /** The time of the current turn (one iteration of the node's main loop). */
   readonly nowMs: number;
 }

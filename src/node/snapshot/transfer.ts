@@ -16,7 +16,7 @@ import { RULES } from '../../raft/rules.ts';
 import type { LogWriter } from '../log/log-writer.ts';
 import { type Checkpoints, parseSnapshotConfig } from './checkpoints.ts';
 import { LogRetention, type SavedSnapshot } from './log-retention.ts';
-import type { DiskQuota } from '../space/disk-quota.ts';
+import type { DiskGuard } from '../log/disk-guard.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log/log-store.ts';
@@ -35,7 +35,7 @@ interface TransferContext extends EventSink {
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
   readonly storageFailure: string | undefined;
-  readonly diskQuota: Pick<DiskQuota, 'spareBytes' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
+  readonly diskQuota: Pick<DiskGuard, 'spareBytes' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; isNewestDamaged: boolean };

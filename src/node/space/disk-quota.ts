@@ -20,6 +20,7 @@ import type { FileSystem } from '../../storage/fs.ts';
 import type { NodeOptions } from '../env.ts';
 import type { EventSink, NodeEventDetail } from '../events.ts';
 import type { Handshakes } from '../peers/handshakes.ts';
+import { BLOCK_REASON_TEXTS, type DiskGuard, type WriteBlockReason } from '../log/disk-guard.ts';
 import type { LogStore } from '../log/log-store.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
@@ -41,24 +42,6 @@ const DIRECTORY_CHECK_INTERVAL_MS = 500;
 const RESERVE_BYTES = 4 * 2 ** 20;
 const RESERVE_ADVICE = 'the rest is reserved for the next snapshot and for elections; delete keys or free some space';
 
-/** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */
-type WriteBlockReason = ExhaustedResource | 'directory';
-
-export const BLOCK_REASON_TEXTS: Readonly<
-  Record<WriteBlockReason, { readonly description: string; readonly remedy: string }>
-> = {
-  space: { description: 'the disk is full', remedy: 'make room' },
-  descriptors: {
-    description: 'no file descriptor is free',
-    remedy: 'raise the limit (ulimit -n) or close connections',
-  },
-  memory: { description: 'the operating system is out of memory', remedy: 'stop other programs' },
-  directory: {
-    description: 'its data directory was deleted or replaced while it ran',
-    remedy: 'save the keys with "oxide-kv export" before you stop it',
-  },
-};
-
 interface DiskQuotaContext extends EventSink {
   readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
   readonly safetyHooks: Pick<SafetyHooks, 'shouldWaitAfter'>;
@@ -75,49 +58,38 @@ interface DiskQuotaContext extends EventSink {
   readonly storageFailure: string | undefined;
 }
 
-export class DiskQuota {
+export class DiskQuota implements DiskGuard {
   readonly #node: DiskQuotaContext;
   #backgroundResumeAtMs = Infinity;
-  /** The reason why the waiting writes cannot be written. */
   waitReason: WriteBlockReason = 'space';
   /** The exhausted resource that stopped background work. It is reset to undefined when such work succeeds again. */
   #exhaustedResource: ExhaustedResource | undefined;
   /** The files, including their compacted versions, and the reserved space count as used. */
   readonly usage: QuotaUsage = new QuotaUsage();
-  /** Whether the data directory was deleted or replaced. */
   isDirectoryMissing = false;
   #nextDirectoryCheckMs = -Infinity;
   #nextSpaceCheckMs = -Infinity;
   /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
   freeBytes: number = Infinity;
-  /**
-   * The free space that the log and the key history may still use. The rest is reserved for the next checkpoint and for
-   * the cluster's own writes. The size limits of the log and the history shrink with this value, which postpones a full
-   * disk.
-   */
   spareBytes: number = Infinity;
 
   constructor(node: DiskQuotaContext) {
     this.#node = node;
   }
 
-  /** Whether writes can currently be made durable. */
   get canWrite(): boolean {
     return this.#node.storageFailure === undefined && !this.isWriteBlocked;
   }
 
-  /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
   get isWriteBlocked(): boolean {
     return this.isDirectoryMissing || this.#node.logWriter.hasWaitingWrites;
   }
 
-  /** The reason why client writes are rejected, or undefined if they are accepted. */
   get writeBlockReason(): WriteBlockReason | undefined {
     if (this.isWriteBlocked) return this.waitReason;
     return this.usage.level === 'full' ? 'space' : undefined;
   }
 
-  /** Periodically checks that the directory still exists. Throws StorageError if another process writes to it. */
   checkDirectory(nowMs: number): void {
     if (nowMs < this.#nextDirectoryCheckMs || this.#node.storageFailure !== undefined) return;
     this.#nextDirectoryCheckMs = nowMs + DIRECTORY_CHECK_INTERVAL_MS;
@@ -144,7 +116,6 @@ export class DiskQuota {
     }
   }
 
-  /** Periodically measures the free space. */
   checkSpace(nowMs: number): void {
     if (nowMs < this.#nextSpaceCheckMs || this.#node.storageFailure !== undefined) return;
     this.#nextSpaceCheckMs = nowMs + SPACE_CHECK_INTERVAL_MS;
@@ -209,7 +180,6 @@ export class DiskQuota {
     this.#backgroundResumeAtMs = Infinity;
   }
 
-  /** Whether background work must wait, because it was aborted recently or the directory is gone. */
   get isBackgroundWorkPaused(): boolean {
     return this.isDirectoryMissing || this.#backgroundResumeAtMs < Infinity;
   }
@@ -223,7 +193,6 @@ export class DiskQuota {
     if (nowMs >= this.#backgroundResumeAtMs) this.#backgroundResumeAtMs = Infinity;
   }
 
-  /** Records why a write of the log has to wait. The error must be one that {@link isRetryableError} accepts. */
   recordBlockedWrite(error: StorageError): void {
     this.waitReason = getExhaustedResource(error) ?? 'directory';
   }
@@ -234,7 +203,6 @@ export class DiskQuota {
     return error instanceof StorageError && safetyHooks.shouldWaitAfter(error) && !logStore.hasFailed;
   }
 
-  /** Returns whether an error is caused by an exhausted resource or by the deletion of the directory. */
   isRetryableError(error: unknown): error is StorageError {
     if (this.isResourceExhausted(error)) return true;
     if (!(error instanceof StorageError) || this.#node.logStore.hasFailed) return false;
@@ -243,7 +211,6 @@ export class DiskQuota {
     return this.isDirectoryMissing;
   }
 
-  /** Runs work that will be retried anyway, and ignores a failure that is caused by an exhausted resource. */
   ignoreExhaustion(work: () => void): void {
     try {
       work();
@@ -252,7 +219,6 @@ export class DiskQuota {
     }
   }
 
-  /** Runs background work. Returns false if a resource is exhausted, so that the caller aborts the work. */
   tryInBackground(workName: string, work: () => void): boolean {
     try {
       work();
@@ -268,7 +234,6 @@ export class DiskQuota {
     }
   }
 
-  /** Records that background work has succeeded again. */
   recordBackgroundSuccess(): void {
     this.#exhaustedResource = undefined;
   }
