@@ -26,6 +26,14 @@ const INDEPENDENT_FOLDER_GROUPS = [
   ['node', 'server', 'client'],
 ];
 
+/** The folders of `src/node`, from the lowest to the highest. The files next to them assemble or serve all of them. */
+const NODE_FOLDER_ORDER = ['log', 'peers', 'snapshot', 'recovery', 'space', 'requests'];
+
+/** Returns the position in `NODE_FOLDER_ORDER` of the folder that holds a file, or -1. */
+function findNodeFolder(path: string): number {
+  return NODE_FOLDER_ORDER.findIndex((name) => path.startsWith(`src/node/${name}/`));
+}
+
 /** Returns the position in `LAYER_ORDER` of the folder that holds a file, or -1. */
 function findLayer(path: string): number {
   return LAYER_ORDER.findIndex((name) => `${path}/`.startsWith(`src/${name}/`));
@@ -105,6 +113,16 @@ describe('the sources', () => {
         .filter((target) => siblings.includes(LAYER_ORDER[findLayer(target)] ?? ''))
         .filter((target) => folder !== 'kv' || target !== 'src/storage/version-engine.ts')
         .map((target) => `${path} imports ${target}`);
+    });
+    expect(violations).toEqual([]);
+  });
+
+  test('import only lower folders within node', () => {
+    const pathsInFolders = [...sources.keys()].filter((path) => /^src\/node\/.+\//.test(path));
+    const violations = pathsInFolders.flatMap((path) => {
+      expect(findNodeFolder(path), `${path} is not covered by NODE_FOLDER_ORDER`).not.toBe(-1);
+      const higherImports = listImports(path).filter((target) => findNodeFolder(target) > findNodeFolder(path));
+      return higherImports.map((target) => `${path} imports ${target}`);
     });
     expect(violations).toEqual([]);
   });
