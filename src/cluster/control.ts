@@ -105,7 +105,7 @@ export interface WorkerControl {
   reportCrash(peer: number): void;
   /** Serves a client of this process on a port, which is transferred. */
   attachClient(port: MessagePort): void;
-  /** See `Node.readKeyspace`. */
+  /** See `NodeInspector.readKeyspace`. */
   readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined;
   /**
    * Injects a fault into all watches (see `WatchFaults.inject`). `compactedRevision` is the cluster's latest

@@ -463,3 +463,7 @@ export interface RaftStatus {
    */
   readonly isQuiesced: boolean;
 }
+
+export function isVoteMessage({ kind }: Message): boolean {
+  return kind === 'vote' || kind === 'voteReply';
+}

@@ -123,7 +123,7 @@ class ExhaustionAttack {
       this.#fs.intercept = undefined;
       this.#follower = start();
     }
-    const { raft, isAbstaining } = this.#follower.node.getInvariantState();
+    const { raft, isAbstaining } = this.#follower.node.inspector.getInvariantState();
     const { term, vote, lastIndex } = this.#acknowledged;
     const isHardStateKept = raft.term > term || (raft.term === term && (vote === 0 || raft.vote === vote));
     if (!isHardStateKept || raft.last.index < lastIndex || isAbstaining) {
@@ -197,7 +197,7 @@ class ExhaustionAttack {
   #runTurn(afterMs: number): void {
     for (const { to, envelope } of this.#follower?.runTurns(afterMs) ?? []) this.#handleMessage(to, envelope);
     if (this.#follower?.node.mustRestart === true) return this.#start();
-    if (this.#follower?.node.getInvariantState().storage === 'failed') {
+    if (this.#follower?.node.inspector.getInvariantState().storage === 'failed') {
       throw new Violation('resource exhaustion stopped the node permanently');
     }
   }

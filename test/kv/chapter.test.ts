@@ -69,7 +69,7 @@ describe('the chapter on the state machine', () => {
       if (operation !== undefined) solo.submit(createWriteRequest(operation));
       solo.runTurns(elapsedMs);
 
-      for (const { chunk, start, end } of solo.node.readLog(lastIndex)) {
+      for (const { chunk, start, end } of solo.node.inspector.readLog(lastIndex)) {
         const command = decodeCommand(chunk, start + ENTRY_HEADER_BYTES, end);
         if (command.kind !== 'operation' || command.operation.kind === 'leaseClock') continue;
         const { kind } = command.operation;

@@ -261,9 +261,9 @@ describe('the only initial member of a cluster that has since grown, after losin
     expect(becomesLeader(network)).toBe(true);
     network.heal();
     const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
-    expect(network.runUntil(() => network.host(1).runningNode.getInvariantState().storage === 'failed', 10_000)).toBe(
-      true,
-    );
+    expect(
+      network.runUntil(() => network.host(1).runningNode.inspector.getInvariantState().storage === 'failed', 10_000),
+    ).toBe(true);
     expect(network.host(1).runningNode.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({
       kind: 'done',

@@ -112,7 +112,7 @@ export function findDifference(actual: string, expected: string): string | undef
  */
 export function hasConverged(hosts: readonly TestHost[]): boolean {
   const members = hosts
-    .map(({ runningNode }) => ({ running: runningNode, ...runningNode.getInvariantState() }))
+    .map(({ runningNode }) => ({ running: runningNode, ...runningNode.inspector.getInvariantState() }))
     .filter(({ raft, storage }) => raft.config.voters.length > 0 && storage === 'ok');
   const leader = members.find(({ raft }) => raft.role === 'leader');
   if (leader === undefined) return false;
@@ -130,7 +130,7 @@ export function hasConverged(hosts: readonly TestHost[]): boolean {
  * sessions.
  */
 function getDataHash(node: TestHost['runningNode']): string {
-  return node.stateHash.split('/')[0] ?? '';
+  return node.inspector.stateHash.split('/')[0] ?? '';
 }
 
 /**

@@ -269,7 +269,7 @@ function exposeControl(
     attachClient: (clientPort) => driver.attachClient(clientPort, watchFaults.wrap(node)),
     injectWatchFault: (fault, compactedRevision) =>
       watchFaults.inject(fault, Math.max(compactedRevision, node.summary.compactedRevision)),
-    readKeyspace: (query) => node.readKeyspace(query),
+    readKeyspace: (query) => node.inspector.readKeyspace(query),
     applySharedState: () => driver.applySharedState(),
     setCertificates,
     stop,

@@ -6,7 +6,7 @@ import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protoc
 import type { NodeOptions } from '../../node/env.ts';
 import type { SafetyHooks } from '../../node/safety-hooks.ts';
 import type { NodeEvent } from '../../node/events.ts';
-import type { Node } from '../../node/node.ts';
+import type { NodeInspector } from '../../node/inspector.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { Rules } from '../../raft/rules.ts';
 import type { StorageChoice } from '../../storage/open-store.ts';
@@ -175,7 +175,7 @@ export interface SentVote {
 /**
  * The state of a node after a turn. Instead of the whole log, it has only the changes to the log since the last turn.
  */
-export interface Observation extends ReturnType<Node['getInvariantState']> {
+export interface Observation extends ReturnType<NodeInspector['getInvariantState']> {
   /** The index after which the log was truncated, or undefined if it was not truncated. */
   readonly truncatedAfter: LogIndex | undefined;
   /** Entries appended since the last turn, after any truncation, each with its checksum. */

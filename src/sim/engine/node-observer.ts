@@ -4,7 +4,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import { crc32 } from '../../lib/crc32.ts';
-import type { Node } from '../../node/node.ts';
+import type { NodeInspector } from '../../node/inspector.ts';
 import type { Entry, LogIndex } from '../../raft/entry.ts';
 import type { Observation } from './host.ts';
 
@@ -12,7 +12,7 @@ const NO_LOG_CHANGES = { truncatedAfter: undefined, appended: [] };
 
 /** Observes one node from the start of its process until the process ends. */
 export class NodeObserver {
-  readonly #node: Node;
+  readonly #node: NodeInspector;
   /** The log at the last observation. The entry with index `#firstIndex + i` is `#entries[i]`. */
   #entries: Entry[] = [];
   #firstIndex: LogIndex = 1;
@@ -20,7 +20,7 @@ export class NodeObserver {
   #stateHash = '';
   #pausedReadCount = 0;
 
-  constructor(node: Node) {
+  constructor(node: NodeInspector) {
     this.#node = node;
   }
 

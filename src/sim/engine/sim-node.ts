@@ -179,7 +179,7 @@ export class SimNode {
     const options = { ...settings, rules, safetyHooks, directory: DATA_DIRECTORY, dataDirectoryId, restoreId };
     const node = new Node(env, options, nowMs);
     this.#node = node;
-    this.#observer = new NodeObserver(node);
+    this.#observer = new NodeObserver(node.inspector);
     this.#needsTurn = true;
   }
 

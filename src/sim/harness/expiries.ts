@@ -2,7 +2,7 @@
 import { isReservedKey } from '../../client/sharding/reserved-keys.ts';
 import { decodeCommand } from '../../kv/command-codec.ts';
 import type { Change } from '../../kv/operation.ts';
-import type { Node } from '../../node/node.ts';
+import type { NodeInspector } from '../../node/inspector.ts';
 import type { Entry } from '../../raft/entry.ts';
 
 export class ExpiryObserver {
@@ -11,7 +11,7 @@ export class ExpiryObserver {
   #revision = 0;
 
   /** Must be called after each turn of a node. Returns the deletions by expiry that it is the first node to apply. */
-  takeExpiries(node: Node, appliedIndex: number): readonly Change[] {
+  takeExpiries(node: NodeInspector, appliedIndex: number): readonly Change[] {
     if (appliedIndex <= this.#appliedIndex) return [];
     const entries = node.readLog(this.#appliedIndex).filter(({ index }) => index <= appliedIndex);
     const previousRevision = this.#revision;

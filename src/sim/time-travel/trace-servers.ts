@@ -1,5 +1,5 @@
 /** Reads the state of each server of a traced run. A state or log that has not changed keeps its object identity. */
-import type { Node } from '../../node/node.ts';
+import type { NodeInspector } from '../../node/inspector.ts';
 import { type Config, listMembers, getMemberRole } from '../../raft/membership.ts';
 import { RULES } from '../../raft/rules.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';
@@ -91,8 +91,13 @@ export class ServerTracer {
       if (recoveredNode === undefined) {
         return { ...EMPTY_RAFT_STATE, log: previousState?.log ?? [], electionTimer: undefined };
       }
-      const log = recoveredNode.getLogTail(Infinity).map(describeEntry);
-      return { ...convertRaftState(recoveredNode.getInvariantState()), lastApplied: 0, log, electionTimer: undefined };
+      const log = recoveredNode.inspector.getLogTail(Infinity).map(describeEntry);
+      return {
+        ...convertRaftState(recoveredNode.inspector.getInvariantState()),
+        lastApplied: 0,
+        log,
+        electionTimer: undefined,
+      };
     }
 
     const { role, term, deadlineMs, config, last } = observation.raft;
@@ -113,7 +118,7 @@ export class ServerTracer {
     const changedEntries =
       observation === cached?.lastObservation
         ? []
-        : simNode.node.getLogTail(observation.appendedEntries.length).map(describeEntry);
+        : simNode.node.inspector.getLogTail(observation.appendedEntries.length).map(describeEntry);
     return {
       ...convertRaftState(observation),
       log: updateLog(previousState?.log ?? [], observation.base.index, last.index, changedEntries),
@@ -128,7 +133,7 @@ export class ServerTracer {
 function convertRaftState({
   raft,
   base,
-}: ReturnType<Node['getInvariantState']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE | 'voterGroups'> {
+}: ReturnType<NodeInspector['getInvariantState']>): Pick<ServerState, keyof typeof EMPTY_RAFT_STATE | 'voterGroups'> {
   return {
     role: raft.role,
     voterGroups: RULES.quorums(raft.config),

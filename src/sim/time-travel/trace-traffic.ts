@@ -58,7 +58,9 @@ export class MessageTracer {
       const previous = previousById.get(message.id);
       previousById.delete(message.id);
       const lacksHandshake =
-        this.#host.node(networkMessage.to).node?.lacksHandshake(networkMessage.from, networkMessage.envelope) === true;
+        this.#host
+          .node(networkMessage.to)
+          .node?.inspector.lacksHandshake(networkMessage.from, networkMessage.envelope) === true;
       const isSame = previous?.message === message && previous.status === status && previous.selector === selector;
       pending.push(
         isSame && previous.lacksHandshake === lacksHandshake ? previous : { message, status, selector, lacksHandshake },

@@ -23,7 +23,7 @@ import type { VirtualRun } from './virtual-run.ts';
 import { type VirtualTime, yieldToEventLoop } from './virtual-time.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
-/** See `Node.createCallerDrivenWatches`. Returns undefined if the node is down. */
+/** See `NodeInspector.createCallerDrivenWatches`. Returns undefined if the node is down. */
 type OpenWatches = (node: number, onWake: () => void) => Watches | undefined;
 
 /** The process that a client runs in. A simulation can pause it, or cut it off from the nodes. */

@@ -10,8 +10,8 @@ import { startExecutor } from '../lessons/start-executor.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 
 function readRealLog(node: Node | undefined): Pick<DrawnLog, 'entries' | 'commitMarkerIndex'> {
-  const commitMarkerIndex = node?.getInvariantState().raft.commit ?? 0;
-  const entries = (node?.getLogTail(100_000) ?? []).map((entry) => ({
+  const commitMarkerIndex = node?.inspector.getInvariantState().raft.commit ?? 0;
+  const entries = (node?.inspector.getLogTail(100_000) ?? []).map((entry) => ({
     index: entry.index,
     term: entry.term,
     command: describeEntry(entry).command,

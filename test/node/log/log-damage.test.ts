@@ -328,7 +328,7 @@ describe('Node with a damaged log', () => {
     network.run(network.nowMs + 2000);
     const repairedNode = network.host(damagedNode).runningNode;
     expect(repairedNode.status().raft.last).toEqual(network.host(leader).runningNode.status().raft.last);
-    expect(repairedNode.stateHash).toBe(network.host(leader).runningNode.stateHash);
+    expect(repairedNode.inspector.stateHash).toBe(network.host(leader).runningNode.inspector.stateHash);
     network.crash(leader);
     network.runUntilElected();
     expect(network.submitAndWait(damagedNode, putRequest('after')).kind).toBe('done');

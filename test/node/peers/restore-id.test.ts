@@ -50,7 +50,7 @@ function expectOneStore(cluster: NodeNetwork, ids: readonly [NodeId, ...NodeId[]
   cluster.runUntilElected();
   expect(cluster.submitAndWait(ids[0], createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
   expect(ids.filter((id) => isReady(cluster, id))).toEqual(ids);
-  expect(new Set(ids.map((id) => cluster.host(id).runningNode.stateHash)).size).toBe(1);
+  expect(new Set(ids.map((id) => cluster.host(id).runningNode.inspector.stateHash)).size).toBe(1);
   expect(cluster.host(ids[0]).keyValueText).toContain('apple');
 }
 
@@ -93,12 +93,12 @@ describe('nodes that begin from different states', () => {
     ['a restore, beside a cluster that began empty', [undefined, undefined, 1]],
   ])('leave out the node that comes from %s', (_, restores) => {
     const cluster = startThirdNodeLate(restores);
-    const stateHash = cluster.host(3).runningNode.stateHash;
+    const stateHash = cluster.host(3).runningNode.inspector.stateHash;
     expect(cluster.submitAndWait(1, createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
     cluster.run(cluster.nowMs + 3000);
 
     expect(isReady(cluster, 3)).toBe(false);
-    expect(cluster.host(3).runningNode.stateHash).toBe(stateHash);
+    expect(cluster.host(3).runningNode.inspector.stateHash).toBe(stateHash);
     for (const id of [1, 2, 3]) {
       expect(listProblems(cluster, id)).toContain(RESTORE_REMEDY);
       expect(listProblems(cluster, id)).not.toMatch(/empty/);
@@ -122,7 +122,7 @@ describe('nodes that begin from different states', () => {
     cluster.heal();
     changeMembers(cluster, { kind: 'add', node: id, address: '' });
     expect(isReady(cluster, id)).toBe(true);
-    expect(cluster.host(id).runningNode.stateHash).toBe(cluster.host(1).runningNode.stateHash);
+    expect(cluster.host(id).runningNode.inspector.stateHash).toBe(cluster.host(1).runningNode.inspector.stateHash);
   });
 });
 

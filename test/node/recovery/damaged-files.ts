@@ -63,7 +63,7 @@ export function expectRepaired(network: NodeNetwork, id: number): void {
   const { runningNode } = network.host(id);
   const leader = network.leader?.runningNode ?? runningNode;
   expect(runningNode.status().raft.last).toEqual(leader.status().raft.last);
-  expect(runningNode.stateHash).toBe(leader.stateHash);
+  expect(runningNode.inspector.stateHash).toBe(leader.inspector.stateHash);
 }
 
 /** Returns the checksum of each file in the given subdirectories of a node's data directory. */

@@ -55,13 +55,13 @@ describe.each([
     const { runningNode } = network.host(damagedNode);
     expect(runningNode.status()).toMatchObject({ keys: 0, raft: { last: { index: 0 }, commit: 0 } });
     expect(runningNode.status().raft.term).toBeGreaterThanOrEqual(before.raft.term);
-    expect(runningNode.getInvariantState().isAbstaining).toBe(true);
+    expect(runningNode.inspector.getInvariantState().isAbstaining).toBe(true);
     expect(takeEventLog(network, damagedNode)).toMatch(
       /does not campaign until a leader has brought its log up to entry \d+; its data were damaged and are set aside in "damaged-data": Cannot /,
     );
     expect(fs.list(`${dataDirectory}/damaged-data`)).toContain(name);
     network.run(network.nowMs + 3000);
-    expect(runningNode.getInvariantState().isAbstaining).toBe(false);
+    expect(runningNode.inspector.getInvariantState().isAbstaining).toBe(false);
     expect(takeEventLog(network, damagedNode)).toContain('may vote again: the lost entries are restored');
     expectRepaired(network, damagedNode);
     // The node votes again, so it and one other node can elect a leader and accept writes.
@@ -233,7 +233,7 @@ describe('a node that sets its damaged data aside', () => {
   test('keeps its term, its vote, and the last index of its log', () => {
     const fs = createDamagedDisk();
     const solo = new SoloNode({ fs, seed: 2 }).completeHandshakes();
-    expect(solo.node.getInvariantState()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
+    expect(solo.node.inspector.getInvariantState()).toMatchObject({ isAbstaining: true, raft: { term: 4, vote: 3 } });
     expect(solo.node.status().problems).toContainEqual(expect.stringContaining('it has lost entries up to 5 '));
     const sent = solo.runTurns(60_000);
     expect(sent.filter(({ envelope }) => envelope.kind === 'raft')).toEqual([]);
@@ -275,7 +275,7 @@ describe('a node that sets its damaged data aside', () => {
       const entries = createPutEntries(last.term, prev.index + 1, last.index);
       solo.deliverRaft(3, { kind: 'append', term: 4, round: 1, commit: 0, prev, entries });
       solo.runTurns();
-      expect(solo.node.getInvariantState()).toMatchObject({ isAbstaining, raft: { last } });
+      expect(solo.node.inspector.getInvariantState()).toMatchObject({ isAbstaining, raft: { last } });
     }
     solo.node.stop();
   });

@@ -65,7 +65,7 @@ function sweep(network: NodeNetwork, id: number, check: (name: string, refusal: 
     const hasFindings = isReported(host.fs);
 
     const refusal = tryStart(network, id);
-    const hasLostData = refusal !== undefined || host.runningNode.getInvariantState().isAbstaining;
+    const hasLostData = refusal !== undefined || host.runningNode.inspector.getInvariantState().isAbstaining;
     expect(hasFindings, `inspect reports ${name}`).toBe(hasLostData);
     check(name, refusal);
 
@@ -108,7 +108,7 @@ describe.each<StorageChoice>([{ kind: 'memory' }, LSM_STORAGE])('with the engine
         }
         if (refusal !== undefined) return;
 
-        const { isAbstaining } = host.runningNode.getInvariantState();
+        const { isAbstaining } = host.runningNode.inspector.getInvariantState();
         const kept = isAbstaining ? { term, vote } : { term, vote, last };
         expect(host.runningNode.status().raft, name).toMatchObject(kept);
       });

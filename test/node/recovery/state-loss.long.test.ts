@@ -83,7 +83,7 @@ describe('a node that sets its damaged data aside', () => {
       }
       const crashedFs = fs.crash(new Random(callNumber));
       const solo = new SoloNode({ fs: crashedFs });
-      const { raft, isAbstaining } = solo.node.getInvariantState();
+      const { raft, isAbstaining } = solo.node.inspector.getInvariantState();
       expect([raft.term, raft.vote, isAbstaining, raft.last.index], `call ${callNumber}`).toEqual([4, 3, true, 0]);
       solo.node.stop();
       expect(crashedFs.exists('data/damage.json'), `call ${callNumber}`).toBe(false);

@@ -322,7 +322,8 @@ describe('a leader, without any client request,', () => {
     expect(network.runUntil(() => network.leader?.id !== leader, 60_000)).toBe(true);
     runOperation(network, follower, { kind: 'leaseGrant', id: 8n, ttlSeconds: 60 });
     network.run(network.nowMs + 10_000);
-    const getApplied = (node: number): number => network.host(node).runningNode.getInvariantState().raft.applied;
+    const getApplied = (node: number): number =>
+      network.host(node).runningNode.inspector.getInvariantState().raft.applied;
     const targetIndex = getApplied(follower);
     // Transfer leadership to the third node. A new leader sends its entries once to every follower, including one whose
     // disk is full. This lets the former leader apply them.

@@ -210,7 +210,7 @@ class Run {
   }
 
   get #peers(): readonly PeerProgress[] {
-    return this.#leader.runningNode.getInvariantState().raft.peers;
+    return this.#leader.runningNode.inspector.getInvariantState().raft.peers;
   }
 
   get #leaderRevision(): number {

@@ -19,7 +19,7 @@ describe('a follower that is far behind', () => {
     expect(observer.sentSnapshotBytes.get(3)).toBe(totalBytes);
     expect(observer.transferOutcomes).toEqual(['installed']);
     expect(getNode3ReplicationMode(leader)).toBe('replicate');
-    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
+    expect(network.host(3).runningNode.inspector.stateHash === leader.runningNode.inspector.stateHash).toBe(true);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
   });
 

@@ -50,7 +50,9 @@ describe('a follower that is far behind', () => {
       expect(network.runUntil(() => isInstalled(network), 60_000)).toBe(true);
       network.heal();
       network.run(network.nowMs + 3000);
-      expect(network.host(3).runningNode.stateHash === network.host(1).runningNode.stateHash).toBe(true);
+      expect(network.host(3).runningNode.inspector.stateHash === network.host(1).runningNode.inspector.stateHash).toBe(
+        true,
+      );
     },
   );
 
@@ -168,7 +170,7 @@ describe('a leader', () => {
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
+    expect(network.host(3).runningNode.inspector.stateHash === leader.runningNode.inspector.stateHash).toBe(true);
     // Once the follower has caught up, the log is compacted again.
     network.link(leader.id, 3, { jitterMs: 1 });
     network.link(3, leader.id, { jitterMs: 1 });
@@ -205,6 +207,6 @@ describe('a leader', () => {
     network.run(network.nowMs + 5000);
     expect(observer.findEvents(`n${leader.id} snapshot: saves a snapshot`).length).toBeGreaterThan(3);
     expect(observer.findEvents('sends n3 its snapshot')).toHaveLength(1);
-    expect(network.host(3).runningNode.stateHash === leader.runningNode.stateHash).toBe(true);
+    expect(network.host(3).runningNode.inspector.stateHash === leader.runningNode.inspector.stateHash).toBe(true);
   });
 });

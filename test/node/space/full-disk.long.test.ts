@@ -197,7 +197,7 @@ describe('a cluster with a full disk', () => {
     network.run(network.nowMs + 3000);
     expect(host.runningNode).toBe(node);
     expect(node.status().storage).toBe('ok');
-    expect(node.stateHash).toBe(network.host(otherNode).runningNode.stateHash);
+    expect(node.inspector.stateHash).toBe(network.host(otherNode).runningNode.inspector.stateHash);
     expect(node.status().raft.durable).toBe(node.status().raft.last.index);
   });
 });
@@ -255,11 +255,11 @@ describe('Node without space to install a received snapshot', () => {
     network.run(network.nowMs + 3000);
     expect(network.host(3).runningNode).toBe(node);
     expect(node.status().storage).toBe('ok');
-    expect(node.stateHash).toBe(network.leader?.runningNode.stateHash);
+    expect(node.inspector.stateHash).toBe(network.leader?.runningNode.inspector.stateHash);
     expect(node.status().raft.durable).toBe(node.status().raft.last.index);
     writeKeys(network, 50);
     network.run(network.nowMs + 1000);
-    expect(node.stateHash).toBe(network.leader?.runningNode.stateHash);
+    expect(node.inspector.stateHash).toBe(network.leader?.runningNode.inspector.stateHash);
   });
 
   test.each(BOTH_ENGINES)('loses nothing if the power fails while it waits for space (%j)', (storage) => {
@@ -271,7 +271,7 @@ describe('Node without space to install a received snapshot', () => {
     network.run(network.nowMs + 3000);
     const node = network.host(3).runningNode;
     expect(node.status().storage).toBe('ok');
-    expect(node.stateHash).toBe(network.leader?.runningNode.stateHash);
+    expect(node.inspector.stateHash).toBe(network.leader?.runningNode.inspector.stateHash);
   });
 
   test('applies no later entry before the snapshot is installed', () => {

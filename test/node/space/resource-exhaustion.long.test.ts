@@ -87,7 +87,7 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
     network.run(network.nowMs + 1000);
     expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
     expect(network.hosts.map(({ runningNode }) => runningNode)).toEqual(originalNodes);
-    const hashes = new Set(network.hosts.map(({ runningNode }) => runningNode.stateHash));
+    const hashes = new Set(network.hosts.map(({ runningNode }) => runningNode.inspector.stateHash));
     expect(hashes.size).toBe(1);
     expect(extractValue(network.submitAndWait(leader, createGetRequest('refused by n1')))).toBe('absent');
   });

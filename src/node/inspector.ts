@@ -1,0 +1,119 @@
+/**
+ * Reads the state of a node for a user interface or a simulator. The reads happen between turns and bypass Raft, so
+ * they may be stale, and no client is served from them.
+ */
+import type { Change } from '../kv/operation.ts';
+import { createPrefixRange } from '../lib/key-range.ts';
+import type { Envelope, NodeStatus } from '../net/protocol.ts';
+import type { Entry, NodeId } from '../raft/entry.ts';
+import type { Config } from '../raft/membership.ts';
+import { type LogPosition, type LostLog, isVoteMessage } from '../raft/messages.ts';
+import type { Replica } from './replica.ts';
+import { type KeyspacePage, type KeyspaceQuery, readKeyspace } from './requests/keyspace-reader.ts';
+import type { Watches } from './requests/watches.ts';
+
+export class NodeInspector {
+  readonly #replica: Replica;
+  readonly #isStopped: () => boolean;
+
+  constructor(replica: Replica, isStopped: () => boolean) {
+    this.#replica = replica;
+    this.#isStopped = isStopped;
+  }
+
+  /**
+   * Reads the state machine directly (see requests/keyspace-reader.ts). Returns undefined if the revision is not
+   * readable, or if the state machine has failed or is being replaced by a snapshot. Damaged data stops the node, as in
+   * any other read.
+   */
+  readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined {
+    const { storageFailure, logWriter, machine } = this.#replica;
+    if (this.#isStopped() || storageFailure !== undefined || logWriter.hasPendingSnapshotInstall) return undefined;
+    try {
+      return readKeyspace(machine, query);
+    } catch (error) {
+      this.#replica.failStorage(error);
+      return undefined;
+    }
+  }
+
+  /** The newest revision that this replica has applied. */
+  get revision(): number {
+    return this.#replica.machine.store.revision;
+  }
+
+  /** Returns the first page of the changes after a revision, with their previous values. The read bypasses Raft. */
+  readChanges(after: number): readonly Change[] {
+    const steps = this.#replica.machine.readChanges({ range: createPrefixRange(''), after, prevKv: true });
+    let step = steps.next();
+    while (step.done !== true) step = steps.next();
+    return step.value.kind === 'changes' ? step.value.changes : [];
+  }
+
+  /** Returns the entries of the log after an index, oldest first. */
+  readLog(afterIndex: number): readonly Entry[] {
+    const { raft } = this.#replica;
+    return raft.getLastEntries(raft.log.last.index - afterIndex);
+  }
+
+  /**
+   * Returns whether a message would be dropped now, because the handshake with its sender has not succeeded. The call
+   * has no side effects.
+   */
+  lacksHandshake(from: NodeId, envelope: Envelope): boolean {
+    const { handshakes } = this.#replica;
+    const isVote = envelope.kind === 'raft' && isVoteMessage(envelope.message);
+    return !handshakes.isAccepted(from) || (isVote && !handshakes.knowsOurBootId(from));
+  }
+
+  /** Returns up to `count` of the newest log entries, oldest first. */
+  getLogTail(count: number): readonly Entry[] {
+    return this.#replica.raft.getLastEntries(count);
+  }
+
+  /**
+   * Returns the state that a simulator checks after every turn. `base` is the last compacted position of the log.
+   * `isAbstaining` means that the node has lost a part of its log, `lostLog`, and abstains from elections until that
+   * part is restored.
+   */
+  getInvariantState(): Pick<NodeStatus, 'raft' | 'storage' | 'snapshotIndex'> & {
+    readonly base: LogPosition;
+    readonly isAbstaining: boolean;
+    readonly isCaughtUp: boolean;
+    readonly lostLog?: LostLog | undefined;
+    /** The configuration before the current one, for as long as the current one is uncommitted. */
+    readonly previousConfig?: Config | undefined;
+  } {
+    const { raft, checkpoints, diskQuota, catchUp } = this.#replica;
+    const baseIndex = raft.status.first - 1;
+    return {
+      raft: raft.status,
+      storage: diskQuota.state,
+      isAbstaining: raft.abstainReason !== undefined,
+      isCaughtUp: catchUp.isDone,
+      lostLog: raft.lostLog,
+      previousConfig: raft.log.configIndex > raft.log.commit ? raft.log.configAt(raft.log.configIndex - 1) : undefined,
+      snapshotIndex: checkpoints.position.index,
+      base: { index: baseIndex, term: raft.log.term(baseIndex) ?? 0 },
+    };
+  }
+
+  /** A hash of the state machine, which covers the number of sessions but not their contents. */
+  get stateHash(): string {
+    const { machine } = this.#replica;
+    return `${machine.stateHash()}/${machine.sessionCount}`;
+  }
+
+  /** The number of queries and reads of watches that did not finish in one slice (see requests/read-queue.ts). */
+  get pausedReadCount(): number {
+    return this.#replica.requests.reads.pausedCount + this.#replica.watches.pausedReadCount;
+  }
+
+  /**
+   * Creates watches that the caller advances outside the turns of this node, so that they do not affect the turns. They
+   * never pause.
+   */
+  createCallerDrivenWatches(wake: () => void): Watches {
+    return this.#replica.createWatches(wake, Infinity);
+  }
+}
