@@ -5,6 +5,7 @@
  * clients.
  */
 import { StaleReadError, type Steps, type WorkMeter } from '../../kv/work-meter.ts';
+import { defined } from '../../lib/assert.ts';
 import { Deque } from '../../lib/deque.ts';
 import { StorageError } from '../../lib/errors.ts';
 
@@ -88,39 +89,65 @@ export class ReadQueue<T extends { readonly kind: string }> {
   /** Continues the unfinished reads. They get the rest of the turn's share, but at least half of a share. */
   endTurn(nowMs: number): void {
     if (nowMs >= this.#retryAtMs) this.#retryAtMs = -Infinity;
+
     this.#work = Math.min(this.#work, this.#workPerTurn / 2);
-
-    while (this.needsAnotherTurn && !this.isTurnUsedUp && !this.#isResourceExhausted) {
-      const hasRoom = this.#pausedTasks.length < PAUSED_READS_MAX;
-      const task = (hasRoom ? this.#waitingTasks.shift() : undefined) ?? this.#pausedTasks.shift();
-      if (task?.read.isWanted() !== true) {
-        closeSteps(task?.steps);
-        continue;
-      }
-
-      if (!task.hasFailed) task.read.onProgress?.(nowMs);
-      const isLong = task.steps !== undefined;
-      const isLarge = isLong && task.heldBytes > this.#getMeter().heldBytesMax * LARGE_READ_RATIO;
-      task.mayGrow = isLarge && !this.#pausedTasks.some(({ mayGrow }) => mayGrow === true);
-      if (isLarge && !task.mayGrow) {
-        this.#pausedTasks.push(task);
-        continue;
-      }
-
-      const outcome = this.#runSlice(task, true);
-      // Long reads that take turns tend to finish together, and their results may all be large.
-      if (outcome === 'done' && isLong) break;
-    }
-
-    if (this.#isResourceExhausted && this.#retryAtMs === -Infinity) this.#retryAtMs = nowMs + RETRY_MS;
-    this.#isResourceExhausted = false;
+    this.#continueReads(nowMs);
     this.#work = 0;
+
+    this.#scheduleRetryIfExhausted(nowMs);
   }
 
   /** Drops all unfinished reads. Their iterators would keep the engine from removing versions and files. */
   clear(): void {
     for (const { steps } of this.#pausedTasks.splice(0)) closeSteps(steps);
     this.#waitingTasks.clear();
+  }
+
+  /** Runs slices until the share is used up, no read is left, a resource is exhausted, or a paused read finishes. */
+  #continueReads(nowMs: number): void {
+    while (this.needsAnotherTurn && !this.isTurnUsedUp && !this.#isResourceExhausted) {
+      const task = this.#takeNextTask();
+      if (!task.read.isWanted()) {
+        closeSteps(task.steps);
+        continue;
+      }
+
+      if (!task.hasFailed) task.read.onProgress?.(nowMs);
+      if (!this.#tryReserveMemory(task)) {
+        this.#pausedTasks.push(task);
+        continue;
+      }
+
+      const wasPaused = task.steps !== undefined;
+      const outcome = this.#runSlice(task, true);
+      // Paused reads run in rotation, so they tend to finish together, and their results may all be large.
+      if (outcome === 'done' && wasPaused) return;
+    }
+  }
+
+  /** A waiting read goes first if there is room to pause it. Otherwise the paused reads run in rotation. */
+  #takeNextTask(): Task<T> {
+    const canPauseAnother = this.#pausedTasks.length < PAUSED_READS_MAX;
+    const waitingTask = canPauseAnother ? this.#waitingTasks.shift() : undefined;
+    return defined(waitingTask ?? this.#pausedTasks.shift(), 'an unfinished read');
+  }
+
+  /**
+   * Returns whether a read may run its next slice. A small read always may. A large read may only if no other read has
+   * the right to grow, and then takes that right. The holder of the right is never refused, so some read always runs.
+   *
+   * @param task a read that was taken from its queue
+   */
+  #tryReserveMemory(task: Task<T>): boolean {
+    const isLarge = task.steps !== undefined && task.heldBytes > this.#getMeter().heldBytesMax * LARGE_READ_RATIO;
+    task.mayGrow = isLarge && !this.#pausedTasks.some(({ mayGrow }) => mayGrow === true);
+    return !isLarge || task.mayGrow;
+  }
+
+  /** After a read has lacked a resource, no unfinished read continues for `RETRY_MS`. */
+  #scheduleRetryIfExhausted(nowMs: number): void {
+    if (this.#isResourceExhausted && this.#retryAtMs === -Infinity) this.#retryAtMs = nowMs + RETRY_MS;
+    this.#isResourceExhausted = false;
   }
 
   /** @param isNextInLine whether the read may take a free place among the paused reads */
