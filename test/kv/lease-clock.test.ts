@@ -82,7 +82,7 @@ class LeaseCluster {
           break;
         }
         case 'leaseClock':
-          table.applyCheckpoint(operation.clockMs, operation.leaderAppliedIndex);
+          table.applyClockCheckpoint(operation.clockMs, operation.leaderAppliedIndex);
           break;
         default:
           unreachable(operation);
@@ -92,7 +92,7 @@ class LeaseCluster {
     // demoted.
     if (replica.believesItIsLeader && !isLeader) replica.clock.stepDown();
     replica.believesItIsLeader = isLeader;
-    replica.clock.syncToCheckpoint(replica.toLocalMs(this.nowMs));
+    replica.clock.syncToClockCheckpoint(replica.toLocalMs(this.nowMs));
   }
 
   #recordValidUntil({ id, ttlMs }: Lease): void {
@@ -132,7 +132,7 @@ class LeaseCluster {
     for (const id of clock.takeExpired(timeMs, 3)) {
       log.push({ kind: 'leaseRevoke', id, leaderAppliedIndex: appliedIndex });
     }
-    const clockMs = clock.takeDueCheckpoint(timeMs);
+    const clockMs = clock.takeDueClockCheckpoint(timeMs);
     if (clockMs !== undefined) log.push({ kind: 'leaseClock', clockMs, leaderAppliedIndex: appliedIndex });
     const id = BigInt(random.int(1, LEASE_COUNT));
     if (random.chance(0.2)) {
@@ -164,8 +164,8 @@ function createLeaderClock(): {
   clock.becomeLeader(0, 0);
   const lease = table.grant(1n, 1000, 1);
   if (typeof lease === 'string') throw new Error(lease);
-  table.applyCheckpoint(clock.takeDueCheckpoint(10_000, true) ?? 0, 1);
-  clock.syncToCheckpoint(10_000);
+  table.applyClockCheckpoint(clock.takeDueClockCheckpoint(10_000, true) ?? 0, 1);
+  clock.syncToClockCheckpoint(10_000);
   return { table, clock, lease };
 }
 
@@ -183,7 +183,7 @@ describe('LeaseClock', () => {
   it('keeps running when its node is no longer the leader', () => {
     const { clock, lease } = createLeaderClock();
     clock.stepDown();
-    clock.syncToCheckpoint(200_000);
+    clock.syncToClockCheckpoint(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(810_000);
   });
 
@@ -191,9 +191,9 @@ describe('LeaseClock', () => {
     const { table, clock, lease } = createLeaderClock();
     // The next leader had restarted, so its lease clock continued from the last checkpoint and is behind this node's
     // clock.
-    table.applyCheckpoint(50_000, 2);
+    table.applyClockCheckpoint(50_000, 2);
     clock.stepDown();
-    clock.syncToCheckpoint(200_000);
+    clock.syncToClockCheckpoint(200_000);
     expect(clock.remainingMs(lease, 200_000)).toBe(960_000);
   });
 
@@ -208,13 +208,13 @@ describe('LeaseClock', () => {
     // normal intervals.
     const startMs = 10_000_000;
     expect(clock.nextDueMs(startMs)).toBe(startMs + CHECKPOINT_MS_MIN);
-    expect(clock.takeDueCheckpoint(startMs + CHECKPOINT_MS_MIN)).toBe(startMs + CHECKPOINT_MS_MIN);
-    expect(clock.takeDueCheckpoint(startMs + 9_999)).toBe(startMs + 9_999);
+    expect(clock.takeDueClockCheckpoint(startMs + CHECKPOINT_MS_MIN)).toBe(startMs + CHECKPOINT_MS_MIN);
+    expect(clock.takeDueClockCheckpoint(startMs + 9_999)).toBe(startMs + 9_999);
     expect(clock.nextDueMs(startMs + 9_999)).toBe(startMs + 10_000);
     expect(clock.takeExpired(startMs + 10_000, 9)).toEqual([1n]);
     table.revoke(1n);
     expect(clock.takeExpired(startMs + 10_000 + REVOKE_RETRY_MS, 9)).toEqual([]);
-    expect(clock.takeDueCheckpoint(startMs + 20_000)).toBe(startMs + 20_000);
+    expect(clock.takeDueClockCheckpoint(startMs + 20_000)).toBe(startMs + 20_000);
     expect(clock.nextDueMs(startMs + 20_000)).toBe(startMs + 20_000 + CHECKPOINT_MS_MAX);
     clock.stepDown();
     expect(clock.nextDueMs(startMs + 20_000)).toBe(Infinity);

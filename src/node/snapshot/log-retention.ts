@@ -60,7 +60,7 @@ export class LogRetention {
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot was saved. */
-  computeCompactionIndex(inputs: RetentionInputs): LogIndex {
+  computeLogCompactionIndex(inputs: RetentionInputs): LogIndex {
     const { snapshotIndex, trailingEntries, snapshotEntries, indexesBeingSent, dataBytes, spareBytes } = inputs;
     const defaultIndex = Math.max(0, snapshotIndex - trailingEntries);
 

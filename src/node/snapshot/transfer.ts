@@ -158,7 +158,7 @@ export class SnapshotTransfer {
   }
 
   /** Returns the index up to which the log may be compacted after a snapshot. */
-  computeCompactionIndex(saved: SavedSnapshot): LogIndex {
+  computeLogCompactionIndex(saved: SavedSnapshot): LogIndex {
     const { raft, logStore, machine, diskQuota } = this.#node;
     this.sender.closeUnused(saved.snapshotIndex);
     const { peers } = raft.status;
@@ -167,7 +167,7 @@ export class SnapshotTransfer {
       dataBytes: machine.store.liveBytes,
       spareBytes: diskQuota.spareBytes,
     };
-    return this.#retention.computeCompactionIndex({
+    return this.#retention.computeLogCompactionIndex({
       ...saved,
       ...bytes,
       peers,

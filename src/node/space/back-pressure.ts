@@ -1,7 +1,7 @@
 /**
- * Throttles writes while the storage engine's compactions fall behind, so that writes need not be rejected later. The
- * allowed rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write by
- * a millisecond for the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
+ * Throttles writes while the storage engine's table compactions fall behind, so that writes need not be rejected later.
+ * The allowed rate is a fraction of the write rate that was measured before throttling began. LevelDB delays each write
+ * by a millisecond for the same reason, and RocksDB limits the rate ("Write Stalls" in its wiki).
  *
  * Writes also wait while those that are not applied yet could use up the memory quota. They never wait for the whole
  * log to be applied, because the leader's own entries may keep that from ever happening.
@@ -47,7 +47,7 @@ export class BackPressure {
   /**
    * Updates the budget. Call it before reading {@link state}.
    *
-   * @param pressurePercent how far the engine's compactions are behind, from 0 (no throttling) to 100 (writes are
+   * @param pressurePercent how far the engine's table compactions are behind, from 0 (no throttling) to 100 (writes are
    *   rejected)
    */
   update(nowMs: number, pressurePercent: number): void {

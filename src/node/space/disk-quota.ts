@@ -175,7 +175,7 @@ export class DiskQuota implements DiskGuard {
     return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left): ${advice}`;
   }
 
-  /** Stops snapshots and compactions permanently, because the node's storage has failed. */
+  /** Stops snapshots and table compactions permanently, because the node's storage has failed. */
   stopBackgroundWork(): void {
     this.#backgroundResumeAtMs = Infinity;
   }

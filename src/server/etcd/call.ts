@@ -8,7 +8,9 @@ import { type Context, type Input, type Method, type Output, isLongLived } from 
 import { EtcdError } from '../../net/etcd-errors.ts';
 import { type CallOutcome, MEMORY_BUDGET_FULL, STOPPED, TOO_MANY_REQUESTS, toClientError } from './errors.ts';
 
-/** How many messages of a stream are processed before other connections are served. One frame can hold thousands. */
+/**
+ * How many messages of a stream are processed before other connections are served. One HTTP/2 frame can hold thousands.
+ */
 const MESSAGES_PER_BATCH = 64;
 const NO_REQUEST = new EtcdError('invalidArgument', 'the call ended without a request');
 

@@ -13,7 +13,7 @@ export interface InFlightMessage {
 }
 
 /** An encoded batch of messages from one node to another. */
-export interface Frame {
+export interface NetworkFrame {
   readonly from: NodeId;
   readonly to: NodeId;
   bytes: Uint8Array;
@@ -27,7 +27,7 @@ export interface Frame {
  */
 const envelopeCache: WeakMap<Uint8Array, readonly Envelope[]> = new WeakMap();
 
-export function decodeFrameMessages({ from, to, bytes, atMs }: Readonly<Frame>): readonly InFlightMessage[] {
+export function decodeFrameMessages({ from, to, bytes, atMs }: Readonly<NetworkFrame>): readonly InFlightMessage[] {
   if (bytes.length === 0) return [];
   const envelopes = envelopeCache.get(bytes) ?? ENVELOPES_CODEC.decode(bytes);
   envelopeCache.set(bytes, envelopes);
@@ -36,7 +36,7 @@ export function decodeFrameMessages({ from, to, bytes, atMs }: Readonly<Frame>):
 
 /** Removes the selected messages from their frames and returns them. */
 export function removeMessages(
-  frames: readonly Frame[],
+  frames: readonly NetworkFrame[],
   filter: MessageFilter<InFlightMessage>,
   selection: MatchSelection,
 ): readonly InFlightMessage[] {

@@ -2,7 +2,7 @@
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import {
-  type Frame,
+  type NetworkFrame,
   type InFlightMessage,
   encodeFrameMessages,
   decodeFrameMessages,
@@ -12,7 +12,7 @@ import { MessageControl } from './message-control.ts';
 import type { Network } from './network.ts';
 import type { RunHash } from './run-hash.ts';
 
-export interface FrameInFlight extends Frame {
+export interface FrameInFlight extends NetworkFrame {
   readonly kind: 'frame';
   readonly frameNumber: number;
   readonly atMs: number;
@@ -52,7 +52,7 @@ export class Transit {
   });
   readonly #context: TransitContext;
   readonly #queue: FrameQueue;
-  #lostFrames: readonly Frame[] = [];
+  #lostFrames: readonly NetworkFrame[] = [];
 
   constructor(context: TransitContext, queue: FrameQueue) {
     this.#context = context;
