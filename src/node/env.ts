@@ -8,10 +8,7 @@ import type { CheckpointStore } from '../storage/checkpoint.ts';
 import type { FileSystem } from '../storage/fs.ts';
 import type { SafetyHooks } from './safety-hooks.ts';
 
-/**
- * The interfaces through which a node reaches the outside world. The simulator implements them too. A "turn" is one
- * iteration of the node's event loop.
- */
+/** The interfaces through which a node reaches the outside world. The simulator implements them too. */
 export interface NodeEnv {
   readonly fs: FileSystem;
   readonly transport: Transport;

@@ -31,7 +31,7 @@ export class Metrics implements NodeMetrics {
     return this.#transport.traffic ?? new Map();
   }
 
-  /** Counts leader changes. Call it after each turn (event loop iteration), with 0 if there is no leader. */
+  /** Counts leader changes. Call it after each turn, with 0 if there is no leader. */
   recordLeader(leader: NodeId): void {
     if (leader === this.#leader) return;
     if (leader !== 0) this.leaderChangeCount += 1;

@@ -56,8 +56,8 @@ export interface SafetyHooks {
 
   /**
    * Returns the time to compare with the expiry of the leader's lease. It must be a time after the value was read, not
-   * the start of the event loop turn. The thread may have paused in between, and another leader may have committed a
-   * write (thesis §6.4.1).
+   * the start of the turn. The thread may have paused in between, and another leader may have committed a write (thesis
+   * §6.4.1).
    */
   getLeaseCheckMs(turnStartMs: number, nowMs: () => number): number;
 

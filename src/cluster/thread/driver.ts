@@ -1,6 +1,6 @@
 /**
- * The event loop of a node's thread. It runs the node's turns (each processes one batch of input), serves clients on
- * MessagePorts, and reports to the supervisor.
+ * The event loop of a node's thread. It runs the node's turns, serves clients on MessagePorts, and reports to the
+ * supervisor.
  */
 import { performance } from 'node:perf_hooks';
 import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers';

@@ -57,8 +57,8 @@ interface LogStoreOptions extends LogOptions {
 }
 
 /**
- * The number of segments deleted per turn (event loop iteration) is limited, because each deletion syncs the directory,
- * which takes 100 ms on a busy disk.
+ * The number of segments deleted per turn is limited, because each deletion syncs the directory, which takes 100 ms on
+ * a busy disk.
  */
 const SEGMENTS_REMOVED_PER_TURN_MAX = 1;
 

@@ -70,10 +70,7 @@ export class BootIds {
     throw new StorageError(`${problem}. This process stops, because only one process may write to the directory`);
   }
 
-  /**
-   * Returns whether {@link incrementCounter} should be called now. Call this method in every iteration of the node's
-   * event loop.
-   */
+  /** Returns whether {@link incrementCounter} should be called now. Call this method in every turn. */
   shouldIncrementCounter(nowMs: number, lastIndex: LogIndex): boolean {
     this.#lastIncrement ??= { atMs: nowMs, lastIndex };
     return nowMs - this.#lastIncrement.atMs >= COUNTER_INTERVAL_MS && lastIndex > this.#lastIncrement.lastIndex;

@@ -24,9 +24,7 @@ export class BusyHeartbeat {
   readonly #node: BusyHeartbeatContext;
   /** The time at which `sendHeartbeats` last sent heartbeats. */
   #lastSentMs = -Infinity;
-  /**
-   * The time at which the current turn (one iteration of the node's event loop) began. Between turns, nothing is sent.
-   */
+  /** The time at which the current turn began. Between turns, nothing is sent. */
   turnStartMs: number | undefined;
 
   constructor(node: BusyHeartbeatContext) {

@@ -27,7 +27,7 @@ interface PeersContext extends EventSink {
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'log' | 'step'>;
   readonly diskQuota: Pick<DiskGuard, 'ignoreExhaustion'>;
-  /** The time of the current turn (one iteration of the node's main loop). */
+  /** The time of the current turn. */
   readonly nowMs: number;
 }
 

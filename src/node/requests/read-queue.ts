@@ -1,8 +1,7 @@
 /**
- * Gives reads a limited share of each turn (event loop iteration), in the units of kv/work-meter.ts. A read runs in
- * slices. If its first slice does not finish it, it continues at the end of this turn and of later ones, in rotation
- * with other paused reads. A long read therefore does not keep the node from sending heartbeats or serving other
- * clients.
+ * Gives reads a limited share of each turn, in the units of kv/work-meter.ts. A read runs in slices. If its first slice
+ * does not finish it, it continues at the end of this turn and of later ones, in rotation with other paused reads. A
+ * long read therefore does not keep the node from sending heartbeats or serving other clients.
  */
 import { StaleReadError, type Steps, type WorkMeter } from '../../kv/work-meter.ts';
 import { defined } from '../../lib/assert.ts';

@@ -39,7 +39,7 @@ interface TransferContext extends EventSink {
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; isNewestDamaged: boolean };
-  /** The time of the current turn (event loop iteration). */
+  /** The time of the current turn. */
   readonly nowMs: number;
 }
 

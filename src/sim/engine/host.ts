@@ -55,9 +55,7 @@ export type HostCall =
       readonly nowMs: number;
       readonly clockRate: number;
     }
-  /**
-   * Runs one turn of the node (one iteration of its main loop), with the input that has arrived since the last turn.
-   */
+  /** Runs one turn of the node, with the input that has arrived since the last turn. */
   | {
       readonly kind: 'turn';
       /** The time at the beginning of the turn. */

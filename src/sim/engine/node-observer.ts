@@ -1,7 +1,4 @@
-/**
- * Observes a node after each turn (event loop iteration). The cost is proportional to the changes of the log, not to
- * its length.
- */
+/** Observes a node after each turn. The cost is proportional to the changes of the log, not to its length. */
 import { at } from '../../lib/assert.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import type { NodeInspector } from '../../node/inspector.ts';

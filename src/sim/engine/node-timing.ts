@@ -1,7 +1,7 @@
 /** How much virtual time the work of simulated nodes takes. */
 
 export interface NodeTiming {
-  /** After a turn (event loop iteration), a node is busy for this long, plus a random time of up to `turnJitterMs`. */
+  /** After a turn, a node is busy for this long, plus a random time of up to `turnJitterMs`. */
   readonly turnMs: number;
   readonly turnJitterMs: number;
   /** One-way latency between a client and a node. */

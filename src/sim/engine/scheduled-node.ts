@@ -1,7 +1,4 @@
-/**
- * The scheduler's state of each node: its clock, its input for the next turn (event loop iteration), and when that turn
- * is due.
- */
+/** The scheduler's state of each node: its clock, its input for the next turn, and when that turn is due. */
 import { assert, defined } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';

@@ -5,7 +5,7 @@ import type { HostResult } from './host.ts';
 
 export interface SchedulerObserver {
   onNodeStarted?(node: NodeId, bootId: number): void;
-  /** Called after a turn (event loop iteration) or a start that left the node running. */
+  /** Called after a turn or a start that left the node running. */
   onTurnFinished(node: NodeId, result: Extract<HostResult, { readonly kind: 'up' }>): void;
   /** `isMidTurn` is true if the node went down in the middle of a turn or a start. */
   onNodeDown(node: NodeId, result: Extract<HostResult, { readonly kind: 'down' }>, isMidTurn: boolean): void;

@@ -1,7 +1,7 @@
 /**
  * The scheduler of a simulation: one queue of events in virtual time. The scheduler delivers frames between nodes and
- * requests from clients, runs the nodes' turns (event loop iterations), and injects faults. All randomness comes from
- * one seed. The scheduler checks nothing itself, but reports everything to an observer.
+ * requests from clients, runs the nodes' turns, and injects faults. All randomness comes from one seed. The scheduler
+ * checks nothing itself, but reports everything to an observer.
  */
 import { assert, defined } from '../../lib/assert.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';

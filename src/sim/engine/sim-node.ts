@@ -168,7 +168,7 @@ export class SimNode {
       random,
       ids: random,
       secureRandom: new Random(`${settings.seed}/${settings.id}/${bootId}/secrets`),
-      // A slow sync blocks the thread in the middle of a turn (event loop iteration).
+      // A slow sync blocks the thread in the middle of a turn.
       nowMs: () => this.#clock.nowMs + this.#clock.stalledMs + this.#clock.clockRate * this.disk.busyMs,
       wake: () => {
         if (this.#bootId === bootId) this.#needsTurn = true;

@@ -10,7 +10,7 @@ export function formatTraceLine(atMs: number, source: string, text: string): str
   return `${atMs.toFixed(3).padStart(10)}  ${source.padEnd(6)} ${text}`;
 }
 
-/** Describes the events, the new state of the log, and the replies of a turn (event loop iteration) or a start. */
+/** Describes the events, the new state of the log, and the replies of a turn or a start. */
 export function describeResult(result: RunResult): readonly string[] {
   const responses = result.replies.map(({ id, reply }) => `replies to #${id}: ${formatMessage(reply)}`);
   if (result.kind === 'down') return [...responses, `is down: ${result.reason}`];

@@ -28,7 +28,7 @@ export class TrafficMeter {
     this.#justStartedNodes.add(node);
   }
 
-  /** Counts the messages that a node has sent and the entries that it has appended in a turn (event loop iteration). */
+  /** Counts the messages that a node has sent and the entries that it has appended in a turn. */
   recordTurn(node: NodeId, messageCount: number, appendedEntries: number): void {
     this.#messageCount += messageCount;
     if (!this.#justStartedNodes.delete(node)) this.#appendedEntries += appendedEntries;

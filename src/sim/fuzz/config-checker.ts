@@ -30,7 +30,7 @@ export class ConfigChecker {
   }
 
   /**
-   * Checks the configuration of a node after a turn (event loop iteration).
+   * Checks the configuration of a node after a turn.
    *
    * @param previous the previous observation of the node since it started
    * @param hash the hash of the node's log up to the configuration entry, or undefined if that entry is compacted

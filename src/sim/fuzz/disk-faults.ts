@@ -67,10 +67,7 @@ export class DiskFaults {
     this.#isolatedNodes.clear();
   }
 
-  /**
-   * Must be called after each turn (event loop iteration) of a node, to detect when the node has finished repairing its
-   * log.
-   */
+  /** Must be called after each turn of a node, to detect when the node has finished repairing its log. */
   onTurnFinished(id: NodeId, { isAbstaining, raft, storage }: Observation): void {
     const isRepaired = storage === 'ok' && !isAbstaining && raft.durable === raft.last.index;
     if (isRepaired && this.#repairableNodes.delete(id)) this.damagedNodes.delete(id);

@@ -1,8 +1,7 @@
 /**
  * Checks the invariants of a cluster: the properties in Figure 3 of the Raft paper, and the invariants that those
- * properties depend on. The checks run after every turn, which is one iteration of a node's event loop. The checker
- * uses only the observed states of the nodes, and tracks them across crashes. To stay fast, it examines only what has
- * changed.
+ * properties depend on. The checks run after every turn. The checker uses only the observed states of the nodes, and
+ * tracks them across crashes. To stay fast, it examines only what has changed.
  *
  * The checker throws at the first violation, which ends the run.
  */

@@ -17,7 +17,7 @@ export class LeaderChecker {
   }
 
   /**
-   * Checks a node after a turn (event loop iteration).
+   * Checks a node after a turn.
    *
    * @param turn how long the node waited for its disk in this turn, and how many entries it appended
    * @param others the nodes whose leases are checked. Nodes whose data directory was deleted are left out.

@@ -74,7 +74,7 @@ export class Nemesis {
     this.diskFaults.end();
   }
 
-  /** Must be called after each turn (event loop iteration) of a node. */
+  /** Must be called after each turn of a node. */
   onTurnFinished(id: NodeId, observation: Observation): void {
     this.diskFaults.onTurnFinished(id, observation);
     if (observation.truncatedAfter !== undefined && !this.schedule.hasEnded) this.#truncationCallbacks.pop()?.(id);

@@ -1,8 +1,8 @@
 /**
  * Runs one seed with complete nodes, including storage and the key-value store. First, clients send requests while
  * faults are injected. Next, a majority is healed, and must elect a leader and serve requests. Finally, all nodes are
- * healed, and must converge. Invariants are checked after every turn (one iteration of a node's event loop), and the
- * clients' history is checked for linearizability at the end.
+ * healed, and must converge. Invariants are checked after every turn, and the clients' history is checked for
+ * linearizability at the end.
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';

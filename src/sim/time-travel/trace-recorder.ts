@@ -103,7 +103,7 @@ export class TraceRecorder {
   /**
    * Records a step of the scheduler if it has changed anything.
    *
-   * @param serverId the server that took a turn (event loop iteration) in this step, if any
+   * @param serverId the server that took a turn in this step, if any
    */
   recordStep(serverId?: number): void {
     this.#record(serverId ?? 'step', undefined);
@@ -121,8 +121,8 @@ export class TraceRecorder {
   /**
    * Adds a frame unless nothing has changed.
    *
-   * @param cause the id of the server that took a turn (processed its inbox and timers), `action` for an external
-   *   input, or `step` for any other step of the scheduler
+   * @param cause the id of the server that took a turn, `action` for an external input, or `step` for any other step of
+   *   the scheduler
    */
   #record(cause: number | 'action' | 'step', event: TraceEvent | undefined): void {
     const { nodes, nowMs } = this.#scheduler;

@@ -47,10 +47,7 @@ export class ServerTracer {
     this.#electionMs = electionMs;
   }
 
-  /**
-   * Must be called after every turn (event loop iteration), because an observation contains only the log changes of
-   * that turn.
-   */
+  /** Must be called after every turn, because an observation contains only the log changes of that turn. */
   readStates(received: readonly Message[]): readonly ServerState[] {
     const { nodes, config, nowMs } = this.#scheduler;
     return nodes.map((node) => {

@@ -33,7 +33,7 @@ export class MessageTracer {
   /**
    * Returns the traffic since the last call.
    *
-   * @param activeServerId the server that has just taken a turn (event loop iteration), or 0 if there is none
+   * @param activeServerId the server that has just taken a turn, or 0 if there is none
    */
   collectTraffic(activeServerId: number): Pick<Frame, 'pending' | 'received' | 'sent'> {
     const { transit, nodes, nowMs } = this.#scheduler;

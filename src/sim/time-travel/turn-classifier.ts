@@ -21,10 +21,7 @@ const WORKLOAD_GAP_MS = 100;
  */
 export type ChangeKind = 'event' | 'request' | 'turn';
 
-/**
- * Classifies the turns of nodes. In one turn, a node processes its inbox and its timers. Most turns change nothing,
- * such as those that only handle heartbeats.
- */
+/** Classifies the turns of nodes. Most turns change nothing, such as those that only handle heartbeats. */
 export class TurnClassifier {
   readonly #observations: Map<number, Observation> = new Map();
   #highestTerm = 0;

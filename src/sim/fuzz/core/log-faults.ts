@@ -1,6 +1,5 @@
 /**
- * Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn (event loop
- * iteration) as a snapshot.
+ * Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn as a snapshot.
  */
 import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';

@@ -9,8 +9,8 @@ import type { Replica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
 /**
- * Passes an input to a node's core after a delay, or in the next turn (event loop iteration) if the delay is 0. The
- * input is lost if the node crashes first.
+ * Passes an input to a node's core after a delay, or in the next turn if the delay is 0. The input is lost if the node
+ * crashes first.
  */
 type EnqueueInput = (node: Replica, input: Input, delayMs: number) => void;
 
