@@ -1,8 +1,9 @@
 /**
  * The watches of a node. Each watch is a cursor into the revision history. After applying entries, the node looks up
  * the watches whose key range contains a changed key. Each of these watches reads from its cursor as soon as its
- * listener is ready. So an idle watch costs no time, a slow watch needs no buffer, and the state machine knows nothing
- * about watches.
+ * listener is ready. So an idle watch costs no time, and no events queue up for a slow one. For a watch that lags far
+ * behind, the state machine caches the result of its scan of the history, within a limit that all watches share (see
+ * kv/change-log.ts).
  */
 import type { Changes, HistoryPosition, OperationRejection } from '../../kv/operation.ts';
 import { RangeIndex } from '../../kv/range-index.ts';
