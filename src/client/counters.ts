@@ -5,9 +5,9 @@
 import { OxideError } from '../lib/errors.ts';
 import { checkArgument } from '../lib/options.ts';
 import { type Validator, describeValue, throwValidationError } from '../lib/validate.ts';
-import { createPut } from '../kv/operation.ts';
+import { createExpiringPut, createPut } from '../kv/operation.ts';
 import type { Data, IncrementOptions } from './api.ts';
-import { decodeTextValue, parseData, parseLeaseOption } from './data.ts';
+import { decodeTextValue, parseData, parseTtlOption } from './data.ts';
 import type { KeyQueues } from './key-queue.ts';
 import { rethrow } from './rethrow.ts';
 import { type CommitResult, type TransactionAttempt, checkNoSelfConflict, leaveTransactions } from './transaction.ts';
@@ -19,8 +19,8 @@ const validateInteger: Validator<number> = (value, name) =>
 /** One call of `increment()`. */
 interface Increment {
   readonly delta: number;
-  /** The encoded time to live that the key gets if this call creates it, or 0n. */
-  readonly lease: bigint;
+  /** The time to live that the key gets if this call creates it. */
+  readonly ttlMs: number | undefined;
   readonly resolve: (sum: number) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -49,12 +49,12 @@ export class Counters {
   increment(keyData: Data, delta: number, options: IncrementOptions = {}): Promise<number> {
     const key = parseData(keyData, 'key');
     checkArgument('increment()', 'by', delta, validateInteger);
-    const lease = parseLeaseOption(options, 'increment()');
+    const ttlMs = parseTtlOption(options, 'increment()');
     // The shared transaction belongs to no caller, so each call is checked here against the transactions around it.
     checkNoSelfConflict(this.#queues, createPut(key, ''));
 
     const sum = new Promise<number>((resolve, reject) => {
-      const increment = { delta, lease, resolve, reject };
+      const increment = { delta, ttlMs, resolve, reject };
       const waiting = this.#waitingByKey.get(key);
       if (waiting === undefined) void leaveTransactions(() => this.#commitAll(key, [increment]));
       else waiting.push(increment);
@@ -105,7 +105,7 @@ async function addAll(transaction: TransactionAttempt, key: string, batch: reado
   }
 
   if (firstValid === undefined) return outcomes;
-  if (keyValue === undefined) transaction.put(createPut(key, text, firstValid.lease));
+  if (keyValue === undefined) transaction.put(createExpiringPut(key, text, firstValid.ttlMs));
   else transaction.put({ ...createPut(key, text), ignoreLease: true });
   return outcomes;
 }

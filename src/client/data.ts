@@ -7,20 +7,19 @@ import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions } from '../lib/options.ts';
 import { expectNumber } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
-import { LEASE_TTL_SECONDS_MAX, type Put, createCas, encodeSingleKeyLeaseTtl, createPut } from '../kv/operation.ts';
+import { LEASE_TTL_SECONDS_MAX, type Put, createCas, createExpiringPut } from '../kv/operation.ts';
 
 const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 
-/** Returns the value for the `lease` field of a put: the encoded time to live, or 0 if the key does not expire. */
-export function parseLeaseOption(options: SetOptions, methodName: string): bigint {
-  const { ttlMs } = checkOptions(methodName, options, SET_VALIDATORS);
-  return ttlMs === undefined ? 0n : encodeSingleKeyLeaseTtl(ttlMs);
+/** Returns the time to live in milliseconds, or undefined if the key does not expire. */
+export function parseTtlOption(options: SetOptions | undefined, methodName: string): number | undefined {
+  return options === undefined ? undefined : checkOptions(methodName, options, SET_VALIDATORS).ttlMs;
 }
 
 /** Builds the operation for `set()`. @throws OxideError `bad_request` */
 export function buildSetOperation(key: Data, value: Data, options?: SetOptions): Put {
-  const lease = options === undefined ? 0n : parseLeaseOption(options, 'set()');
-  return createPut(parseData(key, 'key'), parseData(value, 'value'), lease);
+  const ttlMs = parseTtlOption(options, 'set()');
+  return createExpiringPut(parseData(key, 'key'), parseData(value, 'value'), ttlMs);
 }
 
 /** Builds the operation for `cas()`. @throws OxideError `bad_request` */
@@ -30,11 +29,11 @@ export function buildCasOperation(
   value: Data,
   options: SetOptions | undefined,
 ): Put {
-  const lease = options === undefined ? 0n : parseLeaseOption(options, 'cas()');
+  const ttlMs = parseTtlOption(options, 'cas()');
   const storedKey = parseData(key, 'key');
   const newValue = parseData(value, 'value');
   const mustBeAbsent = expected === undefined || expected === null;
-  return createCas(storedKey, mustBeAbsent ? undefined : parseData(expected, 'expected value'), newValue, lease);
+  return createCas(storedKey, mustBeAbsent ? undefined : parseData(expected, 'expected value'), newValue, ttlMs);
 }
 
 /** Decodes a value as text. @throws OxideError `bad_request` if the value is not valid UTF-8 */

@@ -2,7 +2,7 @@
 import { unreachable } from '../lib/assert.ts';
 import { decodeCommand, encodeCommand, hasSession, isOpenSessionCommand } from '../kv/command-codec.ts';
 import type { Command, CommandSession } from '../kv/command.ts';
-import { type Operation, type TxnStep, decodeSingleKeyLeaseTtl } from '../kv/operation.ts';
+import { type Operation, type TxnStep } from '../kv/operation.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import {
   type ErrorReply,
@@ -98,7 +98,7 @@ export function isRenewal(request: Request): boolean {
 
 function needsSpace(step: Operation | TxnStep): boolean {
   if (step.kind === 'txn') return step.success.some(needsSpace) || step.failure.some(needsSpace);
-  if (step.kind === 'put') return !step.ignoreValue || decodeSingleKeyLeaseTtl(step) === undefined;
+  if (step.kind === 'put') return !step.ignoreValue || step.ttlMs === undefined;
   return step.kind === 'leaseGrant';
 }
 

@@ -5,7 +5,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { type OperationResult, encodeSingleKeyLeaseTtl, createPut, createCas } from '../../src/kv/operation.ts';
+import { type OperationResult, createExpiringPut, createCas } from '../../src/kv/operation.ts';
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { type NodeStatus, type Reply, createErrorReply } from '../../src/net/protocol.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
@@ -119,7 +119,7 @@ test('set --ttl gives the key a time to live', async () => {
     out: 'OK, revision 2\n',
   });
   const sentCommand = service.requests.map(decodeWriteOperation).find((command) => command !== undefined);
-  expect(sentCommand).toMatchObject({ operation: createPut('a', '1', encodeSingleKeyLeaseTtl(30_000)) });
+  expect(sentCommand).toMatchObject({ operation: createExpiringPut('a', '1', 30_000) });
   for (const ttl of ['0s', '104167d']) {
     for (const argv of [
       ['set', 'a', '1'],
@@ -139,7 +139,7 @@ test.each([true, false])('cas --ttl gives the key a time to live if the swap suc
   const { code } = await runCommand(['cas', 'a', '1', '2', '--ttl', '30s']);
   expect(code).toBe(succeeded ? 0 : 1);
   const sentCommand = service.requests.map(decodeWriteOperation).find((command) => command !== undefined);
-  expect(sentCommand).toMatchObject({ operation: createCas('a', '1', '2', encodeSingleKeyLeaseTtl(30_000)) });
+  expect(sentCommand).toMatchObject({ operation: createCas('a', '1', '2', 30_000) });
 });
 
 describe('scan', () => {

@@ -37,7 +37,7 @@ describe('oxide-kv inspect', () => {
       out: [
         `Data directory ${path}`,
         '  owner       node 1 of cluster "test", directory id directory1',
-        '  format      7, engine memory',
+        '  format      8, engine memory',
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
@@ -179,7 +179,7 @@ describe('oxide-kv inspect', () => {
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
   // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot
   // apply.
-  const path = join(copyFixture('format-7-lsm'), 'node-1');
+  const path = join(copyFixture('format-8-lsm'), 'node-1');
   expect(await inspect([path, '--keys', 'log/c'])).toEqual({
     code: 0,
     out: '{"key":"log/color","value":"blue"}\n',

@@ -6,7 +6,7 @@ import {
   type Operation,
   type Put,
   type TxnStep,
-  encodeSingleKeyLeaseTtl,
+  createExpiringPut,
   createPut,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -19,12 +19,14 @@ import { KvModel } from '../support/kv-model.ts';
 import { createLogCommand } from '../support/requests.ts';
 import { ENGINES, K_PREFIX, PUT_X, Replica, deleteRange, formatKey, readRange, txn } from './budget-fixture.ts';
 
+function putWithTtl(key: string): Put {
+  return createExpiringPut(key, '', 1000);
+}
+
 describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
   it('never lets single-key leases grow the lease table beyond its limit', () => {
     const replica = new Replica(engine);
     const { leases } = replica.machine;
-    const keyLeaseTtl = encodeSingleKeyLeaseTtl(1000);
-    const putWithTtl = (key: string): Put => createPut(key, '', keyLeaseTtl);
     const putSharingLease = (key: string, owner: string): Put =>
       createPut(key, '', [...leases.values()].find(({ keys }) => keys.has(owner))?.id ?? expect.fail(owner));
     const rejection = { reason: 'tooManyLeases' };

@@ -6,7 +6,7 @@ import {
   type Operation,
   createDelete,
   createUnchangedSinceCompare,
-  encodeSingleKeyLeaseTtl,
+  createExpiringPut,
   createPut,
   createTxn,
 } from '../../src/kv/operation.ts';
@@ -100,7 +100,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
       expect(replica.apply(putWithLease(3), limits).kind).toBe('put');
       expect(replica.apply(putWithLease(4), limits)).toMatchObject({ reason: 'leaseFull' });
       expect(replica.apply(putWithLease(3), limits).kind).toBe('put');
-      expect(replica.apply(createPut('own', '', encodeSingleKeyLeaseTtl(1000)), limits).kind).toBe('put');
+      expect(replica.apply(createExpiringPut('own', '', 1000), limits).kind).toBe('put');
       replica.apply(createDelete(formatKey(0)));
       expect(replica.apply(putWithLease(4), limits).kind).toBe('put');
       const zeroLimits = { keysVisitedMax: 0, keysChangedMax: 0 };

@@ -1,7 +1,7 @@
 /** Regular leases may have any id, even one from the range that single-key leases use. */
 import { expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
-import { type Operation, createDelete, createPut, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { type Operation, createDelete, createPut, createExpiringPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
@@ -16,13 +16,13 @@ test('a regular lease and a single-key lease with neighboring ids keep their kin
   const engine = new MemoryEngine();
   const original = new StateMachine(engine);
   apply(original, { kind: 'leaseGrant', id: FIRST_SINGLE_KEY_ID, ttlSeconds: 60 });
-  apply(original, createPut('own', '', encodeSingleKeyLeaseTtl(5000)));
+  apply(original, createExpiringPut('own', '', 5000));
   apply(original, createPut('regular', '', FIRST_SINGLE_KEY_ID));
   const machine = new StateMachine(engine);
   machine.restore(original.appliedIndex, original.formatStateLines());
   expect(machine.leases.count).toBe(2);
   // This put would renew a single-key lease. A regular lease must keep its time to live.
-  apply(machine, { ...createPut('regular', '', encodeSingleKeyLeaseTtl(1)), ignoreValue: true });
+  apply(machine, { ...createExpiringPut('regular', '', 1), ignoreValue: true });
   for (const key of ['own', 'regular']) apply(machine, createDelete(key));
   expect([...machine.leases.values()]).toMatchObject([{ id: FIRST_SINGLE_KEY_ID, ttlMs: 60_000 }]);
 });

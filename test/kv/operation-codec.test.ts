@@ -20,6 +20,7 @@ import {
   isReadOnly,
   createPut,
   isPlainPut,
+  LEASE_TTL_SECONDS_MAX,
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { concatBytes, equalBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -206,6 +207,14 @@ describe('the codecs of operations, queries and results', () => {
     expect(() => OPERATION.encode({ kind: 'leaseGrant', id: 0n, ttlSeconds: 1 })).toThrow('a lease id must not be 0');
     expect(() => OPERATION.encode({ ...PUT, key: 'Ā' })).toThrow('latin-1');
     expect(() => OPERATION.encode({ ...PUT, lease: 2n ** 63n })).toThrow('64 bits');
+  });
+
+  it('accept a time to live only within its limits', () => {
+    const ttlMsMax = 1000 * LEASE_TTL_SECONDS_MAX;
+    for (const ttlMs of [1, ttlMsMax]) checkCodec(OPERATION, { ...PUT, lease: 0n, ttlMs });
+    for (const ttlMs of [0, 1.5, ttlMsMax + 1]) {
+      expect(() => OPERATION.encode({ ...PUT, ttlMs })).toThrow('out of range');
+    }
   });
 
   it('reject input that is too long or too deeply nested', () => {

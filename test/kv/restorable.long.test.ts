@@ -11,7 +11,6 @@ import {
   type Operation,
   TXN_OPERATIONS_MAX,
   TXN_TREE_OPERATIONS_MAX,
-  encodeSingleKeyLeaseTtl,
   createPut,
   createTxn,
 } from '../../src/kv/operation.ts';
@@ -27,7 +26,7 @@ import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { generateOperation } from '../support/kv-generators.ts';
 import { HOSTILE_KEYS } from './hostile.ts';
 
-const ONE_DAY_TTL = encodeSingleKeyLeaseTtl(86_400_000);
+const ONE_DAY_TTL = { ttlMs: 86_400_000 };
 const MAX_INT = Number.MAX_SAFE_INTEGER;
 
 /** A state machine whose store is on a simulated disk. */
@@ -53,11 +52,11 @@ class Replica {
   }
 
   /** Puts 1,000 keys in one transaction. */
-  putMany(prefix: string, lease: bigint): Result {
+  putMany(prefix: string, expiry: { readonly lease: bigint } | { readonly ttlMs: number }): Result {
     const putHundred = (i: number): ReturnType<typeof createTxn> =>
       createTxn(
         [],
-        Array.from({ length: 100 }, (_, j) => createPut(`${prefix}/${i}/${j}`, '', lease)),
+        Array.from({ length: 100 }, (_, j) => ({ ...createPut(`${prefix}/${i}/${j}`, ''), ...expiry })),
       );
     return this.write(
       createTxn(
@@ -102,15 +101,10 @@ function generateExtremeOperation(random: Random, machine: StateMachine): Operat
   const id = random.pick([1n, -1n, 2n ** 63n - 1n, -(2n ** 62n)]);
   const lookup = machine.query({ kind: 'get', key: random.pick(HOSTILE_KEYS) });
   const sharedLease = lookup.kind === 'get' ? (lookup.keyValue?.lease ?? 0n) : 0n;
-  const lease = random.pick([
-    id,
-    sharedLease,
-    sharedLease,
-    encodeSingleKeyLeaseTtl(1),
-    encodeSingleKeyLeaseTtl(1000 * LEASE_TTL_SECONDS_MAX),
-  ]);
+  const lease = random.pick([id, sharedLease, sharedLease]);
+  const expiry = random.chance(0.6) ? { lease } : { ttlMs: random.pick([1, 1000 * LEASE_TTL_SECONDS_MAX]) };
   const value = random.chance(0.01) ? '\0'.repeat(1_000_000) : random.pick(HOSTILE_KEYS);
-  const put = { ...createPut(key, value, lease), prevKv: true };
+  const put = { ...createPut(key, value), ...expiry, prevKv: true };
   let nestedTxn = createTxn([], [put]);
   for (let depth = random.int(TXN_OPERATIONS_MAX - 3, TXN_OPERATIONS_MAX); depth > 1; depth--) {
     nestedTxn = createTxn([], [nestedTxn]);
@@ -180,7 +174,9 @@ describe.each(['memory', 'lsm'] as const)('with the engine %s', (kind) => {
     // Attach new keys to an existing single-key lease, and then put them again with a TTL. Each key gets a new lease,
     // which grows the table beyond its limit.
     const [sharedLease = 0n] = replica.machine.leases.ids();
-    for (let i = 0; i < 3; i++) for (const lease of [sharedLease, ONE_DAY_TTL]) replica.putMany(`more/${i}`, lease);
+    for (let i = 0; i < 3; i++) {
+      for (const expiry of [{ lease: sharedLease }, ONE_DAY_TTL]) replica.putMany(`more/${i}`, expiry);
+    }
     expect(replica.machine.leases.count).toBeGreaterThan(LEASES_MAX + TXN_TREE_OPERATIONS_MAX);
     applyRandomCommands(replica, new Random(kind), 500);
     replica.expectRestorable();

@@ -8,7 +8,7 @@ import {
   type OperationResult,
   type Put,
   createDelete,
-  encodeSingleKeyLeaseTtl,
+  createExpiringPut,
   createPut,
   createRangeQuery,
   createTxn,
@@ -295,7 +295,7 @@ describe('StateMachine', () => {
 
   it('attaches a new key to a single-key lease, even after the same transaction has deleted the lease’s original key', () => {
     const machine = new StateMachine(new MemoryEngine());
-    apply(machine, put('a', '1', encodeSingleKeyLeaseTtl(1000)));
+    apply(machine, createExpiringPut('a', '1', 1000));
     const lease = defined(machine.leases.ids()[0], 'lease');
     const txn = createTxn([], [createDelete('a'), put('b', '1', lease)]);
     expect(apply(machine, txn).kind).toBe('txn');

@@ -3,7 +3,7 @@
  * together.
  */
 import { expect, test } from 'vitest';
-import { type Operation, createPut, createTxn, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { type Operation, createPut, createTxn } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type Submission } from '../support/node-network.ts';
@@ -24,8 +24,8 @@ test.each([
   for (const lease of leases) submit({ kind: 'leaseGrant', id: lease, ttlSeconds: TTL_MS / 1000 });
   network.run(network.nowMs + 50);
   for (const sharedLease of leases) {
-    const lease = keysPerLease === 1 ? encodeSingleKeyLeaseTtl(TTL_MS) : sharedLease;
-    const puts = Array.from({ length: 100 }, (_, i) => createPut(`${sharedLease}/${i}`, '', lease));
+    const expiry = keysPerLease === 1 ? { ttlMs: TTL_MS } : { lease: sharedLease };
+    const puts = Array.from({ length: 100 }, (_, i) => ({ ...createPut(`${sharedLease}/${i}`, ''), ...expiry }));
     submit(createTxn([], puts));
   }
   expect(network.runUntil(() => countKeys() === KEYS, TTL_MS)).toBe(true);

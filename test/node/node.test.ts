@@ -1,6 +1,6 @@
 /** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
 import { createGetRequest, extractValue } from '../support/requests.ts';
-import { createPut, encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
+import { createPut, createExpiringPut } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import type { Request } from '../../src/net/protocol.ts';
 import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
@@ -377,7 +377,7 @@ describe('Node that is the leader and commits slowly', () => {
     const acknowledge = (match: number): void => solo.deliverRaft(2, { kind: 'appendReply', term, match, round: 0 });
     acknowledge(raft.last.index);
     for (let i = 0; i < 100; i++) {
-      solo.submit(createWriteRequest(createPut(`k${i}`, '', encodeSingleKeyLeaseTtl(1000))));
+      solo.submit(createWriteRequest(createExpiringPut(`k${i}`, '', 1000)));
     }
     solo.runTurns();
     const lastWriteIndex = getLastIndex();

@@ -6,7 +6,7 @@ import {
   createPut,
   createRangeQuery,
   createTxn,
-  encodeSingleKeyLeaseTtl,
+  createExpiringPut,
 } from '../../src/kv/operation.ts';
 import { decodeVersionRow } from '../../src/kv/etcd-rows.ts';
 import { ALL_KEYS, createPrefixRange } from '../../src/lib/key-range.ts';
@@ -127,7 +127,7 @@ const isData = (key: string): boolean => key.startsWith('data/');
 
 test.each(CASES)('%s fill the %s of the %s engine, and deleting makes room', (load, quota, engine) => {
   const store = new TestStore(engine, quota);
-  for (let i = 1; i <= EXPIRING_KEYS; i++) store.write(createPut(`ttl/${i}`, '', encodeSingleKeyLeaseTtl(1000 * i)));
+  for (let i = 1; i <= EXPIRING_KEYS; i++) store.write(createExpiringPut(`ttl/${i}`, '', 1000 * i));
   const firstCount = store.fill(LOADS[load]);
 
   const watchedKeys = store.watch();

@@ -47,7 +47,7 @@ describe('DataDirectory', () => {
     const crashedFs = crashWorstCase(fs);
     expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
-      '{"format":7,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"598caef5"}\n',
+      '{"format":8,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"20dcc968"}\n',
     );
   });
 
@@ -119,10 +119,10 @@ describe('DataDirectory', () => {
 
   test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
-      ['{"format":8,"anything":true}', StorageError, /has format 8, but this program supports only formats up to 7/],
-      ['{"format":7,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
+      ['{"format":9,"anything":true}', StorageError, /has format 9, but this program supports only formats up to 8/],
+      ['{"format":8,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
       ['', CorruptionError, /it is not a JSON object$/],
-      ['{"format":7,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
+      ['{"format":8,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
       ['[]', CorruptionError, /it is not a JSON object$/],
       ['null', CorruptionError, /it is not a JSON object$/],
       [

@@ -34,7 +34,7 @@ describe('a newer format', () => {
     writeChecksummedJson(fs, 'data', 'node.json', { format: 9 });
     expect(() => readChecksummedJson(fs, 'data/node.json', expectObject)).toThrow(
       new StorageError(
-        'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 7; upgrade oxide-kv',
+        'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 8; upgrade oxide-kv',
       ),
     );
   });
@@ -50,14 +50,14 @@ describe('a newer format', () => {
     fs.overwriteFile('wal/000001.wal', header);
     expect(() => Wal.open({ fs, directory: 'wal' })).toThrow(
       new StorageError(
-        'Cannot open segment "wal/000001.wal": it has format 9, but this program supports only formats up to 2; upgrade oxide-kv',
+        'Cannot open segment "wal/000001.wal": it has format 9, but this program supports only formats up to 3; upgrade oxide-kv',
       ),
     );
   });
 
   test('is rejected in cluster.json', () => {
     expect(() => openCluster(9)).toThrow(
-      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 7; upgrade oxide-kv$/,
+      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 8; upgrade oxide-kv$/,
     );
   });
 });

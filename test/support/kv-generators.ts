@@ -13,7 +13,6 @@ import type {
   Txn,
   TxnStep,
 } from '../../src/kv/operation.ts';
-import { encodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import { createSingleKeyRange, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';
@@ -56,12 +55,14 @@ export function generateRangeQuery(random: Random, revision: number): RangeQuery
 export function generatePut(random: Random): Put {
   const ignoreValue = random.chance(0.1);
   const ignoreLease = random.chance(0.1);
+  const hasTtl = random.chance(0.1);
   const isInvalid = random.chance(0.05);
   return {
     kind: 'put',
     key: random.chance(0.02) ? '' : pick(random, KEYS),
     value: ignoreValue && !isInvalid ? '' : pick(random, ['', '0', '1', '10', '2']),
-    lease: ignoreLease && !isInvalid ? 0n : generateLease(random),
+    lease: (ignoreLease || hasTtl) && !isInvalid ? 0n : generateLease(random),
+    ...(hasTtl && (!ignoreLease || isInvalid) && { ttlMs: random.int(1, 5000) }),
     prevKv: random.chance(0.5),
     ignoreValue,
     ignoreLease,
@@ -75,7 +76,6 @@ function generateExpectedValue(random: Random): string | undefined {
 }
 
 function generateLease(random: Random): bigint {
-  if (random.chance(0.1)) return encodeSingleKeyLeaseTtl(random.int(1, 5000));
   // The lease ids -5 to -2 are those that `generateOperation` grants.
   return random.chance(0.6) ? 0n : BigInt(random.int(1, 4) - 6);
 }

@@ -14,7 +14,6 @@ import type {
   TxnStep,
   TxnStepResult,
 } from '../../src/kv/operation.ts';
-import { decodeSingleKeyLeaseTtl } from '../../src/kv/operation.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { toLatin1, fromLatin1 } from '../../src/lib/bytes.ts';
 import type { KeyRange } from '../../src/lib/key-range.ts';
@@ -178,7 +177,7 @@ export class KvModel {
     }
     // Ids below -2^62 belong to single-key leases, which a put with a TTL creates for its own key.
     const lease = existing && existing.lease < -(2n ** 62n) ? this.leases.get(existing.lease) : undefined;
-    if (put.ignoreValue && decodeSingleKeyLeaseTtl(put) !== undefined && lease !== undefined) {
+    if (put.ignoreValue && put.ttlMs !== undefined && lease !== undefined) {
       // This put only renews the lease.
       lease.renewedAtIndex = this.#index;
       return { kind: 'put', revision: this.#getPendingRevision(), previous };
@@ -200,8 +199,7 @@ export class KvModel {
    * Returns the lease id that the put names. If the put has a TTL instead, creates a single-key lease and returns its
    * id.
    */
-  #resolveLease({ lease }: Put): bigint {
-    const ttlMs = decodeSingleKeyLeaseTtl({ lease });
+  #resolveLease({ lease, ttlMs }: Put): bigint {
     if (ttlMs === undefined) return lease;
     // The id is derived from the revision and the number of the change within it, as in the real state machine.
     const id = -(2n ** 62n) - 1n - BigInt(this.revision) * 4096n - BigInt(this.#pendingEvents.length);
@@ -268,8 +266,7 @@ export class KvModel {
 
   #checkPutAgainstStore(put: Put): void {
     if (!isConditionMet(put, at(this.#states, this.revision).get(put.key))) return;
-    const hasOwnLease = decodeSingleKeyLeaseTtl(put) !== undefined;
-    if (put.lease !== 0n && !hasOwnLease && !this.leases.has(put.lease)) throw new RejectionError('leaseNotFound');
+    if (put.lease !== 0n && !this.leases.has(put.lease)) throw new RejectionError('leaseNotFound');
     const needsExistingKey = put.ignoreValue || put.ignoreLease;
     if (needsExistingKey && !at(this.#states, this.revision).has(put.key)) throw new RejectionError('keyNotFound');
   }
@@ -344,6 +341,7 @@ function checkPuts(branch: readonly TxnStep[]): void {
 function checkPut(put: Put): void {
   if (put.ignoreValue && put.value.length > 0) throw new RejectionError('valueProvided');
   if (put.ignoreLease && put.lease !== 0n) throw new RejectionError('leaseProvided');
+  if (put.ttlMs !== undefined && (put.ignoreLease || put.lease !== 0n)) throw new RejectionError('leaseProvided');
 }
 
 function isWithin(range: KeyRange, key: string): boolean {

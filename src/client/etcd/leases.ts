@@ -9,7 +9,6 @@ import {
   type OperationResult,
   type TxnStep,
   type TxnStepResult,
-  decodeSingleKeyLeaseTtl,
 } from '../../kv/operation.ts';
 
 /**
@@ -46,12 +45,12 @@ export function assignLeases<O extends Operation | TxnStep>(operation: O): Lease
       },
     };
   }
-  const ttlMs = operation.kind === 'put' ? decodeSingleKeyLeaseTtl(operation) : undefined;
-  if (ttlMs === undefined) return { grants: [], operation };
+  if (operation.kind !== 'put' || operation.ttlMs === undefined) return { grants: [], operation };
+
   const id = generateLeaseId();
-  const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(ttlMs / 1000) } as const;
+  const grant = { kind: 'leaseGrant', id, ttlSeconds: Math.ceil(operation.ttlMs / 1000) } as const;
   // `prevKv` makes etcd return the key's old lease, so that the old lease can be revoked.
-  return { grants: [grant], operation: { ...operation, lease: id, prevKv: true } };
+  return { grants: [grant], operation: { ...operation, lease: id, ttlMs: undefined, prevKv: true } };
 }
 
 /**

@@ -30,6 +30,7 @@ import {
   createDelete,
   createModRevisionCompare,
   createEmptyRangeCompare,
+  createExpiringPut,
   createPut,
   createTxn,
 } from '../../kv/operation.ts';
@@ -91,8 +92,8 @@ export function buildUnlockedCompare(range: KeyRange): Compare {
 
 /** Builds the put that creates the lease holder of a key. The list is empty if the new value has no time to live. */
 export function buildLeaseHolderPuts(key: string, { writes }: ReadWriteSet): readonly Put[] {
-  const lease = writes.get(key)?.lease ?? 0n;
-  return lease === 0n ? [] : [createPut(LEASE_HOLDER_PREFIX + key, '', lease)];
+  const ttlMs = writes.get(key)?.ttlMs;
+  return ttlMs === undefined ? [] : [createExpiringPut(LEASE_HOLDER_PREFIX + key, '', ttlMs)];
 }
 
 /** Builds the put that locks a key for a transaction. */
@@ -103,7 +104,7 @@ export function buildLockPut(id: TransactionId, key: string, { reads, writes }: 
   if (put !== undefined) action = put.ignoreLease ? 'update' : 'put';
   else if (writes.has(key)) action = 'delete';
 
-  const hasTtl = put !== undefined && put.lease !== 0n ? true : undefined;
+  const hasTtl = put?.ttlMs === undefined ? undefined : true;
   const header = JSON.stringify({ coordinator, number, home, action, revision: reads.get(key), hasTtl });
   return createPut(LOCK_PREFIX + key, `${header}\n${put?.value ?? ''}`);
 }

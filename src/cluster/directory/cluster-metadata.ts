@@ -3,13 +3,14 @@
  * of initial members, the used ids, and the storage engine. The current members are in the logs of the nodes.
  *
  * ```text
- * {"format":7,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","runs":1}
+ * {"format":8,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","hasCreatedNodes":true}
  * ```
  */
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
 import {
   tryValidate,
+  expectBoolean,
   expectList,
   expectNatural,
   expectObject,
@@ -37,8 +38,8 @@ const validateRecord = expectFields({
   /** The directories of removed nodes may still exist, but these nodes are not started. */
   removed: expectList(expectNatural(1)),
   engine: expectEnum('memory', 'lsm'),
-  /** It is 0 until the directories of the nodes have been created, and 1 from then on. */
-  runs: expectNatural(),
+  /** Whether the directories of the nodes have been created. From then on, their absence is a loss. */
+  hasCreatedNodes: expectBoolean,
 });
 type ClusterRecord = ReturnType<typeof validateRecord>;
 
@@ -92,7 +93,7 @@ export class ClusterMetadata {
         nextId: nodes + 1,
         removed: [],
         engine: engine ?? 'memory',
-        runs: 0,
+        hasCreatedNodes: false,
       };
       const metadata = new ClusterMetadata(fs, dataDir, record);
       metadata.#write(record);
@@ -103,7 +104,7 @@ export class ClusterMetadata {
     const existing = new ClusterMetadata(fs, dataDir, record);
 
     // A node notices that a peer has lost its directory. If all are lost, they would begin again as an empty store.
-    if (record.runs > 0 && !fs.list(dataDir).some((entry) => NODE_DIRECTORY_PATTERN.test(entry))) {
+    if (record.hasCreatedNodes && !fs.list(dataDir).some((entry) => NODE_DIRECTORY_PATTERN.test(entry))) {
       const remedy = `put them back, or delete ${FILE_NAME} to begin with an empty store`;
       throw new CorruptionError(`${prefix}: the directories of its nodes are missing; ${remedy}`);
     }
@@ -199,7 +200,7 @@ export class ClusterMetadata {
 
   /** Records that the directories of the nodes exist, so that {@link open} notices their loss. They must be durable. */
   markNodesCreated(): void {
-    if (this.#record.runs === 0) this.#write({ ...this.#record, runs: 1 });
+    if (!this.#record.hasCreatedNodes) this.#write({ ...this.#record, hasCreatedNodes: true });
   }
 
   /** Marks a node as removed, so that it is not started again. */

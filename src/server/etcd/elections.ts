@@ -2,7 +2,7 @@
  * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with
  * keys and leases themselves.
  */
-import { createDelete, createLockTokenCompare, createLeasedPut, createTxn } from '../../kv/operation.ts';
+import { createDelete, createLockTokenCompare, createPut, createTxn } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/etcd-errors.ts';
@@ -56,7 +56,7 @@ export const Election = {
   }),
   Proclaim: unary(m.ProclaimRequest, m.HeaderOnly, (context, { leader, value }, output) => {
     const { key, rev, lease } = requireLeader(leader);
-    const put = { ...createLeasedPut(key, value, lease), ignoreLease: lease === 0n };
+    const put = { ...createPut(key, value, lease), ignoreLease: lease === 0n };
     context.write(
       createTxn([createLockTokenCompare(key, rev)], [put]),
       wrapLockCaller(output),

@@ -7,7 +7,7 @@ import {
   createDelete,
   createModRevisionCompare,
   createEmptyRangeCompare,
-  createLeasedPut,
+  createPut,
   createRangeQuery,
   createTxn,
 } from '../../kv/operation.ts';
@@ -99,7 +99,7 @@ export class QueueWaiter implements Input<JoinRequest> {
    */
   #enqueue(name: string, lease: bigint, value: string): void {
     const key = `${name}/${lease.toString(16)}`;
-    const put = createLeasedPut(key, value, lease);
+    const put = createPut(key, value, lease);
     const failure = [put, { ...createRangeQuery(createSingleKeyRange(key)), keysOnly: true }];
     const txn = { ...createTxn([createEmptyRangeCompare(createPrefixRange(`${name}/`))], [put]), failure };
     this.#context.write(txn, this.#caller, ({ revision, succeeded: isFirst, responses: [, ownKeyResult] }) => {

@@ -72,8 +72,7 @@ import {
   createUnlockTxn,
   createValueCompare,
   createModRevisionCompare,
-  encodeSingleKeyLeaseTtl,
-  createPut,
+  createExpiringPut,
   createRangeQuery,
   createLockTxn,
 } from '../../kv/operation.ts';
@@ -151,8 +150,7 @@ const serializable = allowMissing(expectBoolean);
 const ttl = expectNatural(1, 1000 * LEASE_TTL_SECONDS_MAX);
 
 function toPut(body: { readonly key: Uint8Array; readonly value: Uint8Array; readonly ttl_ms?: number }): Put {
-  const lease = body.ttl_ms === undefined ? 0n : encodeSingleKeyLeaseTtl(body.ttl_ms);
-  return createPut(toLatin1(body.key), toLatin1(body.value), lease);
+  return createExpiringPut(toLatin1(body.key), toLatin1(body.value), body.ttl_ms);
 }
 
 const txId = limitSize(anyText, ({ length }) => length, 'keyBytesMax');
@@ -193,11 +191,11 @@ function createOperationValidators(decodeData: Validator<Uint8Array>, isBase64: 
         ...commonOptions,
       }),
       (body) => {
-        const { key: putKey, value: newValue, lease } = toPut(body);
+        const { key: putKey, value: newValue, ttlMs } = toPut(body);
         const expected = body.expected === null ? undefined : toLatin1(body.expected);
         // A failed comparison reports the current value.
         return createParsedWrite(
-          { ...createCas(putKey, expected, newValue, lease), prevKv: true },
+          { ...createCas(putKey, expected, newValue, ttlMs), prevKv: true },
           body.session,
           isBase64,
         );

@@ -9,8 +9,7 @@ import {
   type DeleteRange,
   type Put,
   createValueCompare,
-  encodeSingleKeyLeaseTtl,
-  createPut,
+  createExpiringPut,
   createRangeQuery,
 } from '../../kv/operation.ts';
 import { type ParsedRequest, createParsedWrite } from './operations.ts';
@@ -32,7 +31,7 @@ function createDecisionRequest(
   buildResponse: (recorded: Decision | undefined, revision: number) => object,
 ): ParsedRequest {
   const key = `\0tx\0${textToLatin1(id)}`;
-  const recordWrites = decision === undefined ? [] : [createPut(key, decision, encodeSingleKeyLeaseTtl(RECORD_TTL_MS))];
+  const recordWrites = decision === undefined ? [] : [createExpiringPut(key, decision, RECORD_TTL_MS)];
   const txn = {
     kind: 'txn',
     compares: [createValueCompare(key, undefined)],

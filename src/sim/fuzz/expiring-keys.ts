@@ -3,7 +3,7 @@
  * clients do not use, and renews them at random times.
  */
 import type { Random } from '../../lib/random.ts';
-import { type Put, encodeSingleKeyLeaseTtl, createPut } from '../../kv/operation.ts';
+import { type Put, createExpiringPut } from '../../kv/operation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
@@ -66,7 +66,7 @@ export class ExpiringKeys {
     const sentMs = this.#options.nowMs();
     const value = isRenewal ? '' : 'v';
     const put: Put = {
-      ...createPut(expiringKey.key, value, encodeSingleKeyLeaseTtl(expiringKey.ttlMs)),
+      ...createExpiringPut(expiringKey.key, value, expiringKey.ttlMs),
       ignoreValue: isRenewal,
     };
     const onResponse: ResponseCallback = (response) => {

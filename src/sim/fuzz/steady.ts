@@ -10,7 +10,7 @@ import {
   createPut,
   createRangeQuery,
   createTxn,
-  encodeSingleKeyLeaseTtl,
+  createExpiringPut,
 } from '../../kv/operation.ts';
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import { Random } from '../../lib/random.ts';
@@ -212,9 +212,9 @@ export class SteadyRun {
       expiry: (id, random) => {
         this.#suspend(Infinity, 'expiry');
         const txnCount = random.int(8, 32);
-        const lease = encodeSingleKeyLeaseTtl(random.int(1000, 2000));
+        const ttlMs = random.int(1000, 2000);
         for (let i = 0; i < txnCount; i++) {
-          const puts = Array.from({ length: 125 }, (_, j) => createPut(`s${i}/${j}`, '', lease));
+          const puts = Array.from({ length: 125 }, (_, j) => createExpiringPut(`s${i}/${j}`, '', ttlMs));
           this.#write(id, createTxn([], puts), i === txnCount - 1 ? () => this.#awaitExpiry(id, `s${i}/0`) : undefined);
         }
         return `write ${txnCount * 125} keys that expire together at n${id}`;

@@ -14,7 +14,6 @@ import {
   type Txn,
   type TxnStep,
   type TxnStepResult,
-  decodeSingleKeyLeaseTtl,
 } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
 import { decodeUtf8Lossy, fromLatin1, getPrefixEnd, isBytes, toLatin1 } from '../../lib/bytes.ts';
@@ -332,8 +331,7 @@ export function formatRange(range: KeyRange): string {
   return lastKey === undefined ? `${startText}*` : `${startText}* up to ${formatData(lastKey)}`;
 }
 
-function formatTtl(put: Put): string {
-  const ttlMs = decodeSingleKeyLeaseTtl(put);
+function formatTtl({ ttlMs }: Put): string {
   return ttlMs === undefined ? '' : ` for ${ttlMs} ms`;
 }
 

@@ -9,7 +9,6 @@ import {
   type Put,
   type TxnStep,
   type TxnStepResult,
-  decodeSingleKeyLeaseTtl,
 } from '../../kv/operation.ts';
 import { contains, getSingleKey } from '../../lib/key-range.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
@@ -83,7 +82,7 @@ export class LockTracker {
   }
 
   #recordHeldLock(put: Put, { holder, atMs }: Caller): void {
-    const ttlMs = decodeSingleKeyLeaseTtl(put) ?? Infinity;
+    const ttlMs = put.ttlMs ?? Infinity;
     this.#heldLocks.set(put.key, { holder, ttlMs, expiresAtMs: atMs + ttlMs });
   }
 

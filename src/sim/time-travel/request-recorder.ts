@@ -138,7 +138,8 @@ function parseWriteStep(operation: Operation): Step | undefined {
     const key = getSingleKey(operation.range);
     return key === undefined ? undefined : { kind: 'delete', key: decodeForDisplay(key) };
   }
-  if (operation.kind !== 'put' || operation.lease !== 0n || operation.ignoreValue) return undefined;
+  if (operation.kind !== 'put' || operation.ignoreValue) return undefined;
+  if (operation.lease !== 0n || operation.ttlMs !== undefined) return undefined;
   const { onlyIf } = operation;
   const key = decodeForDisplay(operation.key);
   const value = decodeForDisplay(operation.value);

@@ -20,7 +20,7 @@ import { crc32 } from '../checksum.ts';
 import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, peekRecord } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
-const SEGMENT_FORMAT = 2;
+const SEGMENT_FORMAT = 3;
 
 const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
 

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
-import { type KeyValue, encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
+import { type KeyValue, createExpiringPut, createPut } from '../../../src/kv/operation.ts';
 import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
@@ -80,7 +80,7 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
     restore(fs, engine);
     const solo = startNode(fs, engine);
     const replies = ['soon', 'sooner'].flatMap((key) => {
-      const operation = createPut(key, '1', encodeSingleKeyLeaseTtl(5000));
+      const operation = createExpiringPut(key, '1', 5000);
       return [solo.submit(createWriteRequest(operation)), solo.submit({ kind: 'compact' })];
     });
     for (let i = 0; i < 20; i++) solo.runTurns();

@@ -8,7 +8,7 @@ import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32c } from '../../../src/lib/crc32.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../../src/kv/etcd-rows.ts';
-import { type Operation, type QueryResult, encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
+import { type Operation, type QueryResult, createExpiringPut, createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { BoltReader } from '../../../src/storage/bolt-reader.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
@@ -44,7 +44,7 @@ function startWithHistory(storage: StorageChoice): {
     write(createPut(`key ${(i * 37) % 100}`, 'x'.repeat((i * 41) % 300), i % 9 === 0 ? 7n : 0n));
     if (i % 5 === 0) write(generateOperation(random, i));
   }
-  write(createPut('for a while', 'x', encodeSingleKeyLeaseTtl(60_001)));
+  write(createExpiringPut('for a while', 'x', 60_001));
   return { network, write };
 }
 

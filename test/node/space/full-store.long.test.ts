@@ -7,7 +7,7 @@ import {
   createPut,
   createTxn,
   createUnlockTxn,
-  encodeSingleKeyLeaseTtl,
+  createExpiringPut,
 } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import type { Reply } from '../../../src/net/protocol.ts';
@@ -146,7 +146,7 @@ describe('a lease that could not be renewed on completely full disks', () => {
 
 function startExpiring(options: Partial<NodeNetworkOptions>): TestStore {
   const store = new TestStore({ nodes: 1, ...options });
-  for (let i = 0; i < 20; i++) store.write(createPut(`session/${i}`, 'v', encodeSingleKeyLeaseTtl(5000 + 1500 * i)));
+  for (let i = 0; i < 20; i++) store.write(createExpiringPut(`session/${i}`, 'v', 5000 + 1500 * i));
   for (let i = 0; i < 50; i++) store.write(createPut(`old/${i}`, VALUE));
   if (options.memoryBytesMax === undefined) store.setFreeBytes([1], 1_000_000);
   store.wait(100);

@@ -5,7 +5,7 @@
  * (8), FAILED_PRECONDITION (9), OUT_OF_RANGE (11), UNIMPLEMENTED (12) and UNAVAILABLE (14).
  */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { encodeSingleKeyLeaseTtl, createPut } from '../../../src/kv/operation.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
@@ -334,7 +334,7 @@ describe('data that only native clients can create', () => {
   });
 
   test('a lease id is never taken for a time to live', async () => {
-    const put = { key: b64('a'), lease: String(encodeSingleKeyLeaseTtl(5000)) };
+    const put = { key: b64('a'), lease: String(-(2n ** 63n) + 5000n) };
     for (const [path, request] of [
       ['KV/Put', put],
       ['KV/Txn', { success: [{ request_put: put }] }],
@@ -347,7 +347,7 @@ describe('data that only native clients can create', () => {
   });
 });
 
-test.each([-(2n ** 63n), encodeSingleKeyLeaseTtl(5000), -7n * 10n ** 18n, -(2n ** 62n) - 1n, 2n ** 63n - 1n])(
+test.each([-(2n ** 63n), -(2n ** 63n) + 5000n, -7n * 10n ** 18n, -(2n ** 62n) - 1n, 2n ** 63n - 1n])(
   'the lease %s serves keys, locks and elections, and outlives its keys',
   async (id) => {
     const lease = String(id);

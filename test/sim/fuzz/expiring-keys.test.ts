@@ -5,7 +5,6 @@
 import { createGetReply, createPutReply } from '../../support/requests.ts';
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
-import { decodeSingleKeyLeaseTtl } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
@@ -28,14 +27,14 @@ function runWorkload(ttlFraction: number): ReadonlyMap<string, number> {
     }
     const operation = decodeWriteOperation(request)?.operation;
     if (operation?.kind !== 'put') throw new Error('Expected a put');
-    const { key, lease, ignoreValue } = operation;
+    const { key, ttlMs = 0, ignoreValue } = operation;
     const revision = 2;
     if (ignoreValue && (expiryMsByKey.get(key) ?? 0) <= nowMs) {
       const reason = 'keyNotFound';
       const rejection = { kind: 'rejected', reason, revision, compactedRevision: 0 } as const;
       return { kind: 'done', index: 1, result: rejection };
     }
-    expiryMsByKey.set(key, nowMs + (decodeSingleKeyLeaseTtl({ lease }) ?? 0) * ttlFraction);
+    expiryMsByKey.set(key, nowMs + ttlMs * ttlFraction);
     return createPutReply(1, revision);
   };
   const keys = new ExpiringKeys(new Random('expiring'), {

@@ -345,10 +345,10 @@ describe('Wal.open() and damage', () => {
     const header = encodeSegmentHeader(1, 0);
     const view = new DataView(header.buffer);
     // The format version is at offset 8 of the header, and the checksum is at offset 20.
-    view.setUint32(8, 3, true);
+    view.setUint32(8, 4, true);
     view.setUint32(20, crc32(header, 0, 20), true);
     expect(() => openWal(createDiskWithSegments({ '000001.wal': header }))).toThrow(
-      /it has format 3, but this program supports only formats up to 2; upgrade oxide-kv$/,
+      /it has format 4, but this program supports only formats up to 3; upgrade oxide-kv$/,
     );
     for (const name of ['000001.wal.bak', '1.wal', '0000001.wal', '000000.wal', 'notes']) {
       const fs = createDiskWithSegments({ [name]: new Uint8Array(0) });
