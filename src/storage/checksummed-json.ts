@@ -8,7 +8,7 @@ import { toLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
-import { OtherFormatError, readFile, replaceFile } from './files.ts';
+import { OtherFormatError, describeOtherFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 
 export const JSON_FILE_FORMAT = 8;
@@ -54,7 +54,7 @@ export function readChecksummedJson<T>(fs: FileSystem, path: string, validate: V
   // Another format may have another trailer, so the format is reported before a missing checksum.
   const { format, crc32: _, ...fields } = parsedObject;
   if (typeof format === 'number' && format !== JSON_FILE_FORMAT) {
-    throw new OtherFormatError(path, format, JSON_FILE_FORMAT);
+    throw new OtherFormatError(path, describeOtherFormat(format, JSON_FILE_FORMAT));
   }
   if (expectedChecksum === undefined || format !== JSON_FILE_FORMAT) {
     throw createCorruptionError(path, 'it does not end with its checksum');

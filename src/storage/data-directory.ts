@@ -12,12 +12,13 @@
  * ```
  */
 import { StorageError, getErrorCode } from '../lib/errors.ts';
-import { expectNatural, expectEnum, allowMissing, expectFields, expectText } from '../lib/validate.ts';
+import { expectNatural, expectEnum, allowMissing, expectFields, expectObject, expectText } from '../lib/validate.ts';
 import { describeListDifference, parseClusterMembers } from './cluster-name.ts';
-import { TEMPORARY_SUFFIX, getParentPath } from './files.ts';
+import { OtherFormatError, TEMPORARY_SUFFIX, getParentPath, probeFormat, withFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from './checksummed-json.ts';
 import type { EngineKind } from './version-engine.ts';
+import { SEGMENT_HEADER_BYTES, decodeSegmentHeader, parseSegmentNumber } from './wal/segment.ts';
 
 /** The node that a data directory belongs to. */
 export interface NodeIdentity {
@@ -59,6 +60,8 @@ const IDENTITY_VALIDATOR = expectFields({
   engine: expectEnum('memory', 'lsm'),
   restoreId: allowMissing(expectText()),
 });
+/** The other checksummed JSON files of a node. A foreign file with a field `format` must not be taken for one. */
+const JSON_NAMES: ReadonlySet<string> = new Set(['peers.json', 'lost.json', 'damage.json', 'corruption-alarm.json']);
 const WAL_NAME = 'wal';
 const SNAPSHOTS_NAME = 'snapshots';
 /** What mkfs, desktops, network storage and Git put into an empty directory, besides hidden folders. */
@@ -108,6 +111,34 @@ export function openDataDirectory(options: DataDirectoryOptions): NodeIdentity {
 export function readIdentity(fs: FileSystem, path: string): NodeIdentity | undefined {
   const file = `${path}/${IDENTITY_NAME}`;
   return fs.exists(file) ? readChecksummedJson(fs, file, IDENTITY_VALIDATOR) : undefined;
+}
+
+/**
+ * Rejects the directory of a node if it has another format. `node.json` decides. If that is missing or damaged, any
+ * other JSON file or segment of the log may still name the format. Only reads, and leaves all other errors to the code
+ * that opens the directory.
+ *
+ * @throws OtherFormatError
+ */
+export function rejectOtherNodeFormat(fs: FileSystem, path: string): void {
+  if (probeFormat(() => readIdentity(fs, path)) !== undefined) return;
+
+  for (const name of probeFormat(() => fs.list(path)) ?? []) {
+    if (JSON_NAMES.has(name)) probeFormat(() => readChecksummedJson(fs, `${path}/${name}`, expectObject));
+  }
+  for (const name of probeFormat(() => fs.list(`${path}/${WAL_NAME}`)) ?? []) {
+    probeFormat(() => rejectOtherSegmentFormat(fs, `${path}/${WAL_NAME}`, name));
+  }
+}
+
+function rejectOtherSegmentFormat(fs: FileSystem, directory: string, name: string): void {
+  const number = parseSegmentNumber(name);
+  if (number === undefined) return;
+
+  const path = `${directory}/${name}`;
+  const bytes = withFile(fs, path, 'read', (file) => file.read(0, SEGMENT_HEADER_BYTES));
+  const header = decodeSegmentHeader(bytes, number);
+  if ('reason' in header && header.isOtherFormat === true) throw new OtherFormatError(path, header.reason);
 }
 
 function createIdentity(options: DataDirectoryOptions): NodeIdentity {

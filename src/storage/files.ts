@@ -164,21 +164,34 @@ export function getParentPath(path: string): string {
   return slash === 0 ? '/' : trimmed.slice(0, slash);
 }
 
-/** Formats the reason for rejecting an undamaged file that has a newer format. */
-export function describeNewerFormat(foundFormat: number, supportedFormat: number): string {
-  return `it has format ${foundFormat}, but this program supports only formats up to ${supportedFormat}; upgrade oxide-kv`;
+/** Formats the reason for rejecting an undamaged file that has an older or newer format. */
+export function describeOtherFormat(foundFormat: number, supportedFormat: number): string {
+  const prefix = `it has format ${foundFormat}`;
+  return foundFormat > supportedFormat
+    ? `${prefix}, but this program supports only formats up to ${supportedFormat}; upgrade oxide-kv`
+    : `${prefix} of an older oxide-kv, and this one needs format ${supportedFormat}; choose another directory`;
 }
 
 /**
  * An older or newer build wrote the data directory. This is not damage, so nothing in it may be repaired or discarded.
  */
 export class OtherFormatError extends StorageError {
-  constructor(path: string, foundFormat: number, supportedFormat: number) {
-    const olderText = `it has format ${foundFormat} of an older oxide-kv, and this one needs format ${supportedFormat}`;
-    const reason =
-      foundFormat > supportedFormat
-        ? describeNewerFormat(foundFormat, supportedFormat)
-        : `${olderText}; choose another directory`;
+  /** @param reason the text from {@link describeOtherFormat} */
+  constructor(path: string, reason: string) {
     super(`Cannot read "${path}": ${reason}`);
+  }
+}
+
+/**
+ * Runs a read that only serves to detect another format. Returns undefined if it fails for any other reason.
+ *
+ * @throws OtherFormatError
+ */
+export function probeFormat<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof OtherFormatError) throw error;
+    return undefined;
   }
 }

@@ -11,7 +11,7 @@
  * Readers preserve unknown header fields. Later formats keep the structure of the first and the last line, so that an
  * older version of this program can report why it cannot read them.
  */
-import { describeNewerFormat } from './files.ts';
+import { describeOtherFormat } from './files.ts';
 import { assert, at, defined } from '../lib/assert.ts';
 import { concatBytes, decodeUtf8, isAscii, readLatin1, formatHex32 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
@@ -48,8 +48,8 @@ export type VerifyResult =
   | { readonly kind: 'inProgress' }
   | { readonly kind: 'valid' }
   | { readonly kind: 'damaged'; readonly reason: string }
-  /** The file is undamaged, but has a newer format than this program reads. */
-  | { readonly kind: 'newerFormat'; readonly reason: string };
+  /** The file is undamaged, but has an older or newer format than this program reads. */
+  | { readonly kind: 'otherFormat'; readonly reason: string };
 
 interface EndLine {
   readonly start: number;
@@ -150,7 +150,7 @@ export class SnapshotFile {
     if (result.kind === 'damaged') {
       throw new (this.#isIntact ? CorruptionError : SnapshotDamageError)(`${this.#errorPrefix}: ${result.reason}`);
     }
-    if (result.kind === 'newerFormat') throw new StorageError(`${this.#errorPrefix}: ${result.reason}`);
+    if (result.kind === 'otherFormat') throw new StorageError(`${this.#errorPrefix}: ${result.reason}`);
     return result.kind === 'valid';
   }
 
@@ -283,9 +283,9 @@ export class SnapshotFile {
     }
 
     const { format, stateLines } = this.#header ?? {};
-    if (typeof format === 'number' && format > SNAPSHOT_FORMAT) {
-      const reason = describeNewerFormat(format, SNAPSHOT_FORMAT);
-      return { kind: 'newerFormat', reason };
+    if (typeof format === 'number' && format !== SNAPSHOT_FORMAT) {
+      const reason = describeOtherFormat(format, SNAPSHOT_FORMAT);
+      return { kind: 'otherFormat', reason };
     }
 
     const lineCount = this.#lineCount - 1;

@@ -79,12 +79,12 @@ describe('IncomingSnapshot', () => {
     expect(verifyAll(incoming)).toBe('damaged');
   });
 
-  test('reports a newer format as `newerFormat`, not as damage', () => {
+  test('reports a newer format as `otherFormat`, not as damage', () => {
     const bytes = buildSnapshotBytes({ ...POSITION, format: 7 }, []);
     const incoming = openIncoming(newDisk(), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
-      kind: 'newerFormat',
+      kind: 'otherFormat',
       reason: 'it has format 7, but this program supports only formats up to 6; upgrade oxide-kv',
     });
   });

@@ -78,7 +78,7 @@ describe('MemoryStore', () => {
     ]) {
       expect(() => openStore(createDisk(4, lines))).toThrow(/^Cannot restore checkpoint: line 2: it is out of order$/);
     }
-    for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: 1 }, { format: undefined }]) {
+    for (const header of [{ stateLines: 2 }, { stateLines: undefined }, { format: undefined }]) {
       expect(() => openStore(createDisk(4, [formatLine('a', 1)], header))).toThrow(/state line count$/);
     }
   });

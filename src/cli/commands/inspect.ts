@@ -62,6 +62,8 @@ export function defineCommand(command: Command, context: CommandContext): void {
 
 async function runInspect(directory: string, flags: InspectFlags, context: Context): Promise<number> {
   const path = directory.replace(/(?<=.)\/+$/, '');
+  rejectOtherFormat(new NodeFileSystem(), path);
+
   const stats = statSync(path, { throwIfNoEntry: false });
   const paths = stats?.isDirectory() === true ? listNodeDirectories(path) : [];
   if (paths.length === 0) {
@@ -73,7 +75,6 @@ async function runInspect(directory: string, flags: InspectFlags, context: Conte
       exitCode: EXIT_NOT_DATA_DIRECTORY,
     });
   }
-  rejectOtherFormat(new NodeFileSystem(), path);
   if (flags.keys !== undefined) return printKeys(paths, flags, context);
 
   const inspections: Inspection[] = [];

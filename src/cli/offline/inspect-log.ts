@@ -58,10 +58,10 @@ export function* inspectLog(
 
     const parsedSegment = readSegment(bytes, number, { previous, isLast: i === segmentNumbers.length - 1 });
     previous = { number, bytes: parsedSegment.bytes };
-    for (const { segment, offset, reason, isNewerFormat } of parsedSegment.problems) {
+    for (const { segment, offset, reason, isOtherFormat } of parsedSegment.problems) {
       findings.add(
         `wal/${formatSegmentName(segment)}`,
-        isNewerFormat ? 'unreadable' : 'damaged',
+        isOtherFormat ? 'unreadable' : 'damaged',
         `offset ${offset}: ${reason}`,
       );
     }

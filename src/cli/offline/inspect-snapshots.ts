@@ -103,7 +103,7 @@ function* verifySnapshot(
     if (result?.kind === 'inProgress') continue;
 
     if (result?.kind === 'damaged') findings.add(name, 'damaged', result.reason);
-    if (result?.kind === 'newerFormat') findings.add(name, 'unreadable', result.reason);
+    if (result?.kind === 'otherFormat') findings.add(name, 'unreadable', result.reason);
     if (result?.kind === 'valid') findings.tryRead(name, () => checkVersions(snapshot));
     return;
   }

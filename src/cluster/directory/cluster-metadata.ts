@@ -20,8 +20,8 @@ import {
   expectText,
 } from '../../lib/validate.ts';
 import { JSON_FILE_FORMAT } from '../../storage/checksummed-json.ts';
-import { readIdentity } from '../../storage/data-directory.ts';
-import { OtherFormatError, readTextFile, replaceFile } from '../../storage/files.ts';
+import { readIdentity, rejectOtherNodeFormat } from '../../storage/data-directory.ts';
+import { OtherFormatError, describeOtherFormat, probeFormat, readTextFile, replaceFile } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 import { NODES_DEFAULT } from '../options.ts';
@@ -223,12 +223,10 @@ export class ClusterMetadata {
  * @throws OtherFormatError
  */
 export function rejectOtherFormat(fs: FileSystem, path: string): void {
-  try {
-    if (fs.exists(`${path}/${FILE_NAME}`)) parseRecord(readTextFile(fs, `${path}/${FILE_NAME}`), path);
-    readIdentity(fs, path);
-    for (const name of fs.list(path)) if (NODE_DIRECTORY_PATTERN.test(name)) readIdentity(fs, `${path}/${name}`);
-  } catch (error) {
-    if (error instanceof OtherFormatError) throw error;
+  probeFormat(() => parseRecord(readTextFile(fs, `${path}/${FILE_NAME}`), path));
+  rejectOtherNodeFormat(fs, path);
+  for (const name of probeFormat(() => fs.list(path)) ?? []) {
+    if (NODE_DIRECTORY_PATTERN.test(name)) rejectOtherNodeFormat(fs, `${path}/${name}`);
   }
 }
 
@@ -243,7 +241,7 @@ function isNodeDirectory(fs: FileSystem, path: string): boolean {
 function parseRecord(json: string, dataDir: string): ClusterRecord {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
   if (typeof format === 'number' && format !== JSON_FILE_FORMAT) {
-    throw new OtherFormatError(`${dataDir}/${FILE_NAME}`, format, JSON_FILE_FORMAT);
+    throw new OtherFormatError(`${dataDir}/${FILE_NAME}`, describeOtherFormat(format, JSON_FILE_FORMAT));
   }
 
   const contents = format === JSON_FILE_FORMAT ? tryValidate(validateRecord, fields) : undefined;

@@ -124,6 +124,7 @@ export class DirectoryLock {
 
   /** Locks the directory of a node, like {@link take}. It also throws if the directory contains unrelated files. */
   static async takeNodeDirectory(directory: string, onRestored?: () => void): Promise<DirectoryLock> {
+    rejectOtherFormat(fs, directory);
     rejectIncompleteRestore(directory);
     if (fs.exists(directory)) checkIsDataDirectory(fs, directory);
     return DirectoryLock.take(directory, onRestored);

@@ -108,7 +108,7 @@ export class SnapshotReceiver {
         this.incoming = { ...incoming, isVerified: true };
         return { verified: incoming };
       }
-      if (kind !== 'inProgress') return this.endTransfer(kind === 'newerFormat' ? 'unreadable' : kind);
+      if (kind !== 'inProgress') return this.endTransfer(kind === 'otherFormat' ? 'unreadable' : kind);
     }
     return undefined;
   }

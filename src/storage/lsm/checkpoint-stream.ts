@@ -13,7 +13,7 @@
  *
  * The checksum of the whole stream can be computed from the header alone. The receiver assigns its own file numbers.
  */
-import { describeNewerFormat } from '../files.ts';
+import { describeOtherFormat } from '../files.ts';
 import { assert } from '../../lib/assert.ts';
 import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
@@ -59,7 +59,7 @@ const HEADER_VALIDATOR: Validator<StreamHeader> = expectFields({
   tables: TABLES_VALIDATOR,
 });
 
-export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' | 'newerFormat' }>;
+export type HeaderRejection = Extract<VerifyResult, { readonly kind: 'damaged' | 'otherFormat' }>;
 
 /** Builds and encodes the header for the checkpoint of a tree. */
 export function encodeHeader(tree: TreeState): { readonly header: StreamHeader; readonly bytes: Uint8Array } {
@@ -121,10 +121,10 @@ export function decodeHeader(
   }
 
   const format = view.getUint32(8, true);
-  if (format > STREAM_FORMAT) {
+  if (format !== STREAM_FORMAT) {
     return {
-      kind: 'newerFormat',
-      reason: describeNewerFormat(format, STREAM_FORMAT),
+      kind: 'otherFormat',
+      reason: describeOtherFormat(format, STREAM_FORMAT),
     };
   }
 

@@ -16,7 +16,7 @@ import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
-import { describeNewerFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
+import { describeOtherFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord } from '../wal/record.ts';
 import { classifyTail } from '../wal/segment.ts';
@@ -326,8 +326,8 @@ function checkTailIsTorn(
 
 function applyEditRecord(path: string, offset: number, state: TreeState, payload: Uint8Array): TreeState {
   const parsed = parseEdit(decodeUtf8(payload));
-  if (parsed.kind === 'newerFormat') {
-    throw new StorageError(`Cannot open manifest "${path}": ${describeNewerFormat(parsed.format, LSM_FORMAT)}`);
+  if (parsed.kind === 'otherFormat') {
+    throw new StorageError(`Cannot open manifest "${path}": ${describeOtherFormat(parsed.format, LSM_FORMAT)}`);
   }
   const newState = parsed.kind === 'invalid' ? 'it has invalid fields' : applyTreeEdit(state, parsed.edit);
   if (typeof newState === 'string') throw createCorruptionError(path, `edit at offset ${offset}: ${newState}`);

@@ -1,5 +1,5 @@
 /** Reads a table's footer, and validates its index and its properties. */
-import { describeNewerFormat } from '../files.ts';
+import { describeOtherFormat } from '../files.ts';
 import { equalBytes, readUint64, createView, formatHex32 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File } from '../fs.ts';
@@ -37,7 +37,7 @@ export function readFooter(file: File, path: string, size: number): Footer {
 
   const format = view.getUint32(32, true);
   if (format !== TABLE_FORMAT) {
-    throw new StorageError(`Cannot open table "${path}": ${describeNewerFormat(format, TABLE_FORMAT)}`);
+    throw new StorageError(`Cannot open table "${path}": ${describeOtherFormat(format, TABLE_FORMAT)}`);
   }
 
   const filterOffset = readUint64(view, 0);

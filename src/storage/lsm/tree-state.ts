@@ -141,10 +141,10 @@ export function parseEdit(
   json: string | undefined,
 ):
   | { readonly kind: 'edit'; readonly edit: TreeEdit }
-  | { readonly kind: 'newerFormat'; readonly format: number }
+  | { readonly kind: 'otherFormat'; readonly format: number }
   | { readonly kind: 'invalid' } {
   const { format, ...fields } = tryValidate(expectObject, parseJson(json)) ?? {};
-  if (typeof format === 'number' && format > LSM_FORMAT) return { kind: 'newerFormat', format };
+  if (typeof format === 'number' && format !== LSM_FORMAT) return { kind: 'otherFormat', format };
   const edit = format === LSM_FORMAT ? tryValidate(EDIT_VALIDATOR, fields) : undefined;
   return edit === undefined ? { kind: 'invalid' } : { kind: 'edit', edit };
 }

@@ -128,11 +128,11 @@ function getSegmentPath(directory: string, number: number): string {
 }
 
 /**
- * Creates the error for a problem in a segment. A newer format is not reported as damage, because the segment is
+ * Creates the error for a problem in a segment. Another format is not reported as damage, because the segment is
  * intact.
  */
-function createProblemError(directory: string, { segment, offset, reason, isNewerFormat }: SegmentProblem): Error {
+function createProblemError(directory: string, { segment, offset, reason, isOtherFormat }: SegmentProblem): Error {
   const prefix = `Cannot open segment "${getSegmentPath(directory, segment)}"`;
-  if (isNewerFormat) return new StorageError(`${prefix}: ${reason}`);
+  if (isOtherFormat) return new StorageError(`${prefix}: ${reason}`);
   return new DiskDamageError(`${prefix}: damaged at offset ${offset}: ${reason}`);
 }

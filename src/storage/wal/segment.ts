@@ -14,7 +14,7 @@
  *
  * Zeros may follow the last record, because the file is extended in advance (wal.ts). Zeros are never a valid record.
  */
-import { describeNewerFormat } from '../files.ts';
+import { describeOtherFormat } from '../files.ts';
 import { equalBytes, createView, formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, peekRecord } from './record.ts';
@@ -66,12 +66,12 @@ export function encodeSegmentHeader(number: number, previousSegmentBytes: number
 
 /**
  * Says why a header is invalid. If `isDamaged` is true, the bytes are not what was written; otherwise they belong to
- * another format or segment. If `isNewerFormat` is true, a newer version of this program wrote the header.
+ * another format or segment. If `isOtherFormat` is true, another version of this program wrote the header.
  */
 interface InvalidHeader {
   readonly reason: string;
   readonly isDamaged: boolean;
-  readonly isNewerFormat?: boolean;
+  readonly isOtherFormat?: boolean;
 }
 
 export function decodeSegmentHeader(
@@ -95,11 +95,8 @@ export function decodeSegmentHeader(
   // The header is intact, so whatever else is wrong with it is not damage by the disk.
   if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', isDamaged: false };
   const format = view.getUint32(8, true);
-  if (format > SEGMENT_FORMAT) {
-    return { reason: describeNewerFormat(format, SEGMENT_FORMAT), isDamaged: false, isNewerFormat: true };
-  }
-  if (format < SEGMENT_FORMAT) {
-    return { reason: `its format is ${format}, expected ${SEGMENT_FORMAT}`, isDamaged: false };
+  if (format !== SEGMENT_FORMAT) {
+    return { reason: describeOtherFormat(format, SEGMENT_FORMAT), isDamaged: false, isOtherFormat: true };
   }
 
   const storedNumber = view.getUint32(12, true);
@@ -140,7 +137,7 @@ export interface SegmentProblem {
   readonly offset: number;
   readonly reason: string;
   /** Whether the segment is undamaged, but was written by a newer version of this program. */
-  readonly isNewerFormat: boolean;
+  readonly isOtherFormat: boolean;
 }
 
 /** Returns the offset at which the trailing zeros of a segment begin, but no less than `start`. */
@@ -177,8 +174,8 @@ export function readSegment(
 ): ReadSegmentResult {
   const { previous, isLast } = context;
   const problems: SegmentProblem[] = [];
-  const addProblem = (segment: number, offset: number, reason: string, isNewerFormat = false): void => {
-    problems.push({ segment, offset, reason, isNewerFormat });
+  const addProblem = (segment: number, offset: number, reason: string, isOtherFormat = false): void => {
+    problems.push({ segment, offset, reason, isOtherFormat });
   };
 
   const header = decodeSegmentHeader(bytes, number);
@@ -187,7 +184,7 @@ export function readSegment(
     // In addition, the previous segment must still exist, because it is removed only after the new header is durable.
     const isHeaderOnly = bytes.length <= SEGMENT_HEADER_BYTES && (number === 1 || previous !== undefined);
     const isTorn = isLast && header.isDamaged && isHeaderOnly;
-    if (!isTorn) addProblem(number, 0, header.reason, header.isNewerFormat);
+    if (!isTorn) addProblem(number, 0, header.reason, header.isOtherFormat);
     return { records: [], end: 0, durableOffset: 0, bytes: bytes.length, isTorn, problems };
   }
 
