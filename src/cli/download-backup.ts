@@ -2,6 +2,7 @@
 import { createHash } from 'node:crypto';
 import type { ConnectOptions } from '../client/connect.ts';
 import { EtcdCalls, SNAPSHOT_PATH } from '../client/etcd/calls.ts';
+import { isDispute } from '../client/etcd/failures.ts';
 import { type Call, STATUS_CALL } from '../client/etcd/codec.ts';
 import { GrpcSocket } from '../client/grpc-socket.ts';
 import { defined } from '../lib/assert.ts';
@@ -106,7 +107,7 @@ class BackupConnection {
     while (this.#calls === undefined) await this.#waitForEvent();
     for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
       // A node whose state is disputed serves no reads. Its backup is what the operator needs to decide who is right.
-      if (outcome.kind === 'failed' && outcome.message.includes(DISPUTE_TEXT)) onWarning(DISPUTE_WARNING);
+      if (outcome.kind === 'failed' && isDispute(outcome)) onWarning(DISPUTE_WARNING);
       else if (outcome.kind === 'failed') throw new Error(outcome.message);
       else if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
     }

@@ -24,7 +24,10 @@ import { StreamMultiplexer } from './multiplexer.ts';
 
 const GRPC_UNIMPLEMENTED = 12;
 const OTHER_PROGRAM_PREFIX = 'another program listens there, which';
-export const MAYBE_ETCD_MESSAGE: string = `${OTHER_PROGRAM_PREFIX} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
+const MAYBE_ETCD_MESSAGE = `${OTHER_PROGRAM_PREFIX} speaks gRPC: if it is an etcd, write etcd:// in front of its address`;
+
+/** The server speaks gRPC, but lacks the service of this store. */
+export class MaybeEtcdError extends WrongProtocolError {}
 const NODE_UNREACHABLE = createErrorReply('unavailable', 'The node does not answer');
 
 export class GrpcConnection implements NodeConnection {
@@ -119,7 +122,7 @@ export class GrpcConnection implements NodeConnection {
     if (grpcStatus === undefined || grpcStatus.code === 0) return;
     const rejection = parseRejection(fields);
     if (rejection !== undefined) this.#socket.close(this.#recordRejection(rejection));
-    else if (grpcStatus.code === GRPC_UNIMPLEMENTED) this.#socket.close(new WrongProtocolError(MAYBE_ETCD_MESSAGE));
+    else if (grpcStatus.code === GRPC_UNIMPLEMENTED) this.#socket.close(new MaybeEtcdError(MAYBE_ETCD_MESSAGE));
     else this.#socket.close(new Error(`the node has ended the call: ${grpcStatus.message}`));
   }
 

@@ -9,7 +9,7 @@ import { getErrorCode } from '../lib/errors.ts';
 import { describeValue } from '../lib/validate.ts';
 import { findValidityProblem } from '../net/cert-expiry.ts';
 import { Http2Connection } from '../net/http2/connection.ts';
-import { type Certificates, TlsError, dial, isCertificateAlert } from '../net/tls.ts';
+import { type Certificates, TlsError, dial, CertificateAlertError } from '../net/tls.ts';
 import {
   CertificateRejectedError,
   type ConnectionOptions,
@@ -82,9 +82,13 @@ export class GrpcSocket {
     };
     const onError = (error: Error): void => {
       const wasResetByServer = this.#isReady && this.#firstBytes !== undefined && RESET_CODES.has(getErrorCode(error));
-      if (wasResetByServer) this.close(this.#explainHangUp({ cause: error }));
-      else if (isCertificateAlert(error)) this.close(this.#explainInvalidCertificate({ cause: error }) ?? error);
-      else this.close(error);
+      if (wasResetByServer) {
+        this.close(this.#explainHangUp({ cause: error }));
+      } else if (error instanceof CertificateAlertError) {
+        this.close(this.#explainInvalidCertificate({ cause: error }) ?? error);
+      } else {
+        this.close(error);
+      }
     };
 
     // The dispatcher's timer keeps the process alive while requests are pending; an idle connection does not.

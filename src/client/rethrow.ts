@@ -14,7 +14,8 @@ const CLIENT_FRAMES_MAX = 20;
  */
 export function rethrow(error: unknown): Promise<never> {
   if (!(error instanceof OxideError)) return Promise.reject(error);
-  return rethrowWithoutCopy(new OxideError(error.code, error.message, 'cause' in error ? { cause: error.cause } : {}));
+  const { code, message, reason, cause } = error;
+  return rethrowWithoutCopy(new OxideError(code, message, 'cause' in error ? { reason, cause } : { reason }));
 }
 
 /** Works like {@link rethrow}, but does not copy the error. Use it for an error that only one caller receives. */

@@ -5,7 +5,6 @@
  */
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize } from '../lib/text.ts';
-import { DISPUTE_TEXT } from '../net/request-kinds.ts';
 import type { Clock } from './clock.ts';
 import { isMisconfiguration } from './node-connection.ts';
 
@@ -101,8 +100,9 @@ export class RetryWarnings {
 function classifyFailure(error: unknown): ErrorCode | 'misconfiguration' | 'dispute' | 'outage' {
   for (let cause = error; cause instanceof Error; cause = cause.cause) {
     if (isMisconfiguration(cause)) return 'misconfiguration';
-    if (cause.message.includes(DISPUTE_TEXT)) return 'dispute';
-    if (cause instanceof OxideError && !OUTAGE_CODES.has(cause.code)) return cause.code;
+    if (!(cause instanceof OxideError)) continue;
+    if (cause.reason === 'dispute') return 'dispute';
+    if (!OUTAGE_CODES.has(cause.code)) return cause.code;
   }
   return 'outage';
 }

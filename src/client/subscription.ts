@@ -5,7 +5,7 @@
 import type { Changes } from '../kv/operation.ts';
 import { OxideError } from '../lib/errors.ts';
 import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
-import { createRejectionError } from '../net/rejection.ts';
+import { convertErrorReply, createRejectionError } from '../net/rejection.ts';
 import { type Clock, sleepFor } from './clock.ts';
 import type { FailureStreak } from './retry-warnings.ts';
 import type { ClientTransport, TransportWatch } from './transport.ts';
@@ -70,7 +70,7 @@ export class Subscription {
       }
 
       if (event?.kind === 'error') {
-        const error = new OxideError(event.code, event.message);
+        const error = convertErrorReply(event);
         if (!isTransientError(error)) throw error;
         this.#failures.record(cause ?? error, WARNING_GRACE_MS);
         this.#watch = undefined;

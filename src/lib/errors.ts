@@ -31,6 +31,19 @@ export const ERROR_CODES = [
 /** The reason for a failure. {@link OxideError.code} explains each code. */
 export type ErrorCode = (typeof ERROR_CODES)[number];
 
+/**
+ * The reasons that tell apart errors with the same code, so that no code needs to test a message. Nodes send a reason
+ * as its position in this list, so new reasons must be appended.
+ *
+ * - `unrecognized`: A later version has sent a reason that this one does not know.
+ * - `keyTooLarge`: The limit that the request exceeds is the one for keys.
+ * - `timeout`: The node has given up waiting for a leader, or for the leader's reply.
+ * - `dispute`: The node serves no keys, because the replicas hold different data and no majority agrees.
+ */
+export const ERROR_REASONS = ['unrecognized', 'keyTooLarge', 'timeout', 'dispute'] as const;
+
+export type ErrorReason = (typeof ERROR_REASONS)[number];
+
 export function isErrorCode(value: unknown): value is ErrorCode {
   return ERROR_CODES.some((code) => code === value);
 }
@@ -74,10 +87,17 @@ export class OxideError extends Error {
    * - `simulation_incomplete`: A simulation ran out of time before it had injected each possible fault once.
    */
   readonly code: ErrorCode;
+  /** Narrows down the code of a few errors, for this package's own use. Unlike the code, it is not stable. */
+  declare readonly reason?: ErrorReason;
 
-  constructor(code: ErrorCode, message: string, options?: { readonly cause?: unknown }) {
+  constructor(
+    code: ErrorCode,
+    message: string,
+    options?: { readonly cause?: unknown; readonly reason?: ErrorReason | undefined },
+  ) {
     super(message, options);
     this.code = code;
+    if (options?.reason !== undefined) this.reason = options.reason;
   }
 }
 

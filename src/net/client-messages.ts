@@ -7,7 +7,7 @@ import { type Schema, bytes, array, literalTrue, natural, optional, text, tagged
 import { operationResult, query, queryResult } from '../kv/operation-codec.ts';
 import type { MemberChange } from '../raft/membership.ts';
 import { COMMAND_BYTES_MAX, LIMITS, type Reply, type Request, type WatchEvent, type WatchRequest } from './protocol.ts';
-import { confirmation, errorCode, watchEvent, leaderHint, watchRequest, truncatedText } from './watch-codec.ts';
+import { confirmation, errorFields, watchEvent, watchRequest } from './watch-codec.ts';
 
 /** An item that a client sends. The client numbers its requests and watches from 0, and `id` is that number. */
 export type ClientItem =
@@ -58,7 +58,7 @@ export const replyWithoutStatus: Schema<Exclude<Reply, { readonly kind: 'status'
     done: [4, { index: uint, result: operationResult }],
     read: [9, { index: uint, result: queryResult, confirmedBy: confirmation }],
     leader: [5, { leader: positiveInt }],
-    error: [8, { code: errorCode, message: truncatedText, leader: optional(leaderHint) }],
+    error: [8, errorFields],
   },
   {
     done: ({ index, result }, reader) => ({

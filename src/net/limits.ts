@@ -21,8 +21,7 @@ import {
  */
 export function validateRequest(request: Request, operation?: SubmitOptions['operation']): ErrorReply | undefined {
   try {
-    const problem = findExceededLimit(request, operation);
-    return problem === undefined ? undefined : createErrorReply('too_large', problem);
+    return findExceededLimit(request, operation);
   } catch (error) {
     if (!(error instanceof CorruptionError)) throw error;
     return createErrorReply('bad_request', error.message);
@@ -30,14 +29,14 @@ export function validateRequest(request: Request, operation?: SubmitOptions['ope
 }
 
 /**
- * Describes the limit that a request exceeds, if any. Throws a CorruptionError for a command that no client may send.
+ * Returns the error for a request that exceeds a limit. Throws a CorruptionError for a command that no client may send.
  */
-function findExceededLimit(request: Request, operation: SubmitOptions['operation']): string | undefined {
+function findExceededLimit(request: Request, operation: SubmitOptions['operation']): ErrorReply | undefined {
   const { memberChangesMax } = LIMITS;
   switch (request.kind) {
     case 'write': {
-      const sizeProblem = checkCommandSize(request.command);
-      if (sizeProblem !== undefined) return sizeProblem;
+      const sizeError = checkCommandSize(request.command);
+      if (sizeError !== undefined) return sizeError;
       if (operation !== undefined) return checkOperationLimits(operation);
 
       const command = decodeCommand(request.command, 0, request.command.length, LIMITS.messageItemsMax);
@@ -51,16 +50,19 @@ function findExceededLimit(request: Request, operation: SubmitOptions['operation
     }
     case 'changeMembers':
       if (request.changes.length > memberChangesMax) {
-        return `Request has ${request.changes.length} changes, the limit is ${memberChangesMax}`;
+        return createErrorReply(
+          'too_large',
+          `Request has ${request.changes.length} changes, the limit is ${memberChangesMax}`,
+        );
       }
       return request.changes
         .map((change) => checkNodeId(change.node) ?? checkAddressLength('address' in change ? change.address : ''))
-        .find((problem) => problem !== undefined);
+        .find((error) => error !== undefined);
     case 'transferLeader':
       return request.to === 0 ? undefined : checkNodeId(request.to);
     case 'query': {
       const { query } = request;
-      if (query.kind === 'get') return checkSize('Key', query.key.length, LIMITS.keyBytesMax);
+      if (query.kind === 'get') return checkKeySize(query.key.length, LIMITS.keyBytesMax);
       return 'range' in query ? checkRangeLimits(query.range) : undefined;
     }
     case 'status':
@@ -72,44 +74,48 @@ function findExceededLimit(request: Request, operation: SubmitOptions['operation
   }
 }
 
-/** Returns a description of the size limit if an encoded command exceeds it, and undefined otherwise. */
-export function checkCommandSize(command: Uint8Array): string | undefined {
-  return checkSize('Request', command.length, COMMAND_BYTES_MAX);
+/** Returns the error for an encoded command that exceeds the size limit. */
+export function checkCommandSize(command: Uint8Array): ErrorReply | undefined {
+  return checkRequestSize(command.length, COMMAND_BYTES_MAX);
 }
 
-/** Describes the limit that an operation exceeds, if any. */
-export function checkOperationLimits(operation: Operation | TxnStep): string | undefined {
+/** Returns the error for an operation that exceeds a limit. */
+export function checkOperationLimits(operation: Operation | TxnStep): ErrorReply | undefined {
   if (operation.kind === 'put') return checkPutLimits(operation);
   if (operation.kind === 'txn') {
-    return [...operation.success, ...operation.failure]
-      .map(checkOperationLimits)
-      .find((problem) => problem !== undefined);
+    return [...operation.success, ...operation.failure].map(checkOperationLimits).find((error) => error !== undefined);
   }
   return 'range' in operation ? checkRangeLimits(operation.range) : undefined;
 }
 
-function checkPutLimits({ key, value, onlyIf }: Put): string | undefined {
+function checkPutLimits({ key, value, onlyIf }: Put): ErrorReply | undefined {
   const bytes = key.length + value.length + (onlyIf?.value?.length ?? 0);
-  return checkSize('Key', key.length, LIMITS.putKeyBytesMax) ?? checkSize('Request', bytes, LIMITS.requestBytesMax);
+  return checkKeySize(key.length, LIMITS.putKeyBytesMax) ?? checkRequestSize(bytes, LIMITS.requestBytesMax);
 }
 
-function checkRangeLimits(range: KeyRange): string | undefined {
+function checkRangeLimits(range: KeyRange): ErrorReply | undefined {
   // A range that begins right after a key starts at that key plus `\0`, so its start may exceed the key limit by one
   // byte.
-  return checkSize('Key', getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
+  return checkKeySize(getSingleKey(range)?.length ?? range.start.length - 1, LIMITS.keyBytesMax);
 }
 
-function checkSize(subject: string, bytes: number, bytesMax: number): string | undefined {
-  return bytes > bytesMax ? `${subject} has ${bytes} bytes, the limit is ${bytesMax}` : undefined;
+function checkKeySize(bytes: number, bytesMax: number): ErrorReply | undefined {
+  if (bytes <= bytesMax) return undefined;
+  return createErrorReply('too_large', `Key has ${bytes} bytes, the limit is ${bytesMax}`, 'keyTooLarge');
 }
 
-function checkNodeId(node: number): string | undefined {
+function checkRequestSize(bytes: number, bytesMax: number): ErrorReply | undefined {
+  if (bytes <= bytesMax) return undefined;
+  return createErrorReply('too_large', `Request has ${bytes} bytes, the limit is ${bytesMax}`);
+}
+
+function checkNodeId(node: number): ErrorReply | undefined {
   if (Number.isInteger(node) && node >= 1 && node <= LIMITS.nodeIdMax) return undefined;
-  return `Node id is ${node}, ids are 1 to ${LIMITS.nodeIdMax}`;
+  return createErrorReply('too_large', `Node id is ${node}, ids are 1 to ${LIMITS.nodeIdMax}`);
 }
 
-function checkAddressLength(address: string): string | undefined {
+function checkAddressLength(address: string): ErrorReply | undefined {
   const { addressCharsMax } = LIMITS;
   if (address.length <= addressCharsMax) return undefined;
-  return `Address has ${address.length} characters, the limit is ${addressCharsMax}`;
+  return createErrorReply('too_large', `Address has ${address.length} characters, the limit is ${addressCharsMax}`);
 }

@@ -1,9 +1,9 @@
-/** Converts the state machine's rejections into errors for the caller. */
+/** Converts the state machine's rejections and the nodes' error replies into errors for the caller. */
 import { unreachable } from '../lib/assert.ts';
 import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { OperationRejection, OperationResult, QueryResult, RejectionReason } from '../kv/operation.ts';
-import { LIMITS } from './protocol.ts';
+import { type ErrorReply, LIMITS } from './protocol.ts';
 
 /** The rejections that have a more specific error code than `bad_request`. */
 const CODE_BY_REASON: ReadonlyMap<RejectionReason, ErrorCode> = new Map([
@@ -27,6 +27,10 @@ export function createRejectionError(result: QueryResult | OperationResult, acti
     CODE_BY_REASON.get(result.reason) ?? 'bad_request',
     `Cannot ${action}: ${describeRejection(result)}`,
   );
+}
+
+export function convertErrorReply({ code, message, reason }: ErrorReply, cause?: Error): OxideError {
+  return new OxideError(code, message, cause === undefined ? { reason } : { reason, cause });
 }
 
 function describeRejection({ reason, revision, compactedRevision }: OperationRejection): string {

@@ -38,12 +38,12 @@ export const OPEN_SESSION: WriteRequest = {
 };
 
 /** A request that gets this reply certainly had no effect. */
-export const NO_LEADER: ErrorReply = createErrorReply('unavailable', 'No leader is known');
+export const NO_LEADER: ErrorReply = createErrorReply('unavailable', 'No leader is known', 'timeout');
 
 /** The beginning of the message with which a node refuses requests while its state is disputed. */
 export const DISPUTE_TEXT = 'The replicas hold different data, and no majority of the voters agrees';
 
-export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer in time');
+export const TIMED_OUT: ErrorReply = createErrorReply('unavailable', 'No answer in time', 'timeout');
 
 /**
  * Returns whether a retry is harmless. That holds for reads, for opening a session, and for writes in a session, which
@@ -127,5 +127,6 @@ export function getEffectName({ kind }: Request): 'write' | 'change' | undefined
 export function createFinalError(rejection: ErrorReply, request: Request, mayHaveTakenEffect: boolean): ErrorReply {
   const effect = getEffectName(request);
   if (!mayHaveTakenEffect || effect === undefined || rejection.code === 'unknown') return rejection;
-  return createErrorReply('unknown', `The ${effect} may or may not have happened: ${rejection.message}`);
+  const message = `The ${effect} may or may not have happened: ${rejection.message}`;
+  return createErrorReply('unknown', message, rejection.reason);
 }

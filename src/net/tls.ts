@@ -74,7 +74,6 @@ function checkPem(
 
 const UNTRUSTED_CERT =
   'its certificate is not signed by the authority that was given (ca) or, without one, by one that Node.js trusts';
-const CERT_REJECTED = 'it rejects the client certificate';
 const CERT_REQUIRED = 'it requires a client certificate (cert and key)';
 
 /** Explanations for the error codes of Node.js and OpenSSL. */
@@ -94,18 +93,20 @@ const FAILURE_REASONS: ReadonlyMap<unknown, string> = new Map([
   ['ERR_SSL_WRONG_VERSION_NUMBER', 'it does not speak TLS'],
   ['ERR_SSL_PACKET_LENGTH_TOO_LONG', 'it does not speak TLS'],
   ['ERR_SSL_TLSV13_ALERT_CERTIFICATE_REQUIRED', CERT_REQUIRED],
-  ['ERR_SSL_TLSV1_ALERT_UNKNOWN_CA', CERT_REJECTED],
-  ['ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE', CERT_REJECTED],
-  ['ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED', CERT_REJECTED],
+]);
+
+/** The alerts with which the other end rejects the certificate of this end. */
+const CERTIFICATE_ALERT_CODES: ReadonlySet<unknown> = new Set([
+  'ERR_SSL_TLSV1_ALERT_UNKNOWN_CA',
+  'ERR_SSL_SSLV3_ALERT_BAD_CERTIFICATE',
+  'ERR_SSL_SSLV3_ALERT_CERTIFICATE_EXPIRED',
 ]);
 
 /** The TLS handshake failed, and would fail again on a retry. */
 export class TlsError extends PermanentError {}
 
-/** Returns whether the other end has sent a TLS alert because it rejects the certificate of this end. */
-export function isCertificateAlert(error: Error): boolean {
-  return error instanceof TlsError && error.message === CERT_REJECTED;
-}
+/** The other end has sent a TLS alert because it rejects the certificate of this end. */
+export class CertificateAlertError extends TlsError {}
 
 /**
  * Connects to a node, and returns the socket for application data. The connection does not keep the process alive.
@@ -138,12 +139,16 @@ export function dial(
 }
 
 function explainTlsError(error: Error, certificates: Certificates | undefined): Error {
-  const reason = FAILURE_REASONS.get(getErrorCode(error));
-  if (reason !== undefined) {
-    return new TlsError(reason === CERT_REJECTED && certificates?.cert === undefined ? CERT_REQUIRED : reason, {
-      cause: error,
-    });
+  const code = getErrorCode(error);
+  if (CERTIFICATE_ALERT_CODES.has(code)) {
+    return certificates?.cert === undefined
+      ? new TlsError(CERT_REQUIRED, { cause: error })
+      : new CertificateAlertError('it rejects the client certificate', { cause: error });
   }
+
+  const reason = FAILURE_REASONS.get(code);
+  if (reason !== undefined) return new TlsError(reason, { cause: error });
+
   // A Go server without TLS closes the connection during the handshake. But so does a server that is stopping, so
   // another attempt may succeed, and this is not a TlsError.
   const wasClosedInHandshake = error.message.includes('before secure TLS connection was established');

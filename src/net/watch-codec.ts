@@ -13,7 +13,7 @@ import {
   converted,
   enumeration,
 } from '../lib/codec/schema.ts';
-import { ERROR_CODES, type ErrorCode } from '../lib/errors.ts';
+import { ERROR_CODES, ERROR_REASONS, type ErrorCode, type ErrorReason } from '../lib/errors.ts';
 import { changes, range } from '../kv/operation-codec.ts';
 import type { LeaderHint, ReadConfirmation, WatchEvent, WatchRequest } from './protocol.ts';
 
@@ -33,11 +33,22 @@ export const leaderHint: Schema<LeaderHint> = named('LeaderHint', struct({ id: n
  * In Protobuf, an unrecognized error code from a later version is decoded as `unknown`. This is the only safe choice,
  * because every other code guarantees that the request had no effect.
  */
-export const errorCode: Schema<ErrorCode> = converted(
+const errorCode: Schema<ErrorCode> = converted(
   openEnumeration(...ERROR_CODES),
   (code) => code,
   (code) => (typeof code === 'number' ? 'unknown' : code),
 );
+const errorReason: Schema<ErrorReason> = converted(
+  openEnumeration(...ERROR_REASONS),
+  (reason) => reason,
+  (reason) => (typeof reason === 'number' ? 'unrecognized' : reason),
+);
+export const errorFields = {
+  code: errorCode,
+  message: truncatedText,
+  leader: optional(leaderHint),
+  reason: optional(errorReason),
+};
 export const watchRequest: Schema<Omit<WatchRequest, 'hasFilters'>> = struct({
   range,
   after: orUndefined(natural()),
@@ -48,7 +59,7 @@ export const watchEvent: Schema<WatchEvent> = converted(
   taggedUnion({
     started: [1, { revision: natural() }],
     read: [2, { changes }],
-    error: [3, { code: errorCode, message: truncatedText, leader: optional(leaderHint) }],
+    error: [3, errorFields],
   }),
   (it) => (it.kind === 'started' || it.kind === 'error' ? it : { kind: 'read' as const, changes: it }),
   (encoded) => (encoded.kind === 'read' ? encoded.changes : encoded),

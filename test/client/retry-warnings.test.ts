@@ -2,6 +2,7 @@
 import { expect, test, vi } from 'vitest';
 import { RetryWarnings } from '../../src/client/retry-warnings.ts';
 import { type ErrorCode, OxideError } from '../../src/lib/errors.ts';
+import { createErrorReply } from '../../src/net/protocol.ts';
 import { DISPUTE_TEXT } from '../../src/net/request-kinds.ts';
 import { FAKE_CLOCK, type FakePort, Outcome, advanceTime, openSession, startClient, useFakeTimers } from './support.ts';
 
@@ -34,6 +35,25 @@ test.each(['storage_full', 'storage_failed', 'overloaded'] as const)(
     expect(outcomes.map(({ state }) => state)).toEqual([undefined, undefined]);
   },
 );
+
+test.each([
+  ['dispute', 2],
+  [undefined, 0],
+] as const)('with the reason %s, a lock and a watch give %i early warnings', async (reason, warningCount) => {
+  const { client, port, warnings } = startWithWarnings();
+  void new Outcome(client.lock('job', () => 'done'));
+  await openSession(port);
+  void client.watch('a', { after: 1 })[Symbol.asyncIterator]().next();
+
+  // The text is the same in both cases, because only the reason counts.
+  const error = createErrorReply('unavailable', DISPUTE_TEXT, reason);
+  for (let elapsedMs = 0; elapsedMs < 20_000; elapsedMs += 100) {
+    for (const { id } of port.frames.splice(0).flat()) port.reply(id, error);
+    for (const { id } of port.watchItems.splice(0)) port.sendWatchEvent(id, error);
+    await advanceTime(100);
+  }
+  expect(warnings).toHaveLength(warningCount);
+});
 
 test('a lock is acquired once the store has room, and a later call warns again', async () => {
   const { client, port, warnings } = startWithWarnings();
@@ -92,6 +112,6 @@ test('a pause of the process between two failures is not a long outage', async (
 test('replicas that differ cause a warning at once, although their code is that of an outage', () => {
   const warnings: string[] = [];
   const streak = new RetryWarnings(FAKE_CLOCK, (message) => void warnings.push(message)).createStreak('A watch');
-  streak.record(new OxideError('unavailable', DISPUTE_TEXT));
+  streak.record(new OxideError('unavailable', DISPUTE_TEXT, { reason: 'dispute' }));
   expect(warnings).toEqual([`A watch keeps waiting for the store: ${DISPUTE_TEXT}`]);
 });

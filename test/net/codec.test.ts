@@ -8,7 +8,7 @@ import {
 import { MEMBERS_MAX, bootstrapConfig } from '../../src/raft/membership.ts';
 import { describe, expect, it } from 'vitest';
 import { equalBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
-import type { ErrorCode } from '../../src/lib/errors.ts';
+import { ERROR_REASONS, type ErrorCode } from '../../src/lib/errors.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { ClientItem, NodeItem } from '../../src/net/client-messages.ts';
@@ -290,6 +290,7 @@ const EVENTS: readonly WatchEvent[] = [
   { kind: 'changes', revision: 8, changes: [] },
   { kind: 'rejected', reason: 'compacted', revision: 9, compactedRevision: 4 },
   { kind: 'error', code: 'unavailable', message: 'No leader is known' },
+  ...ERROR_REASONS.map((reason) => ({ kind: 'error', code: 'unavailable', message: '', reason }) as const),
 ];
 const REPLY_ITEMS: readonly NodeItem[] = [
   ...REPLIES.map((reply, i) => ({ kind: 'reply', id: MAX_SAFE - i, reply }) as const),

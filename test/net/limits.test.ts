@@ -138,6 +138,7 @@ describe('validateRequest()', () => {
     const rejection = validateRequest(request);
     if (error === undefined) expect(rejection).toBeUndefined();
     else expect(rejection).toMatchObject({ code: 'too_large', message: expect.stringContaining(error) });
+    expect(rejection?.reason).toBe(error?.startsWith('Key') === true ? 'keyTooLarge' : undefined);
   });
 
   // Writes and queries are left out, because only validateRequest() checks their size. The decoder of the frame does

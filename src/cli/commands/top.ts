@@ -1,7 +1,6 @@
 /** `oxide-kv top`: shows a running cluster in the dashboard. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Option, type Command } from '@commander-js/extra-typings';
-import { MAYBE_ETCD_MESSAGE } from '../../client/grpc-connection.ts';
 import { RemoteSource } from '../../demo/top/source.ts';
 import type { EventLine } from '../../demo/tui/dashboard-state.ts';
 import { createLinePrinter } from '../../demo/tui/plain.ts';
@@ -139,7 +138,7 @@ async function waitForMembers(
 function rejectWrongEndpoints({ probes }: RemoteSource): void {
   if ([...probes.values()].some(({ failure }) => failure?.isPermanent !== true)) return;
   const messages = [...probes].map(([endpoint, { failure }]) =>
-    failure?.reason === MAYBE_ETCD_MESSAGE
+    failure?.mayBeEtcd === true
       ? `${endpoint} speaks gRPC, but is no Oxide-KV node. ${ETCD_REFUSAL}. For an etcd, use: oxide-kv status -e etcd://${endpoint}`
       : `Cannot show ${endpoint}: ${makePrintable(failure?.reason ?? '')}`,
   );

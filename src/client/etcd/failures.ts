@@ -4,6 +4,7 @@ import type { ErrorCode } from '../../lib/errors.ts';
 import { STATUS_CODES, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
 import type { CallFailure } from '../../net/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
+import { DISPUTE_TEXT } from '../../net/request-kinds.ts';
 
 const REASONS_BY_MESSAGE: ReadonlyMap<string, RejectionReason> = new Map(
   REJECTION_REASONS.map((reason) => [ETCD_ERROR_BY_REASON[reason].message, reason]),
@@ -70,14 +71,23 @@ const PERMANENT_CODES: ReadonlySet<number> = new Set(
  *
  * @param isRead whether the call has no side effects, so that it can always be retried
  */
-export function translateFailure({ code, message }: CallFailure, isRead: boolean): RejectionReason | ErrorReply {
+export function translateFailure(failure: CallFailure, isRead: boolean): RejectionReason | ErrorReply {
+  const { code, message } = failure;
   const reason = REASONS_BY_MESSAGE.get(message);
   if (reason !== undefined) return reason;
   if (message.startsWith('grpc: received message larger')) return 'rangeTooLarge';
   const { code: knownCode, remedy = message } = KNOWN_ERRORS.get(message.replace(/^etcdserver: /, '')) ?? {};
   if (knownCode !== undefined) return createErrorReply(knownCode, remedy);
   if (PERMANENT_CODES.has(code)) return createErrorReply('bad_request', message);
-  return createErrorReply(isRead ? 'unavailable' : 'unknown', message);
+  return createErrorReply(isRead ? 'unavailable' : 'unknown', message, isDispute(failure) ? 'dispute' : undefined);
+}
+
+/**
+ * Whether a node of this store has refused a call because its state is disputed. etcd's protocol has no field for a
+ * reason, so this error is identified by its text, as all of etcd's own errors are.
+ */
+export function isDispute({ message }: CallFailure): boolean {
+  return message.startsWith(`etcdserver: ${DISPUTE_TEXT}`);
 }
 
 /** Whether a new auth token is needed: the old one has expired, or permissions have changed since it was issued. */

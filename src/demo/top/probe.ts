@@ -1,5 +1,5 @@
 /** Asks one endpoint for its status, again and again. It can send nothing but status requests and local reads. */
-import { GrpcConnection } from '../../client/grpc-connection.ts';
+import { GrpcConnection, MaybeEtcdError } from '../../client/grpc-connection.ts';
 import { ResponseTimeoutError } from '../../client/node-connection.ts';
 import { limitText } from '../../client/status-document.ts';
 import type { AttemptOutcome } from '../../client/transport.ts';
@@ -21,6 +21,8 @@ export interface Failure {
   readonly reason: string;
   /** Whether waiting does not help, as when another program listens there. */
   readonly isPermanent: boolean;
+  /** Whether the program there speaks gRPC, but is no node of this store. */
+  readonly mayBeEtcd?: boolean;
 }
 
 /** What is known about an endpoint. Both fields are undefined until the first request has ended. */
@@ -113,7 +115,7 @@ function interpretOutcome(outcome: AttemptOutcome): RemoteStatus | Failure {
     const { cause } = outcome;
     if (cause instanceof ResponseTimeoutError) return SILENCE;
     const reason = describeConnectFailure(cause) ?? getErrorMessage(cause);
-    return { reason, isPermanent: cause instanceof PermanentError };
+    return { reason, isPermanent: cause instanceof PermanentError, mayBeEtcd: cause instanceof MaybeEtcdError };
   }
 
   const { response } = outcome;

@@ -4,7 +4,13 @@
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { FIRST_REVISION } from '../../kv/store.ts';
-import type { Envelope, EnvelopeOf, LeaderHint } from '../../net/protocol.ts';
+import {
+  type ErrorReply,
+  type Envelope,
+  type EnvelopeOf,
+  type LeaderHint,
+  createErrorReply,
+} from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
@@ -69,9 +75,13 @@ export class Peers {
     });
   }
 
-  /** The reason why this node serves no keys, or undefined if no peer contradicts its data. */
-  get noKeysReason(): string | undefined {
-    return this.corruptionCheck.disputeReason ?? this.emptyStoreReason;
+  /** The error that says why this node serves no keys, or undefined if no peer contradicts its data. */
+  get noKeysError(): ErrorReply | undefined {
+    const { disputeReason } = this.corruptionCheck;
+    if (disputeReason !== undefined) return createErrorReply('unavailable', disputeReason, 'dispute');
+
+    const { emptyStoreReason } = this;
+    return emptyStoreReason === undefined ? undefined : createErrorReply('unavailable', emptyStoreReason);
   }
 
   /** Set while a restored member runs, if this node's store has never been written to (see restore-id.ts). */

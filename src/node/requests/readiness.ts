@@ -12,6 +12,8 @@ import type { LogWriter } from '../log/log-writer.ts';
 import type { Peers } from '../peers/peers.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';
 
+const CATCHING_UP = createErrorReply('unavailable', 'It is catching up after its start');
+
 export interface ExclusionContext {
   readonly options: Pick<NodeOptions, 'id'>;
   readonly handshakes: Pick<Handshakes, 'firstRejectionText' | 'receivedRejectionText'>;
@@ -22,7 +24,7 @@ interface ReadinessContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
   readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
-  readonly peers: Pick<Peers, 'noKeysReason'>;
+  readonly peers: Pick<Peers, 'noKeysError'>;
 }
 
 interface ReadyCheckContext extends ReadinessContext {
@@ -34,35 +36,43 @@ interface ReadyCheckContext extends ReadinessContext {
 /**
  * Replies `ok` once this node has applied all entries that were committed at the time of the request. Replies
  * `unavailable` with the reason if that takes too long, if this node is not a member, if a member rejects this node, or
- * if it serves no keys (see `Peers.noKeysReason`).
+ * if it serves no keys (see `Peers.noKeysError`).
  */
 export function checkReady(node: ReadyCheckContext, onReply: (reply: Reply) => void): void {
-  const notReadyReason = findNotReadyReason(node);
-  if (notReadyReason !== undefined) return onReply(createErrorReply('unavailable', notReadyReason));
+  const notReadyError = findNotReadyError(node);
+  if (notReadyError !== undefined) return onReply(notReadyError);
 
   // The check is as patient as the longest election timeout, so that a delay which the cluster tolerates does not fail
   // it.
   const timeoutMs = computeResendMs(node.options.raft);
   node.requests.submit(READ_NEWEST_REVISION, { forward: true, timeoutMs }, (reply) => {
-    const lagMessage = reply.kind === 'error' ? `It has not caught up with the leader: ${reply.message}` : undefined;
     // A node that has just started may have been rejected in the meantime.
-    const reason = findNotReadyReason(node) ?? lagMessage;
-    if (reason === undefined) onReply({ kind: 'ok', index: node.machine.appliedIndex });
-    else onReply(createErrorReply('unavailable', reason));
+    const error = findNotReadyError(node);
+    if (error !== undefined) return onReply(error);
+
+    if (reply.kind !== 'error') return onReply({ kind: 'ok', index: node.machine.appliedIndex });
+    onReply(createErrorReply('unavailable', `It has not caught up with the leader: ${reply.message}`));
   });
 }
 
 /** Returns the error for a node that cannot serve watches, or undefined if it can. */
 export function findWatchError(node: ReadinessContext & { readonly catchUp: CatchUp }): ErrorReply | undefined {
-  const reason = findNotReadyReason(node) ?? (node.catchUp.isDone ? undefined : 'It is catching up after its start');
-  return reason === undefined ? undefined : createErrorReply('unavailable', reason);
+  return findNotReadyError(node) ?? (node.catchUp.isDone ? undefined : CATCHING_UP);
 }
 
-/** Returns the reason why a node cannot serve clients, or undefined if it can. */
-function findNotReadyReason(node: ReadinessContext): string | undefined {
-  const { raft, diskQuota, logWriter, peers } = node;
-  const reason = findExclusionReason(node) ?? peers.noKeysReason;
-  if (reason !== undefined) return reason;
+/** Returns the error for a node that cannot serve clients, or undefined if it can. */
+function findNotReadyError(node: ReadinessContext): ErrorReply | undefined {
+  const exclusionReason = findExclusionReason(node);
+  if (exclusionReason !== undefined) return createErrorReply('unavailable', exclusionReason);
+  if (node.peers.noKeysError !== undefined) return node.peers.noKeysError;
+
+  const problem = findMemberProblem(node);
+  return problem === undefined ? undefined : createErrorReply('unavailable', problem);
+}
+
+/** Returns what keeps an accepted member with undisputed data from serving clients, if anything. */
+function findMemberProblem(node: ReadinessContext): string | undefined {
+  const { raft, diskQuota, logWriter } = node;
   if (raft.abstainReason !== undefined) return `It does not fully take part in elections: ${raft.abstainReason}`;
   if (diskQuota.isWriteBlocked) return diskQuota.problem;
   if (logWriter.slowSyncProblem !== undefined) return `It knows no leader: ${logWriter.slowSyncProblem}`;

@@ -3,6 +3,7 @@
  * node.
  */
 import { unreachable } from '../../lib/assert.ts';
+import type { ErrorReason } from '../../lib/errors.ts';
 import type { Result } from '../../kv/command.ts';
 import {
   type ErrorReply,
@@ -46,11 +47,11 @@ export function createResultReply(result: Result): Reply {
 }
 
 /**
- * Creates the reply of a node that is not an accepted member, or that serves no keys. `reason` is a status sentence. If
+ * Creates the reply of a node that is not an accepted member, or that serves no keys. `status` is a sentence. If
  * its subject is "It", the reply replaces that subject with "This node".
  */
-export function createExcludedReply(reason: string): ErrorReply {
-  return createErrorReply('unavailable', reason.replace(/^It /, 'This node '));
+export function createExcludedReply(status: string, reason?: ErrorReason): ErrorReply {
+  return createErrorReply('unavailable', status.replace(/^It /, 'This node '), reason);
 }
 
 /** Creates the reply of a node that does not lead and may not forward the request. */
@@ -135,7 +136,7 @@ export const STORAGE_FAILED_REPLY: ErrorReply = createErrorReply(
 interface RejectionContext extends AdditionContext {
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum'>;
   readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'writeBlockReason' | 'describe'>;
-  readonly peers: Pick<Peers, 'getClientAddress' | 'noKeysReason'>;
+  readonly peers: Pick<Peers, 'getClientAddress' | 'noKeysError'>;
 }
 
 /**
@@ -144,8 +145,10 @@ interface RejectionContext extends AdditionContext {
  */
 export function findEarlyRejection(request: LeaderRequest, node: RejectionContext): ErrorReply | undefined {
   const { raft, diskQuota, peers } = node;
-  const { noKeysReason } = peers;
-  if (noKeysReason !== undefined && accessesData(request)) return createExcludedReply(noKeysReason);
+  const { noKeysError } = peers;
+  if (noKeysError !== undefined && accessesData(request)) {
+    return createExcludedReply(noKeysError.message, noKeysError.reason);
+  }
 
   const problem = request.kind === 'changeMembers' ? validateAdditions(node, request.changes) : undefined;
   if (problem !== undefined) return createErrorReply('bad_request', problem);

@@ -3,7 +3,6 @@ import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { STATUS_CODES, EtcdError } from '../../net/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
-import { NO_LEADER as NO_LEADER_REPLY, TIMED_OUT } from '../../net/request-kinds.ts';
 
 /** How a call ended. `canceled` means that the client disconnected. */
 export type CallOutcome = 'ok' | 'canceled' | keyof typeof STATUS_CODES;
@@ -55,20 +54,14 @@ export function toLockServiceError(error: EtcdError): EtcdError {
 }
 
 /**
- * The node's error messages that correspond to etcd's "request timed out". etcd reports that error whether or not there
- * is a leader.
- */
-const TIMEOUT_MESSAGES: ReadonlySet<string> = new Set([TIMED_OUT.message, NO_LEADER_REPLY.message]);
-
-/**
  * Converts a node's error to etcd's. Clients retry a read that fails with `unavailable`. They do not retry a write,
  * because it may have taken effect.
  */
-export function toEtcdError({ code, message }: ErrorReply): EtcdError {
+export function toEtcdError({ code, message, reason }: ErrorReply): EtcdError {
   switch (code) {
     case 'too_large':
       // etcd has no limit for keys, so its own message would not explain this one.
-      if (message.startsWith('Key ')) {
+      if (reason === 'keyTooLarge') {
         return new EtcdError('invalidArgument', `etcdserver: key is too large: ${message}`);
       }
       return new EtcdError('invalidArgument', 'etcdserver: request is too large');
@@ -81,9 +74,10 @@ export function toEtcdError({ code, message }: ErrorReply): EtcdError {
     case 'storage_full':
       return new EtcdError('resourceExhausted', 'etcdserver: mvcc: database space exceeded');
     case 'unavailable':
+      // etcd reports a timeout whether or not there is a leader.
       return new EtcdError(
         'unavailable',
-        TIMEOUT_MESSAGES.has(message) ? 'etcdserver: request timed out' : `etcdserver: ${message}`,
+        reason === 'timeout' ? 'etcdserver: request timed out' : `etcdserver: ${message}`,
       );
     case 'unknown':
       return new EtcdError('unavailable', 'etcdserver: request timed out, possibly due to connection lost');

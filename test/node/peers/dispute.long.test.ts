@@ -13,7 +13,12 @@ import { changeMembers, isReady, listProblems, restoreNode, startRestoredNodes }
 const ALL_KEYS = { start: '', end: undefined };
 const READ: ReadRequest = { kind: 'query', query: createRangeQuery(ALL_KEYS) };
 const WRITE = createWriteRequest(createPut('k', 'v'));
-const REFUSAL = { kind: 'error', code: 'unavailable', message: expect.stringContaining(DISPUTE_TEXT) };
+const REFUSAL = {
+  kind: 'error',
+  code: 'unavailable',
+  message: expect.stringContaining(DISPUTE_TEXT),
+  reason: 'dispute',
+};
 
 /** Restarts a node with another state behind the same log, which no checksum and no handshake can notice. */
 function corruptState(cluster: NodeNetwork, id: NodeId, nodeCount = 3, stateNumber = 100 + id): void {

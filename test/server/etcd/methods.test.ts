@@ -439,6 +439,9 @@ describe('calls', () => {
   test.each([
     [TIMED_OUT, 14, 'etcdserver: request timed out'],
     [NO_LEADER, 14, 'etcdserver: request timed out'],
+    [createErrorReply('unavailable', '…', 'timeout'), 14, 'etcdserver: request timed out'],
+    [createErrorReply('too_large', '…', 'keyTooLarge'), 3, 'etcdserver: key is too large: …'],
+    [createErrorReply('too_large', 'Key …'), 3, 'etcdserver: request is too large'],
     [createErrorReply('unavailable', 'This node waits'), 14, 'etcdserver: This node waits'],
     [createErrorReply('unknown', '…'), 14, 'etcdserver: request timed out, possibly due to connection lost'],
     [createErrorReply('overloaded', '…'), 8, 'etcdserver: too many requests'],
