@@ -3,7 +3,7 @@ import { unreachable } from '../lib/assert.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
 import { decodeCommand } from '../kv/command-codec.ts';
-import type { Operation, Put, TxnStep } from '../kv/operation.ts';
+import type { Operation, Put, Query, TxnStep } from '../kv/operation.ts';
 import {
   COMMAND_BYTES_MAX,
   type ErrorReply,
@@ -60,11 +60,8 @@ function findExceededLimit(request: Request, operation: SubmitOptions['operation
         .find((error) => error !== undefined);
     case 'transferLeader':
       return request.to === 0 ? undefined : checkNodeId(request.to);
-    case 'query': {
-      const { query } = request;
-      if (query.kind === 'get') return checkKeySize(query.key.length, LIMITS.keyBytesMax);
-      return 'range' in query ? checkRangeLimits(query.range) : undefined;
-    }
+    case 'query':
+      return checkQueryLimits(request.query);
     case 'status':
     case 'ready':
     case 'compact':
@@ -81,11 +78,44 @@ export function checkCommandSize(command: Uint8Array): ErrorReply | undefined {
 
 /** Returns the error for an operation that exceeds a limit. */
 export function checkOperationLimits(operation: Operation | TxnStep): ErrorReply | undefined {
-  if (operation.kind === 'put') return checkPutLimits(operation);
-  if (operation.kind === 'txn') {
-    return [...operation.success, ...operation.failure].map(checkOperationLimits).find((error) => error !== undefined);
+  switch (operation.kind) {
+    case 'put':
+      return checkPutLimits(operation);
+    case 'range':
+    case 'deleteRange':
+      return checkRangeLimits(operation.range);
+    case 'txn':
+      return [...operation.success, ...operation.failure]
+        .map(checkOperationLimits)
+        .find((error) => error !== undefined);
+    case 'compact':
+    case 'leaseGrant':
+    case 'leaseKeepAlive':
+    case 'leaseRevoke':
+    case 'leaseClock':
+    case 'evictSessions':
+      return undefined;
+    default:
+      return unreachable(operation);
   }
-  return 'range' in operation ? checkRangeLimits(operation.range) : undefined;
+}
+
+function checkQueryLimits(query: Query): ErrorReply | undefined {
+  switch (query.kind) {
+    case 'get':
+      return checkKeySize(query.key.length, LIMITS.keyBytesMax);
+    case 'range':
+    case 'page':
+      return checkRangeLimits(query.range);
+    case 'txn':
+      return checkOperationLimits(query);
+    case 'leaseTimeToLive':
+    case 'leases':
+    case 'hash':
+      return undefined;
+    default:
+      return unreachable(query);
+  }
 }
 
 function checkPutLimits({ key, value, onlyIf }: Put): ErrorReply | undefined {

@@ -4,7 +4,7 @@
  */
 import { createGetRequest } from '../support/requests.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
-import { createCas, createDelete, createPut, createTxn } from '../../src/kv/operation.ts';
+import { createCas, createDelete, createRangeQuery, createPut, createTxn } from '../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
 import { CLIENT_FRAME_CODEC } from '../../src/net/codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
@@ -14,6 +14,7 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { type TxnRequestMessage, TxnRequest } from '../../src/net/etcd-messages.ts';
 import { toTxn } from '../../src/server/etcd/operations.ts';
 import type { DeepPartial } from '../../src/lib/codec/schema.ts';
+import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { validateRequest } from '../../src/net/limits.ts';
 import { LIMITS, type LeaderRequest } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest, decodeWriteOperation } from '../../src/net/request-kinds.ts';
@@ -42,6 +43,14 @@ const CASES: readonly {
   {
     name: 'get, key over the limit',
     request: createGetRequest(toLatin1(createBytes(keyBytesMax + 1))),
+    error: 'Key has 65537 bytes, the limit is 65536',
+  },
+  {
+    name: 'read-only transaction, key over the limit',
+    request: {
+      kind: 'query',
+      query: createTxn([], [createRangeQuery(createSingleKeyRange('k'.repeat(keyBytesMax + 1)))]),
+    },
     error: 'Key has 65537 bytes, the limit is 65536',
   },
   {
