@@ -11,7 +11,7 @@ import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/tim
 import { findLogEnd } from './run-history.ts';
 
 /** Ends the text of a check whose result the receiver disregards, because the level has switched that rule off. */
-export const RULE_OFF_SUFFIX = ', but this rule is off';
+const RULE_OFF_SUFFIX = ', but this rule is off';
 
 /** Describes how the servers of the run differ from the paper. A `LessonSetup` can be passed directly. */
 export interface RaftVariant {
@@ -57,10 +57,8 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
 
   const checks: DeliveryPreview['checks'][number][] = [];
   const check: DeliveryContext['check'] = (isMet, passText, failText, isAccepted = isMet) => {
-    checks.push({
-      isMet,
-      text: `${isMet ? passText : failText}${isMet === isAccepted ? '' : RULE_OFF_SUFFIX}`,
-    });
+    const text = isMet ? passText : failText;
+    checks.push(isMet === isAccepted ? { isMet, text } : { isMet, text: text + RULE_OFF_SUFFIX, isRuleOff: true });
     return isAccepted;
   };
   const rules = RULE_MUTANTS.find(({ name }) => name === context.mutantName)?.rules ?? RULES;

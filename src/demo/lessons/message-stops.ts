@@ -2,7 +2,7 @@
 import { at } from '../../lib/assert.ts';
 import { findTerm } from '../../sim/time-travel/safety.ts';
 import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
-import { previewDelivery, type RaftVariant, RULE_OFF_SUFFIX } from './delivery-preview.ts';
+import { previewDelivery, type RaftVariant } from './delivery-preview.ts';
 
 /**
  * A message that has arrived, the state of its receiver before and after that step, and the kind of reply that it got.
@@ -26,7 +26,7 @@ export const STOP_EVENTS: Readonly<Record<string, (delivery: Delivery) => boolea
   commit: ({ before, after }) => after.commitIndex > before.commitIndex,
   'step down': ({ term, before }) => before.role === 'leader' && term > before.currentTerm,
   InstallSnapshot: ({ name, summary }) => name === 'InstallSnapshot' && summary.endsWith('install the snapshot'),
-  'skipped check': ({ checks }) => checks.some(({ text }) => text.endsWith(RULE_OFF_SUFFIX)),
+  'skipped check': ({ checks }) => checks.some(({ isRuleOff }) => isRuleOff === true),
 };
 
 /** Playback stops this long before the message arrives, so that the student can still act on the message. */

@@ -98,7 +98,7 @@ export interface Message {
 export interface DeliveryPreview {
   /** A sentence such as `On delivery, n3 will append the entry`. */
   readonly summary: string;
-  readonly checks: readonly { readonly isMet: boolean; readonly text: string }[];
+  readonly checks: readonly { readonly isMet: boolean; readonly text: string; readonly isRuleOff?: true }[];
 }
 
 /** A message that has been sent and has not arrived. */

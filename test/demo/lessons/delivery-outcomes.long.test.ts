@@ -34,7 +34,7 @@ test.each([
     const pending = frame.pending.find(({ selector }) => selector === 'next vote n2>n3');
     const reception = previewDelivery(defined(pending, 'request').message, frame, context);
     expect(reception.summary).toBe(summary);
-    expect(reception.checks.filter(({ isMet }) => !isMet)).toEqual([{ isMet: false, text }]);
+    expect(reception.checks.filter(({ isMet }) => !isMet)).toMatchObject([{ isMet: false, text }]);
   });
 });
 
