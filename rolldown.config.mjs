@@ -59,7 +59,7 @@ const selfSigned = await bundleLibraries('src/cli/etcd/self-signed.ts');
 chmodSync('dist/bin/oxide-etcd.js', 0o755);
 
 // The dashboard contains Ink, React and our components, which package.json leaves out.
-const dashboard = await bundleOnlyLibraries('src/demo/tui/dashboard.tsx');
+const dashboard = await bundleOnlyLibraries('src/dashboard/dashboard.tsx');
 
 // As a dependency, msgpackr would bring a native helper with an install script, which pnpm refuses.
 const msgpack = await bundleOnlyLibraries('src/net/msgpack.ts');
@@ -72,11 +72,11 @@ writeFileSync('dist/oxide-kv.html', renderPage(page));
 
 /** Bundles the script of the page, which contains the nodes of the store and the simulator. */
 function bundlePage() {
-  const shims = resolve('src/demo/web/node-shims.ts');
+  const shims = resolve('src/learn/web/node-shims.ts');
   // The shims replace the modules of Node.js, backup files, and the connection to a real etcd.
   const replaced = /^node:|\/(?:bolt-file|etcd\/connection)\.ts$/;
   return build({
-    input: 'src/demo/web/start-page.tsx',
+    input: 'src/learn/web/start-page.tsx',
     platform: 'browser',
     plugins: [{ name: 'shims', resolveId: (id) => (replaced.test(id) ? shims : null) }],
     transform: {
@@ -95,7 +95,7 @@ function bundlePage() {
 
 /** Returns the page as one file that works offline. People pass it on by itself, so it carries its licences. */
 function renderPage(bundled) {
-  const folder = 'src/demo/web';
+  const folder = 'src/learn/web';
   const read = (name) => readFileSync(join(folder, name), 'utf8');
   // Of two equal rules the later one wins. So base.css comes first, and the other files follow in the order of their names.
   const cssPaths = readdirSync(folder, { recursive: true }).filter((path) => path.endsWith('.css'));

@@ -23,7 +23,7 @@ const SATURATING_FILES = ['test/server/greedy.long.test.ts'];
 /**
  * The folders of test/ that `npm test` runs on Windows. Tests in other folders use signals, shells or symbolic links.
  */
-const PORTABLE_FOLDERS = ['lib', 'raft', 'kv', 'sim', 'demo/lessons'];
+const PORTABLE_FOLDERS = ['lib', 'raft', 'kv', 'sim', 'simulate', 'learn/lessons'];
 
 /**
  * These flags save a tenth of the CPU time of the quick tests, which run most code only briefly and leave no core idle.
@@ -47,7 +47,7 @@ const compiledSourcesPlugin = {
     if (importer === undefined || !source.startsWith('.')) return undefined;
     const path = toSlashes(resolve(dirname(importer), source));
     // The sources of the web page are bundled and have no counterpart in dist/, so Vitest compiles them.
-    const isPageSource = path.startsWith(`${ROOT}src/demo/web/`) && !path.startsWith(`${ROOT}src/demo/web/server/`);
+    const isPageSource = path.startsWith(`${ROOT}src/learn/web/`) && !path.startsWith(`${ROOT}src/learn/web/server/`);
     if (!path.startsWith(`${ROOT}src/`) || isPageSource) return undefined;
     return `${ROOT}dist/${path.slice(ROOT.length).replace(/\.tsx?$/, '.js')}`;
   },
@@ -62,11 +62,11 @@ const SLOW_PATHS = [
   'client/sharding/',
   'cluster/foreign-globals',
   'cluster/live-runs.long',
-  'demo/lab/corpus.long',
-  'demo/lab/diagnose.long',
-  'demo/lessons/levels',
-  'demo/lessons/random-games',
-  'demo/web/student-check.long',
+  'lab/corpus.long',
+  'lab/diagnose.long',
+  'learn/lessons/levels',
+  'learn/lessons/random-games',
+  'learn/web/student-check.long',
   'node/scripts',
   'package.long',
   'readme',
@@ -75,7 +75,7 @@ const SLOW_PATHS = [
   'server/memory.long',
   'sim/engine/',
   'sim/fuzz/',
-  'sim/harness/service.long',
+  'simulate/service.long',
 ];
 
 function isSlow(file: TestSpecification): boolean {

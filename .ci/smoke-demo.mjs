@@ -184,7 +184,7 @@ async function checkLab(workplace) {
 
 async function checkLabRun(workplace) {
   // Editors on Windows end lines with CRLF.
-  const solution = readFileSync(join(ROOT, 'test/demo/lab/solutions/reference.ts'), 'utf8');
+  const solution = readFileSync(join(ROOT, 'test/lab/solutions/reference.ts'), 'utf8');
   writeFileSync(join(workplace.directory, 'raft.ts'), solution.replaceAll(/\r?\n/g, '\r\n'));
   const lab = workplace.start('lab run', { hasTerminal: true });
   await lab.waitFor(/HEALTHY/);

@@ -8,6 +8,6 @@ export type {
   Simulation,
   SimulationReport,
   SpawnOptions,
-} from './sim/harness/api.ts';
-export { SimulatedCluster, type SimulatedClusterOptions } from './sim/harness/cluster.ts';
-export { simulate } from './sim/harness/simulate.ts';
+} from './simulate/api.ts';
+export { SimulatedCluster, type SimulatedClusterOptions } from './simulate/cluster.ts';
+export { simulate } from './simulate/simulate.ts';

@@ -34,8 +34,8 @@ import { RENEWALS_MAX } from '../src/server/etcd/methods.ts';
 import { STALL_TIMEOUT_MS } from '../src/server/etcd/snapshot.ts';
 import { CONNECTION_WATCH_RATIO, WATCH_RATIO } from '../src/server/memory-budget.ts';
 import { WATCH_BYTES } from '../src/server/watch-cursor.ts';
-import { DEFAULT_NODE_COUNT } from '../src/sim/harness/run.ts';
-import { DEFAULT_HANG_TIMEOUT_MS, DEFAULT_TIMEOUT_MS, RANDOM_RUN_COUNT } from '../src/sim/harness/simulate.ts';
+import { DEFAULT_NODE_COUNT } from '../src/simulate/run.ts';
+import { DEFAULT_HANG_TIMEOUT_MS, DEFAULT_TIMEOUT_MS, RANDOM_RUN_COUNT } from '../src/simulate/simulate.ts';
 import { DEFAULT_LSM_OPTIONS } from '../src/storage/lsm/table-format.ts';
 import { readPage } from './support/readme.ts';
 
@@ -167,7 +167,7 @@ const DOCUMENTED_NUMBERS = {
     timeoutMs: [MEMBER_CHANGE_TIMEOUT_MS],
     leader: [LEADER_TIMEOUT_MS],
   },
-  'src/sim/harness/api.ts': {
+  'src/simulate/api.ts': {
     seeds: [RANDOM_RUN_COUNT],
     timeoutMs: [DEFAULT_TIMEOUT_MS],
     nodes: [NODES_MAX, DEFAULT_NODE_COUNT],

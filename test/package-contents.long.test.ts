@@ -104,7 +104,7 @@ describe('the published package', () => {
   });
 
   test('has a dashboard bundle that uses the production build of React and does not duplicate OxideError', () => {
-    const path = join(packageDirectory, 'dist/src/demo/tui/dashboard.js');
+    const path = join(packageDirectory, 'dist/src/dashboard/dashboard.js');
     expect(readFileSync(path, 'utf8')).not.toMatch(/\.development\.js|OxideError (?:= class|extends)/);
     const program = `console.log(typeof (await import(${JSON.stringify(pathToFileURL(path))})).runDashboard)`;
     expect(run(process.execPath, ['--input-type=module', '--eval', program], folder)).toBe('function\n');

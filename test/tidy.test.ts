@@ -15,8 +15,8 @@ import { requirePrograms, skipBecause } from './support/requirements.ts';
  */
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
-  sim/linearizability sim/engine sim/time-travel sim/harness simulate.ts sim/mutants sim/fuzz sim/script
-  demo/lessons demo/tui demo/top demo/lab demo/web cli`
+  sim/linearizability sim/engine sim/time-travel sim/mutants sim/fuzz sim/script
+  simulate simulate.ts dashboard lab learn/lessons learn/web cli`
   .trim()
   .split(/\s+/);
 
@@ -47,8 +47,8 @@ const TOP_LEVEL_ENTRY =
 const ENTRY_POINTS: ReadonlySet<string> = new Set([
   'src/index.ts',
   'src/server/runtime-metrics.ts',
-  'src/demo/web/start-page.tsx',
-  'src/demo/web/node-shims.ts',
+  'src/learn/web/start-page.tsx',
+  'src/learn/web/node-shims.ts',
 ]);
 
 const root = new URL('..', import.meta.url);

@@ -1,7 +1,7 @@
-/** The entry point of the process of `oxide-kv lab run`, and of its threads. All logic is in src/demo/lab/live. */
+/** The entry point of the process of `oxide-kv lab run`, and of its threads. All logic is in src/lab/live. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { Supervisor } from '../src/demo/lab/live/supervisor.ts';
-import { NodeThread } from '../src/demo/lab/live/thread.ts';
+import { Supervisor } from '../src/lab/live/supervisor.ts';
+import { NodeThread } from '../src/lab/live/thread.ts';
 import { at } from '../src/lib/assert.ts';
 
 if (parentPort === null) new Supervisor(at(process.argv, 2), at(process.argv, 3)).run();

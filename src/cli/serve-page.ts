@@ -1,8 +1,8 @@
 /** Serves the web page with the Raft essay and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
 import { Option } from '@commander-js/extra-typings';
 import { renderUnicodeCompact } from 'uqr';
-import { isLoopbackUrl } from '../demo/lessons/classroom.ts';
-import { PageServer } from '../demo/web/server/page-server.ts';
+import { isLoopbackUrl } from '../learn/lessons/classroom.ts';
+import { PageServer } from '../learn/web/server/page-server.ts';
 import { parseHost } from './addresses.ts';
 import type { Context } from './command.ts';
 import { EXIT, awaitStart } from './failure.ts';

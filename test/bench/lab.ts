@@ -3,24 +3,24 @@
  * wrongly rejects a correct solution.
  */
 import { parseArgs } from 'node:util';
-import type { LabResult } from '../../src/demo/lab/protocol.ts';
-import { BUGS, DEVIATIONS } from '../demo/lab/bugs.ts';
-import { type Fixture, SOLUTIONS } from '../demo/lab/fixtures.ts';
-import { commitCommands, runRandomFaults, withCluster } from '../demo/lab/live/runs.ts';
-import { createMutants } from '../demo/lab/mutants.ts';
-import { HARMLESS_BUGS, SHAPES, SHAPE_BUGS } from '../demo/lab/shapes.ts';
-import { SURVIVORS } from '../demo/lab/survivors.ts';
-import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../demo/lab/verdicts.ts';
+import type { LabResult } from '../../src/lab/protocol.ts';
+import { BUGS, DEVIATIONS } from '../lab/bugs.ts';
+import { type Fixture, SOLUTIONS } from '../lab/fixtures.ts';
+import { commitCommands, runRandomFaults, withCluster } from '../lab/live/runs.ts';
+import { createMutants } from '../lab/mutants.ts';
+import { HARMLESS_BUGS, SHAPES, SHAPE_BUGS } from '../lab/shapes.ts';
+import { SURVIVORS } from '../lab/survivors.ts';
+import { checkFixture, isBugFound, hasExpectedNote, summarizeResult } from '../lab/verdicts.ts';
 
 const HELP = `Usage: npm run tool -- lab [bugs] [solutions] [mutants] [shapes] [live] [hour] [options]
 
-Measures "oxide-kv lab" on the Raft implementations in test/demo/lab. All parts together take about an hour.
+Measures "oxide-kv lab" on the Raft implementations in test/lab. All parts together take about an hour.
 Exit code 1 when a line begins with WRONG.
 
   bugs            every seed must find each bug and note each deviation from the paper, in a median CPU time of at most 5 s, or 10 s for a pass
   solutions       each correct solution must pass every run
-  mutants         each mutant of the reference solution must fail, unless test/demo/lab/survivors.ts lists it
-  shapes          every seed must find each mistake in each shape of node, unless test/demo/lab/shapes.ts lists it as
+  mutants         each mutant of the reference solution must fail, unless test/lab/survivors.ts lists it
+  shapes          every seed must find each mistake in each shape of node, unless test/lab/shapes.ts lists it as
                   harmless; the correct shapes must pass without a note
   live            in "lab run", the correct nodes must raise no alarm under random faults, and wrong nodes must be caught
   hour            "lab run" must survive the commands, heartbeats and restarts of an hour, in a few minutes

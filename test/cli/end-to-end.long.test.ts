@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { NodeServer } from '../../src/server/node-server.ts';
-import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
+import { parseLevelFragment } from '../../src/learn/lessons/level-link.ts';
 import { until } from '../cluster/support.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../support/client-timeouts.ts';

@@ -9,8 +9,8 @@ import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../src/cli/main.ts';
 import { CliOutput } from '../../src/cli/output.ts';
 import { SaveWatcher } from '../../src/cli/save-watcher.ts';
-import { SKELETON } from '../../src/demo/lab/skeleton.ts';
-import { readSource } from '../demo/lab/fixtures.ts';
+import { SKELETON } from '../../src/lab/skeleton.ts';
+import { readSource } from '../lab/fixtures.ts';
 import { type FakeContext, createFakeContext, runInProcess } from './fake-context.ts';
 
 /**

@@ -1,9 +1,9 @@
 /**
  * Tests the output and exit codes of `oxide-kv lesson`, which plays and validates a level (an exercise defined in a
- * text file). The validation itself is tested in test/demo/lessons.
+ * text file). The validation itself is tested in test/learn/lessons.
  */
 import { expect, test } from 'vitest';
-import { parseLevelFragment } from '../../src/demo/lessons/level-link.ts';
+import { parseLevelFragment } from '../../src/learn/lessons/level-link.ts';
 import { LEVEL } from './lesson-fixture.ts';
 import { runInProcess } from './fake-context.ts';
 

@@ -1,6 +1,6 @@
 /** Tests the client of an in-process cluster: basic operations, unusual keys, and linearizable reads on every node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
+import { SimulatedCluster } from '../../src/simulate/cluster.ts';
 import type { ClusterClient } from '../../src/client/api.ts';
 import type { AttemptOutcome } from '../../src/client/transport.ts';
 import { GrpcConnection } from '../../src/client/grpc-connection.ts';

@@ -7,7 +7,7 @@ import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { listTransportsWithProxy } from '../support/transports.ts';
-import { captureWarnings } from '../sim/harness/failure.ts';
+import { captureWarnings } from '../simulate/failure.ts';
 import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
 import { catchErrorCode, sendLine, until } from './support.ts';
 

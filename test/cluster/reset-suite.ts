@@ -1,6 +1,6 @@
 /** A test of reset() that real and simulated clusters must both pass. */
 import { expect, test } from 'vitest';
-import type { SimulatedCluster } from '../../src/sim/harness/cluster.ts';
+import type { SimulatedCluster } from '../../src/simulate/cluster.ts';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 
 /** Tests that reset() replaces a wiped node, on each kind of cluster. */

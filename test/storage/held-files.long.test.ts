@@ -4,10 +4,10 @@ import { syncBuiltinESMExports } from 'node:module';
 import { dirname } from 'node:path';
 import { type MockInstance, afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { removeOnExit } from '../../src/cli/output-file.ts';
-import { LiveCluster } from '../../src/demo/lab/live/cluster.ts';
-import { loadProgram } from '../../src/demo/lab/load-program.ts';
+import { LiveCluster } from '../../src/lab/live/cluster.ts';
+import { loadProgram } from '../../src/lab/load-program.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../../src/storage/fs.ts';
-import { createNodeSource, writeFiles } from '../demo/lab/student-files.ts';
+import { createNodeSource, writeFiles } from '../lab/student-files.ts';
 
 type Call = 'renameSync' | 'unlinkSync' | 'rmSync' | 'rmdirSync' | 'openSync' | 'readFileSync' | 'fdatasyncSync';
 

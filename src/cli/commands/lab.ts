@@ -2,14 +2,14 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Argument, type Command } from '@commander-js/extra-typings';
-import { deleteFailurePage, writeFailurePage } from '../../demo/lab/failure-page.ts';
-import { LiveSource } from '../../demo/lab/live/source.ts';
-import { type LabResult, type Stage, STAGES } from '../../demo/lab/protocol.ts';
-import { formatReport, type ReportOptions, STAGE_NAMES } from '../../demo/lab/report.ts';
-import { runLab } from '../../demo/lab/run-lab.ts';
-import { SKELETON } from '../../demo/lab/skeleton.ts';
-import { createLinePrinter } from '../../demo/tui/plain.ts';
-import { withAlternateScreen } from '../../demo/tui/terminal.ts';
+import { deleteFailurePage, writeFailurePage } from '../../lab/failure-page.ts';
+import { LiveSource } from '../../lab/live/source.ts';
+import { type LabResult, type Stage, STAGES } from '../../lab/protocol.ts';
+import { formatReport, type ReportOptions, STAGE_NAMES } from '../../lab/report.ts';
+import { runLab } from '../../lab/run-lab.ts';
+import { SKELETON } from '../../lab/skeleton.ts';
+import { createLinePrinter } from '../../dashboard/plain.ts';
+import { withAlternateScreen } from '../../dashboard/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
 import { JSON_OPTION, type JsonFlags } from '../client-options.ts';
@@ -170,7 +170,7 @@ async function runLive(path: string, context: Context): Promise<number> {
   try {
     if (output.kind === 'dashboard') {
       await withAlternateScreen(' Your cluster is starting…', async () => {
-        const { runDashboard } = await import('../../demo/tui/dashboard.tsx');
+        const { runDashboard } = await import('../../dashboard/dashboard.tsx');
         const isRunning = await Promise.race([ended.then(() => false), cluster.started.then(() => true)]);
         // The load waits for the key w, because a node that has only passed stage 1 cannot handle commands.
         if (isRunning && cluster.view.nodes.length > 0) await runDashboard({ source, stopped: ended, hasLoad: false });

@@ -2,8 +2,8 @@
  * `oxide-kv lesson`: reads a game level from a file, and serves it to the browser, prints a link to it, or checks it.
  */
 import { Argument, type Command } from '@commander-js/extra-typings';
-import type { LevelCheckResult } from '../../demo/lessons/level-check.ts';
-import type { Level } from '../../demo/lessons/level.ts';
+import type { LevelCheckResult } from '../../learn/lessons/level-check.ts';
+import type { Level } from '../../learn/lessons/level.ts';
 import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
 import { JSON_OPTION, type JsonFlags } from '../client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
@@ -71,14 +71,14 @@ async function readLevel(
   path: string,
   context: Context,
 ): Promise<{ readonly level: Level; readonly fragment: string }> {
-  const { parseLevel } = await import('../../demo/lessons/level.ts');
+  const { parseLevel } = await import('../../learn/lessons/level.ts');
   const { level, source } = await readSource(
     'level',
     path,
     (text) => ({ level: parseLevel(text), source: text }),
     context,
   );
-  const { createLevelFragment } = await import('../../demo/lessons/level-link.ts');
+  const { createLevelFragment } = await import('../../learn/lessons/level-link.ts');
   return { level, fragment: await createLevelFragment(source) };
 }
 
@@ -90,8 +90,8 @@ async function runLevelCheck(level: Level, fragment: string, flags: JsonFlags, c
   const isJson = flags.json === true;
   const progress = new ProgressLine(context, flags);
   const { out, err } = context;
-  const { checkLevel } = await import('../../demo/lessons/level-check.ts');
-  const { checkAsStudent } = await import('../../demo/web/play/student-check.ts');
+  const { checkLevel } = await import('../../learn/lessons/level-check.ts');
+  const { checkAsStudent } = await import('../../learn/web/play/student-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   const { Executor } = await import('../../sim/script/executor.ts');
   const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');

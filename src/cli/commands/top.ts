@@ -1,11 +1,11 @@
 /** `oxide-kv top`: shows a running cluster in the dashboard. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Option, type Command } from '@commander-js/extra-typings';
-import { RemoteSource } from '../../demo/top/source.ts';
-import type { EventLine } from '../../demo/tui/dashboard-state.ts';
-import { createLinePrinter } from '../../demo/tui/plain.ts';
-import { withAlternateScreen } from '../../demo/tui/terminal.ts';
-import { makePrintable } from '../../demo/tui/text.ts';
+import { RemoteSource } from '../../dashboard/top/source.ts';
+import type { EventLine } from '../../dashboard/dashboard-state.ts';
+import { createLinePrinter } from '../../dashboard/plain.ts';
+import { withAlternateScreen } from '../../dashboard/terminal.ts';
+import { makePrintable } from '../../dashboard/text.ts';
 import { splitEndpoint } from '../../net/address.ts';
 import { DEFAULT_TIMEOUT_MS } from '../client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
@@ -78,7 +78,7 @@ async function runTop(flags: TopFlags, context: Context): Promise<number> {
     source.addEndpoints(endpoints);
     const hasMembers = await waitForMembers(source, stopped, flags, context);
     if (hasMembers && hasDashboard) {
-      const { runDashboard } = await import('../../demo/tui/dashboard.tsx');
+      const { runDashboard } = await import('../../dashboard/dashboard.tsx');
       await withAlternateScreen('', () => runDashboard({ source, stopped, hasLoad: false }));
     } else {
       await stopped;

@@ -1,7 +1,7 @@
 /** A scripted user of a cluster in virtual time. */
 import { onTestFinished, expect } from 'vitest';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { parseAction } from '../../../src/demo/lessons/lesson.ts';
+import { parseAction } from '../../../src/learn/lessons/lesson.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
 

@@ -1,0 +1,106 @@
+/**
+ * Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code.
+ */
+import { hadNoEffect, getErrorMessage } from '../lib/errors.ts';
+import { type Action, resolveLeader } from '../sim/script/action.ts';
+import { parseCommand } from '../sim/script/commands.ts';
+import { Executor } from '../sim/script/executor.ts';
+import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import { explainNoEffect, isPristine } from './no-effect.ts';
+import { describeReadWait, listWaitingReads } from './queries.ts';
+import { Tour } from './tour.ts';
+
+/**
+ * The limit on commands in progress. Commands run concurrently, because a write may need a later command, such as
+ * `heal`, in order to complete.
+ */
+const PENDING_COMMANDS_MAX = 20;
+/** A view may catch any read during its round trip, so a read is reported as waiting only after this time. */
+const READ_WAIT_MS_MIN = 50;
+const CONFIRMATION_TEXTS = {
+  index: ' (confirmed by ReadIndex)',
+  lease: " (confirmed by the leader's lease)",
+  none: '',
+};
+
+/**
+ * A successful command yields its action and the response text, which may be empty. A failed command yields the reason.
+ */
+export type CommandOutcome = { readonly action: Action; readonly response: string } | { readonly failure: string };
+
+export class CommandRunner {
+  readonly executor: Executor;
+  readonly tour: Tour;
+  #pendingCount = 0;
+
+  constructor(cluster: InteractiveCluster) {
+    this.executor = new Executor(cluster);
+    this.tour = new Tour(this.executor);
+  }
+
+  /**
+   * Executes a command. The promise never rejects. For a client request or a membership change, whose response may take
+   * a while, `onWait` is called first. It is called again, with a reason, whenever a node reports that a `get` waits
+   * for something new.
+   */
+  async run(command: string, onWait: (reason?: string) => void): Promise<CommandOutcome> {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') return { failure: parsed.message };
+    const { action: parsedAction } = parsed;
+    const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
+
+    if (parsedAction.kind === 'tour') {
+      return { action: parsedAction, response: this.tour.open() ? '' : 'The tour is already open' };
+    }
+    if (parsedAction.kind === 'request' || parsedAction.kind === 'change') {
+      if (this.#pendingCount >= PENDING_COMMANDS_MAX) {
+        return { failure: `${PENDING_COMMANDS_MAX} commands are still waiting. Try again later.` };
+      }
+      onWait();
+    }
+
+    this.#pendingCount += 1;
+    const stopWatching = this.#watchRead(parsedAction, onWait);
+    try {
+      const { cluster, workload } = this.executor;
+      const view = cluster.view();
+      const reason = explainNoEffect(resolveLeader(parsedAction, view.leader), view, workload.rate);
+      if (reason !== undefined) return refuse(reason);
+
+      const result = this.executor.perform(parsedAction);
+      const { text, confirmedBy = 'none' } = await result;
+
+      if (parsedAction.kind === 'reset' && isPristine(view)) return refuse('there are no keys and no faults');
+      return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
+    } catch (error) {
+      const isOutcomeUnknown =
+        parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);
+      const verb = isOutcomeUnknown ? 'has an unknown outcome' : 'failed';
+      return { failure: `${command} ${verb}: ${getErrorMessage(error)}` };
+    } finally {
+      this.#pendingCount -= 1;
+      stopWatching?.();
+    }
+  }
+
+  /** If the action is a `get`, reports what it waits for until the returned function is called. */
+  #watchRead(action: Action, onReason: (reason: string) => void): (() => void) | undefined {
+    if (action.kind !== 'request' || action.request.kind !== 'get') return undefined;
+    const { cluster } = this.executor;
+    const { request, via } = action;
+    const startView = cluster.view();
+    // A node keeps a read for a while after its client has given up, so earlier reads of the same key may still be
+    // waiting.
+    const earlierIds = new Set(startView.nodes.flatMap((node) => listWaitingReads(node, request.key)));
+
+    let lastReason: string | undefined;
+    return cluster.onView(({ nodes, atMs }) => {
+      if (atMs - startView.atMs < READ_WAIT_MS_MIN) return;
+      const targets = nodes.filter(({ id }) => via === 0 || id === via);
+      const node = targets.find((each) => listWaitingReads(each, request.key).some((id) => !earlierIds.has(id)));
+      const reason = node && describeReadWait(node);
+      if (reason !== undefined && reason !== lastReason) onReason(reason);
+      lastReason = reason;
+    });
+  }
+}

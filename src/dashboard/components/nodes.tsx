@@ -1,0 +1,218 @@
+/** The nodes: cards above their logs in a large terminal, and one table in a small one. */
+import { Box } from 'ink';
+import type { ReactNode } from 'react';
+import { isUp } from '../../cluster/cluster-view.ts';
+import type { Tone } from '../event-text.ts';
+import { CARD_ROWS, type Layout } from '../layout.ts';
+import type { NodeSummary } from '../dashboard-state.ts';
+import { alignLeft, alignRight, clip, drawBar, formatNode, measureWidth, shortenNames } from '../text.ts';
+import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
+import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
+
+const CARD_WIDTH_MAX = 40;
+const PROGRESS_HEADING = ' matchIndex nextIndex';
+const THREAD_HEADING = ' thr';
+const QUOTA_HEADING = ' quota';
+const HOST_HEADING = 'host';
+const HOST_WIDTH_MAX = 10;
+const TIMER_HEADING = 'timer      ';
+
+/** A row of cards, one for each node. */
+export function NodeCards({ dashboard, width }: FixedWidthProps): ReactNode {
+  const cardWidth = Math.min(CARD_WIDTH_MAX, Math.floor((width + 1) / dashboard.nodes.length) - 1);
+  const addresses = abbreviateAddresses(dashboard.nodes, cardWidth - 6);
+  return (
+    <Box flexShrink={0} columnGap={1} height={CARD_ROWS}>
+      {dashboard.nodes.map((node, i) => (
+        <NodeCard key={node.id} node={node} address={addresses[i] ?? ''} dashboard={dashboard} width={cardWidth} />
+      ))}
+    </Box>
+  );
+}
+
+interface NodeCardProps extends FixedWidthProps {
+  readonly node: NodeSummary;
+  /** The address of a remote node, shortened to fit the card, or else an empty string. */
+  readonly address: string;
+}
+
+function NodeCard({ node, address, dashboard, width }: NodeCardProps): ReactNode {
+  const isSelected = node.id === dashboard.selectedNodeId;
+  const applied = node.lastApplied ?? node.appliedCount ?? 0;
+  const { symbol, name, tone } = ROLE_STYLES[node.role];
+  const termText = markIfStale(node, node.term);
+  const borderTone = tone === 'plain' ? 'muted' : tone;
+
+  return (
+    <Panel
+      title={formatNode(node.id)}
+      note={<Span tone={pickStateTone(node)}>{formatFaults(node.faults, width - 10)}</Span>}
+      tone={isSelected ? 'action' : borderTone}
+      borderStyle={isSelected ? 'bold' : 'round'}
+      width={width}
+      flexGrow={width < CARD_WIDTH_MAX ? 1 : 0}
+    >
+      <SpaceBetween>
+        <Span tone={tone} bold={node.role === 'leader'}>{`${symbol} ${name}`}</Span>
+        <Span {...getTermStyle(node.term, true)}>
+          {width >= 23 && node.term < 10 ? ` term ${termText} ` : `term ${termText}`}
+        </Span>
+      </SpaceBetween>
+      {drawField('commitIndex', isUp(node) ? node.commitIndex : '–')}
+      {drawField(node.lastApplied === undefined ? 'applied' : 'lastApplied', isUp(node) ? applied : '–')}
+      {drawField('votedFor', markIfStale(node, formatNode(node.votedFor)))}
+      {drawField(node.remote === undefined ? 'thread' : 'quota used', formatThreadOrQuota(node))}
+      {address !== '' && (
+        <Box position="absolute" marginTop={CARD_ROWS - 2}>
+          <Span> {address} </Span>
+        </Box>
+      )}
+      {node.electionTimer && (
+        // The timer is drawn in the bottom border, so that it takes no row.
+        <Box position="absolute" marginTop={CARD_ROWS - 2}>
+          <Span> timer {formatTimer(node, width - 11)} </Span>
+        </Box>
+      )}
+    </Panel>
+  );
+}
+
+/**
+ * Formats the time until a node starts an election. All bars have the same scale, so the shortest one runs out first.
+ */
+function formatTimer({ electionTimer }: NodeSummary, width: number): string {
+  if (electionTimer === undefined) return ' '.repeat(width);
+  const { remainingMs, longestMs } = electionTimer;
+  return drawBar(remainingMs / longestMs, width - 5) + alignRight(`${(remainingMs / 1000).toFixed(1)}s`, 5);
+}
+
+/** A `?` follows a value from the last answer of a node that no longer answers, and stands alone if it never did. */
+function markIfStale({ role, remote }: NodeSummary, value: string | number): string {
+  if (role !== 'unknown') return String(value);
+  return remote?.hasAnswered === true ? `${value}?` : '?';
+}
+
+/** Names each node's address for its card. The ports are left out unless all addresses fit. */
+function abbreviateAddresses(nodes: readonly NodeSummary[], width: number): readonly string[] {
+  const addresses = nodes.map(({ remote }) => remote?.address ?? '');
+  return addresses.every((address) => measureWidth(address) <= width)
+    ? addresses
+    : shortenNames(listHosts(nodes), width);
+}
+
+function listHosts(nodes: readonly NodeSummary[]): readonly string[] {
+  return nodes.map(({ remote }) => remote?.address.replace(/:\d+$/, '') ?? '');
+}
+
+/**
+ * Names each node's host for the table, where the logs need the room: the leading parts that all hosts share are left
+ * out, so 10.0.0.7 can become "….7". Returns no names if all nodes have the same host.
+ */
+function abbreviateHosts(nodes: readonly NodeSummary[]): readonly string[] {
+  const hosts = listHosts(nodes);
+  if (new Set(hosts).size <= 1) return [];
+
+  const partsOfHosts = hosts.map((host) => host.split('.'));
+  const [firstParts = []] = partsOfHosts;
+  const isSharedPrefix = (part: string, i: number): boolean =>
+    partsOfHosts.every((parts) => parts[i] === part && i < parts.length - 1);
+  const sharedCount = firstParts.findIndex((part, i) => !isSharedPrefix(part, i));
+  const prefix = sharedCount > 0 ? '….' : '';
+  const names = partsOfHosts.map((parts) => prefix + parts.slice(sharedCount).join('.'));
+  return shortenNames(names, HOST_WIDTH_MAX);
+}
+
+function formatThreadOrQuota({ threadId, remote }: NodeSummary): string | number {
+  return remote?.quotaPercent === undefined ? (threadId ?? '–') : `${remote.quotaPercent}%`;
+}
+
+function drawField(name: string, value: string | number): ReactNode {
+  return (
+    <SpaceBetween>
+      <Muted>{name}</Muted>
+      <Span>{value}</Span>
+    </SpaceBetween>
+  );
+}
+
+/** Draws the logs, aligned by index. If the layout has no cards, each row also shows the fields of the node's card. */
+export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { readonly layout: Layout }): ReactNode {
+  const { nodes, selectedNodeId } = dashboard;
+  const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
+  const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
+  const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
+  const hasTimers = !layout.hasCards && (dashboard.summary.baseDelayMs ?? 0) > 0;
+
+  const threadHeading = dashboard.summary.isRemote === true ? QUOTA_HEADING : THREAD_HEADING;
+  const timerHeading = hasTimers ? TIMER_HEADING : '';
+  const hosts = abbreviateHosts(nodes);
+  const hostWidth = hosts.length === 0 ? 0 : Math.max(HOST_HEADING.length, ...hosts.map(measureWidth)) + 1;
+  const hostHeading = hostWidth === 0 ? '' : alignLeft(HOST_HEADING, hostWidth);
+  const stateHeadings = `role       term commit${threadHeading} ${alignLeft('state', stateWidth)} ${hostHeading}${timerHeading}`;
+  const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
+  const hasProgress = dashboard.summary.hasProgress && (layout.hasCards || width >= 115);
+  const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
+
+  return (
+    <Panel
+      title={layout.hasCards ? 'Replicated log' : 'Nodes and logs'}
+      note={<LogLegend dashboard={dashboard} width={width} />}
+    >
+      <Box>
+        <Muted>{headings}</Muted>
+        <Muted>{formatIndexes(logLayout)}</Muted>
+        {hasProgress && <Muted>{PROGRESS_HEADING}</Muted>}
+      </Box>
+      <Box flexDirection="column" rowGap={layout.logGap}>
+        {nodes.map((node, i) => (
+          <Box key={node.id}>
+            <Span tone={node.id === selectedNodeId ? 'action' : 'plain'} bold={node.id === selectedNodeId}>
+              {alignLeft(`${node.id === selectedNodeId ? '▸' : ' '}n${node.id}`, nameWidth)}
+            </Span>
+            <Span tone={ROLE_STYLES[node.role].tone}>
+              {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
+            </Span>
+            {!layout.hasCards && drawStateColumns(node, threadHeading.length, stateWidth)}
+            {!layout.hasCards && hostWidth > 0 && <Span>{alignLeft(hosts[i] ?? '', hostWidth)}</Span>}
+            {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
+            <LogRow node={node} logs={logLayout} />
+            {hasProgress && <Span>{formatProgress(node)}</Span>}
+          </Box>
+        ))}
+      </Box>
+    </Panel>
+  );
+}
+
+function drawStateColumns(node: NodeSummary, threadWidth: number, stateWidth: number): ReactNode {
+  const { name, tone } = ROLE_STYLES[node.role];
+  return (
+    <>
+      <Span tone={tone} bold={node.role === 'leader'}>
+        {alignLeft(name, 9)}
+      </Span>
+      <Span>{alignRight(markIfStale(node, node.term), 4)}</Span>
+      <Span bold>{alignRight(isUp(node) ? node.commitIndex : '–', 7)}</Span>
+      {threadWidth > 0 && <Muted>{alignRight(formatThreadOrQuota(node), threadWidth)}</Muted>}
+      <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
+    </>
+  );
+}
+
+function formatProgress({ progress }: NodeSummary): string {
+  return alignRight(progress?.matchIndex ?? '', 11) + alignRight(progress?.nextIndex ?? '', 10);
+}
+
+/** Lists all faults if they fit. Otherwise it shows the first fault and the number of the others. */
+function formatFaults(faults: readonly string[], width: number): string {
+  const [first = 'running', ...others] = faults;
+  const allFaultsText = [first, ...others].join(', ');
+  return allFaultsText.length <= width || others.length === 0
+    ? clip(allFaultsText, width)
+    : `${clip(first, width - 3)} +${others.length}`;
+}
+
+function pickStateTone({ role, faults }: NodeSummary): Tone {
+  if (role === 'down' || role === 'unknown') return 'bad';
+  return faults.length > 0 ? 'warning' : 'muted';
+}

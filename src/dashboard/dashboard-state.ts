@@ -1,0 +1,364 @@
+/** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
+import { findMostCommittedStatus, isUp } from '../cluster/cluster-view.ts';
+import type { ClusterView, NodeView } from '../cluster/view.ts';
+import { type ElectionTimer, isLearner, type NodeStatus } from '../net/protocol.ts';
+import type { LogPosition, Role } from '../raft/messages.ts';
+import type { HistorySummary, Executor } from '../sim/script/executor.ts';
+import type { EventText } from './event-text.ts';
+import type { KeyspaceView } from './keyspace.ts';
+import { canWriteLog, findNode, isFollowingLeader, isInMinority, isVoter } from './queries.ts';
+import { clip, makePrintable } from './text.ts';
+import type { TourPage } from './tour.ts';
+
+const VERDICTS: Readonly<Record<HistorySummary['verdict'], EventText>> = {
+  linearizable: { text: '✓ linearizable', tone: 'good' },
+  unchecked: { text: '? partly checked', tone: 'warning' },
+  violated: { text: '× NOT linearizable', tone: 'bad' },
+};
+
+/** A text of the header, for a wide and for a narrow terminal. */
+type HeaderText = Readonly<Record<'wide' | 'narrow', string>>;
+
+/** The state of one frame of the dashboard. All texts in it are safe to print, except those of `inspectedNode`. */
+export interface DashboardState {
+  readonly uiState: UiState;
+  readonly controls: Controls;
+  /** The id of the node that hotkeys act on. */
+  readonly selectedNodeId: number;
+  readonly summary: ClusterSummary;
+  readonly nodes: readonly NodeSummary[];
+  readonly keyspace: KeyspaceView;
+  readonly events: readonly EventLine[];
+  /** The number of writes that were committed in each recent second, oldest first. */
+  readonly throughput: readonly number[];
+  /** The selected node if its details page is open, otherwise undefined. */
+  readonly inspectedNode: InspectedNode | undefined;
+  /** The current page of the guided tour, or undefined if the tour is not running. */
+  readonly tour: TourPage | undefined;
+}
+
+/** The part of a node's status that the details page shows. Only a node of this process has `local`. */
+export interface InspectedStatus extends Pick<
+  NodeStatus,
+  'storage' | 'walBytes' | 'snapshotIndex' | 'keys' | 'revision' | 'engine' | 'problems' | 'local'
+> {
+  readonly raft: Pick<
+    NodeStatus['raft'],
+    'id' | 'role' | 'term' | 'vote' | 'leader' | 'commit' | 'applied' | 'first' | 'last' | 'peers'
+  >;
+}
+
+/** What the details page shows about a node. */
+export interface InspectedNode
+  extends Pick<NodeView, 'id' | 'state' | 'reason' | 'client'>, Partial<Pick<NodeView, 'threadId'>> {
+  readonly status: InspectedStatus | undefined;
+  /** The path of the node's data directory, if it has one on this machine. */
+  readonly directory?: string | undefined;
+}
+
+export type HelpRow = readonly [syntax: string, meaning: string];
+
+/** The keys and commands that a source offers. */
+export interface Controls {
+  /** These keys are neither listed nor handled. They are named as on the screen, such as `Enter`. */
+  readonly unavailableKeys: readonly string[];
+  /** The examples that the empty prompt shows. */
+  readonly commandHint: string;
+  readonly commandHelp: readonly HelpRow[];
+}
+
+/** What the user has chosen, opened and typed. */
+export interface UiState {
+  /** The node that the user chose. While it is undefined, the selection follows the leader. */
+  readonly chosenNodeId?: number | undefined;
+  /** The open page, which is drawn in place of the panels. */
+  readonly page?: 'details' | 'menu' | 'help' | 'events' | undefined;
+  /** The event at the bottom of the page of events. While it is undefined, the page follows the newest event. */
+  readonly bottomEvent?: EventLine | undefined;
+  /** The line that is being typed. */
+  readonly input?: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
+  /** The keyspace shows the keys that contain `filter`, starting at the position `scrollOffset`. */
+  readonly filter: string;
+  readonly scrollOffset: number;
+  /**
+   * A message that is shown until the next key press. A warning or a failure also ends when the cluster's situation
+   * changes.
+   */
+  readonly notice?: EventText | undefined;
+}
+
+/** The state of the cluster as a whole. */
+export interface ClusterSummary extends Pick<ClusterView, 'leader' | 'term' | 'quorum'> {
+  /** The number of voters that can take part in a majority: see {@link countUpVoters}. */
+  readonly upCount: number;
+  /** Says what kind of cluster this is. */
+  readonly title: HeaderText;
+  /**
+   * The number of writes that have succeeded. `countLabel` says how that is known. A remote cluster counts its keys
+   * instead.
+   */
+  readonly acknowledgedCount: number;
+  readonly countLabel: HeaderText;
+  readonly verdict: EventText;
+  /** What came of the latest fault or repair. It is absent before the first one. */
+  readonly outcome?: EventText | undefined;
+  /** What the nodes found in their data directories at the start. It is absent for a new cluster. */
+  readonly recovery?: string | undefined;
+  /** A lasting problem, which is explained in the footer. */
+  readonly alert: string | undefined;
+  /** Whether a leader reports `NodeSummary.progress`. */
+  readonly hasProgress: boolean;
+  /** `HEALTHY` means that every voter follows the leader. A slow or lossy link counts only once the nodes feel it. */
+  readonly health: 'HEALTHY' | 'DEGRADED' | 'NO LEADER' | 'UNKNOWN';
+  /**
+   * Whether the cluster runs elsewhere, so that the dashboard can only ask its nodes. `upCount` then counts the voters
+   * that answer, and only such a cluster can have the health `UNKNOWN`.
+   */
+  readonly isRemote?: boolean;
+  /**
+   * The client address (`host:port`) of a running node, if possible of one that follows the leader. It is empty if the
+   * nodes do not listen for clients.
+   */
+  readonly clientAddress: string;
+  /** Says how to reach the cluster, if a command with the usual address would reach another program. */
+  readonly portWarning?: string | undefined;
+  /** The rate of the generated write load, in writes per second. */
+  readonly loadRate: number;
+  /** The delay of every link under `--slow`. */
+  readonly baseDelayMs?: number | undefined;
+}
+
+/** What is wrong with a node. The outcome line and the hotkeys depend on these values. */
+export type NodeFault =
+  | Exclude<NodeView['state'], 'running'>
+  | `disk ${'slow' | 'full' | 'failing' | 'failed' | 'exhausted'}`
+  | `clock ${'fast' | 'slow' | 'gaining' | 'losing'}`
+  | 'isolated'
+  | 'minority'
+  | 'link cut'
+  | 'lossy link'
+  | 'slow link'
+  | 'no member'
+  | 'no answer'
+  | 'full'
+  | 'disputed'
+  | 'no contact';
+
+/** The state of a node. The fields are named as in Figure 2 of the Raft paper. */
+export interface NodeSummary {
+  readonly id: number;
+  /**
+   * A node outside the committed configuration is `joining` or `gone`, whatever it believes. A remote node that does
+   * not answer is `unknown`, and its term, vote and log are those of its last answer.
+   */
+  readonly role: Role | 'learner' | 'starting' | 'refused' | 'joining' | 'gone' | 'down' | 'unknown';
+  readonly state: NodeView['state'];
+  readonly memberRole: NodeView['memberRole'];
+  /** The faults of the node, in a word or two each, with the most severe first. */
+  readonly faults: readonly NodeFault[];
+  readonly threadId: number | undefined;
+  /** This is present for a node of a cluster that runs elsewhere. */
+  readonly remote?: {
+    readonly address: string;
+    /** If no answer of the node is known, its term, vote and log mean nothing, and are not drawn. */
+    readonly hasAnswered: boolean;
+    readonly quotaPercent: number | undefined;
+  };
+  readonly term: number;
+  readonly votedFor: number;
+  /**
+   * `commitIndex` and `lastApplied` are volatile. For a node that is not up, they serve only to mark entries as
+   * committed.
+   */
+  readonly commitIndex: number;
+  readonly lastApplied?: number;
+  /** The number of applied commands. It is shown for a node that does not report `lastApplied`. */
+  readonly appliedCount?: number;
+  /** The log has the entries from `firstIndex` to `lastIndex`. Earlier ones were compacted into a snapshot. */
+  readonly firstIndex: number;
+  readonly lastIndex: number;
+  /** The first entry of each term in the log. */
+  readonly terms: readonly LogPosition[];
+  /**
+   * The leader's replication progress for this node. It is undefined for the leader itself, and while there is no
+   * leader.
+   */
+  readonly progress?: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
+  /**
+   * The running election timer. It is present only under `--slow`, since at full speed it restarts several times in
+   * each frame.
+   */
+  readonly electionTimer?: ElectionTimer | undefined;
+}
+
+export interface EventLine extends EventText {
+  readonly atMs: number;
+  /** The id of the node, or 0 for the user or the whole cluster. */
+  readonly node: number;
+}
+
+/** Summarizes a cluster, and the history of the requests that the executor has sent to it. */
+export function summarizeCluster(view: ClusterView, nodes: readonly NodeSummary[], executor: Executor): ClusterSummary {
+  const { leader, term, quorum } = view;
+  const { acknowledgedCount, verdict } = executor.summary;
+
+  const followers = view.nodes.filter((node) => isFollowingLeader(view, node));
+  const voters = view.nodes.filter(isVoter);
+  const writableNodes = nodes.filter(({ id }) => voters.some((voter) => voter.id === id && canWriteLog(voter)));
+  const upCount = countUpVoters(writableNodes, view.links);
+  const isHealthy = upCount === voters.length && voters.every((node) => followers.includes(node));
+  const healthWithLeader = isHealthy ? 'HEALTHY' : 'DEGRADED';
+
+  return {
+    title: describeRealCluster(view.transport, executor.cluster.baseDelayMs),
+    acknowledgedCount,
+    countLabel: { wide: 'writes acknowledged', narrow: 'acked' },
+    verdict: VERDICTS[verdict],
+    alert: [describeViolation(executor), describeRefusal(nodes, quorum)].join(' ').trim() || undefined,
+    hasProgress: true,
+    health: leader === 0 ? 'NO LEADER' : healthWithLeader,
+    leader,
+    term,
+    upCount,
+    quorum,
+    clientAddress: findClientAddress(view),
+    portWarning: describeTakenPort(executor.cluster.takenPort, view),
+    loadRate: executor.workload.rate,
+    baseDelayMs: executor.cluster.baseDelayMs,
+  };
+}
+
+function findClientAddress(view: ClusterView): string {
+  const follower = view.nodes.find((node) => isFollowingLeader(view, node));
+  return (follower ?? view.nodes.find(({ state }) => state === 'running'))?.client ?? '';
+}
+
+/** Returns undefined if the cluster has the ports that were requested. */
+export function describeTakenPort(takenPort: number | undefined, view: ClusterView): string | undefined {
+  if (takenPort === undefined) return undefined;
+  const address = findClientAddress(view);
+  const remedy =
+    address === '' ? 'the demo has moved to other ports' : `to reach this demo, add -e ${address} to commands`;
+  return `Port ${takenPort} is taken: ${remedy}.`;
+}
+
+/**
+ * Counts the voters that can take part in one majority. They run, are accepted by their peers, and exchange
+ * messages in both directions with one node, which could lead them. In a partition, they are those of the largest side.
+ * If `leader` is given, it is that one node.
+ */
+export function countUpVoters(nodes: readonly NodeSummary[], links: ClusterView['links'], leader?: number): number {
+  const ids = nodes.filter((n) => isVoter(n) && n.state === 'running' && n.role !== 'refused').map(({ id }) => id);
+  const isCut = (a: number, b: number): boolean =>
+    links.some(({ from, to, blocked, loss }) => from === a && to === b && (blocked || loss >= 1));
+  const leaderIds = ids.filter((id) => id === (leader ?? id));
+  return Math.max(0, ...leaderIds.map((a) => ids.filter((b) => !isCut(a, b) && !isCut(b, a)).length));
+}
+
+/**
+ * Explains why the history is not linearizable, with the responses that contradict each other. Returns undefined if it
+ * is.
+ */
+export function describeViolation({ history }: Executor): string | undefined {
+  const { violation } = history.status;
+  const responses = violation?.lines.map(({ text }, i) => `#${i + 1} ${clip(makePrintable(text), 60)}.`);
+  return violation && `${makePrintable(violation.reason)}. ${responses?.join(' ')}`;
+}
+
+export function describeRealCluster(transport: ClusterView['transport'], baseDelayMs = 0): HeaderText {
+  const name = transport === 'tcp' ? 'TCP' : 'MessageChannel';
+  return {
+    wide: `real cluster · ${baseDelayMs > 0 ? `${name}, ${baseDelayMs} ms delay` : `threads over ${name}`}`,
+    narrow: `${baseDelayMs > 0 ? 'real, slow' : 'real cluster'}${transport === 'tcp' ? ', TCP' : ''}`,
+  };
+}
+
+/** Summarizes the nodes of a cluster. Nodes that were removed and stopped are left out. */
+export function summarizeNodes(view: ClusterView, hasTimers = false): readonly NodeSummary[] {
+  const leader = findNode(view, view.leader)?.status?.raft;
+  const members = view.nodes.filter(({ memberRole, state }) => memberRole !== 'none' || state !== 'stopped');
+
+  return members.map((node) => {
+    const { id, state, memberRole, threadId, status } = node;
+    const raft = status?.raft;
+    const peer = leader?.peers.find((each) => each.id === id);
+
+    // Nodes report at different moments. A follower's indexes are capped at the leader's, because a newer report could
+    // otherwise show the follower ahead of its leader.
+    const sameTermLeader = leader !== undefined && raft?.last.term === leader.term ? leader : undefined;
+    const commitIndex = Math.min(raft?.commit ?? 0, sameTermLeader?.commit ?? Infinity);
+
+    return {
+      id,
+      role: findRole(node, view),
+      state,
+      memberRole,
+      faults: listFaults(node, view),
+      threadId,
+      term: raft?.term ?? 0,
+      votedFor: raft?.vote ?? 0,
+      commitIndex,
+      lastApplied: Math.min(raft?.applied ?? 0, commitIndex),
+      firstIndex: raft?.first ?? 1,
+      lastIndex: Math.min(raft?.last.index ?? 0, sameTermLeader?.last.index ?? Infinity),
+      terms: status?.local.terms ?? [],
+      progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
+      electionTimer: hasTimers && state === 'running' ? status?.local.electionTimer : undefined,
+    };
+  });
+}
+
+/** Explains why a node is refused, and what the user can do about it. Returns undefined if no node is refused. */
+export function describeRefusal(nodes: readonly NodeSummary[], quorum: number): string | undefined {
+  const refusedNames = nodes.filter(({ role }) => role === 'refused').map(({ id }) => `n${id}`);
+  if (refusedNames.length === 0) return undefined;
+  const remedy =
+    nodes.filter((node) => isVoter(node) && node.role !== 'refused').length < quorum
+      ? 'The other voters are no majority, so no member can be replaced: quit, and start a new cluster.'
+      : `While there is a leader, run the command "replace ${refusedNames[0]}" to put a new member in its place.`;
+  return `${refusedNames.join(', ')}: refused by the peers, having lost votes and entries with the data directory. ${remedy}`;
+}
+
+function findRole({ id, state, memberRole, status }: NodeView, { nodes }: ClusterView): NodeSummary['role'] {
+  if (state === 'crashed' || state === 'stopped') return 'down';
+  if (state === 'starting' || status === undefined) return 'starting';
+  if (memberRole === 'none') {
+    // A new node has no configuration until a leader appends one that contains it, which is then not committed yet.
+    const commit = findMostCommittedStatus(nodes)?.raft.commit ?? 0;
+    const pendingMembers = nodes.flatMap((node) =>
+      node.status && node.status.raft.configIndex > commit ? node.status.members : [],
+    );
+    return status.members.length === 0 || pendingMembers.some((member) => member.id === id) ? 'joining' : 'gone';
+  }
+
+  if (status.local.isRefused) return 'refused';
+  return isLearner(memberRole) ? 'learner' : status.raft.role;
+}
+
+function listFaults(node: NodeView, view: ClusterView): readonly NodeFault[] {
+  const { id, state, isIsolated, group, hardware, status } = node;
+  const { nodes, links } = view;
+  const outgoingLinks = links.filter(({ from }) => from === id);
+  const isLinkCut = outgoingLinks.some(
+    ({ to, blocked }) =>
+      blocked && nodes.some((other) => other.id === to && other.group === group && !other.isIsolated),
+  );
+
+  const { disk, clock } = hardware;
+  const storage = status?.storage ?? 'ok';
+  const candidates: readonly (NodeFault | false)[] = [
+    state !== 'running' && state,
+    node.memberRole === 'none' && 'no member',
+    isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
+    isUp(node) && storage !== 'ok' && `disk ${storage}`,
+    disk !== 'healthy' && !(isUp(node) && disk === storage) && `disk ${disk}`,
+    clock !== 'normal' && `clock ${clock}`,
+    !isIsolated && isLinkCut && 'link cut',
+    outgoingLinks.some(({ loss }) => loss > 0) && 'lossy link',
+    outgoingLinks.some(({ delayMs }) => delayMs > 0) && 'slow link',
+  ];
+  const faults = candidates.filter((fault) => fault !== false);
+
+  const isOutOfTouch = view.leader !== 0 && isVoter(node) && !isFollowingLeader(view, node);
+  return faults.length === 0 && isOutOfTouch ? ['no contact'] : faults;
+}

@@ -1,0 +1,153 @@
+/**
+ * Derives the outcome of a fault or a repair from consecutive observations of a cluster. Like the tour, it never learns
+ * which command was given.
+ */
+import type { ClusterView } from '../cluster/view.ts';
+import { formatCount } from '../lib/units.ts';
+import { type ChangesById, describeChanges, hasSeveralChanges, listChanges, mergeChanges } from './changes.ts';
+import { countUpVoters, type NodeSummary } from './dashboard-state.ts';
+import type { EventText } from './event-text.ts';
+import { wrap } from './text.ts';
+
+/**
+ * Nothing is concluded this soon after a change, because the nodes have not felt it yet, and more changes may belong to
+ * it.
+ */
+const SETTLE_MS = 500;
+/**
+ * An outcome must fit in two rows of this width. If it does not, its cause is abridged, because its end matters most.
+ */
+const SMALL_SCREEN_COLUMNS = 77;
+
+export interface Outcome extends EventText {
+  /**
+   * A `stalled` outcome says why the cluster does not work. A `provisional` one says what has not happened yet in a
+   * cluster that works. Both are replaced when they cease to be true.
+   */
+  readonly stage: 'waiting' | 'stalled' | 'provisional' | 'final';
+}
+
+/** The sentences that follow the one about a working leader. */
+export interface Conclusion extends Outcome {
+  readonly stage: 'provisional' | 'final';
+}
+
+export interface Observation extends Pick<ClusterView, 'atMs' | 'leader' | 'term' | 'quorum' | 'links'> {
+  readonly nodes: readonly NodeSummary[];
+  /** The nodes whose storage works. */
+  readonly writableNodes: readonly NodeSummary[];
+  /** Whether the nodes report that a majority follows the leader. They may not have noticed a partition yet. */
+  readonly hasWorkingLeader: boolean;
+  /** After this time, a leader without a majority has stepped down, and a majority has elected a leader. */
+  readonly patienceMs: number;
+}
+
+/** The changes that share one outcome, such as the five crashes of a power cut. */
+interface Incident {
+  /** The leader before the first change, or 0. */
+  readonly oldLeader: number;
+  /**
+   * The time of the first change of the old leader, or else of the first change at all. An election is timed from it.
+   */
+  readonly startMs: number;
+  readonly lastChangeMs: number;
+  readonly changesById: ChangesById;
+}
+
+export interface IncidentState {
+  readonly last: Observation;
+  /** The latest leadership. It lasts while its node is frozen. */
+  readonly leadership: { readonly id: number; readonly term: number; readonly sinceMs: number } | undefined;
+  /**
+   * The latest time at which something changed or a node was starting. Patience counts from it, so a slow machine is no
+   * stall.
+   */
+  readonly busyMs: number;
+  readonly incident: Incident | undefined;
+  readonly outcome: Outcome | undefined;
+}
+
+/** Returns undefined while nothing is known. It is called for each observation until its result is final. */
+type Conclude = (state: IncidentState, isNewLeader: boolean) => Conclusion | undefined;
+
+/** Returns the state after an observation. `previous` is undefined for the first one. */
+export function observeIncident(
+  previous: IncidentState | undefined,
+  now: Observation,
+  conclude: Conclude,
+): IncidentState {
+  const { atMs, leader, term, nodes } = now;
+  const last = previous?.last ?? now;
+  let { leadership, incident, outcome, busyMs = atMs } = previous ?? {};
+
+  if (nodes.some(({ id, role }) => id === leadership?.id && role !== 'leader')) leadership = undefined;
+  const isElected = leader !== 0 && (leader !== leadership?.id || term !== leadership.term);
+  if (isElected) leadership = { id: leader, term, sinceMs: atMs };
+  if (isElected || nodes.some(({ state }) => state === 'starting')) busyMs = atMs;
+
+  const isOpen = outcome?.stage === 'waiting' || outcome?.stage === 'stalled';
+  const changes = listChanges(last, now);
+  // A concluded outcome names the leader, so it must not outlast that leadership.
+  const hasLeadershipEnded = last.leader !== 0 && (leader !== last.leader || term !== last.term);
+  if (changes.size > 0 || (!isOpen && hasLeadershipEnded)) {
+    // A fault of a leader that has only just taken over begins a new incident, so that two elections are not timed as
+    // one.
+    const hitsNewLeader = changes.has(last.leader) && (previous?.leadership?.sinceMs ?? 0) > (incident?.startMs ?? 0);
+    const earlier = outcome?.stage === 'waiting' && !hitsNewLeader ? incident : undefined;
+    incident = addChanges(earlier, changes, last.leader, atMs);
+    busyMs = atMs;
+    outcome = undefined;
+  }
+
+  const state = { last: now, leadership, busyMs, incident, outcome };
+  if (incident === undefined || outcome?.stage === 'final') return state;
+  const { text, ...rest } = describeEffect(state, incident, conclude);
+  // The cluster has recovered from this incident. If it falters later, as in a transfer, the next one explains that.
+  const isConcluded = rest.stage === 'provisional' || rest.stage === 'final';
+  if (outcome?.stage === 'provisional' && !isConcluded) return state;
+
+  const fullText = `${describeCause(incident, nodes.length)}. ${text}`.trim();
+  const shortText = `Several changes hit ${formatCount(incident.changesById.size, 'node')}. ${text}`.trim();
+  const isTooLong = hasSeveralChanges(incident.changesById) && wrap(fullText, SMALL_SCREEN_COLUMNS, 3).length > 2;
+  return { ...state, outcome: { ...rest, text: isTooLong ? shortText : fullText } };
+}
+
+function addChanges(earlier: Incident | undefined, changes: ChangesById, leader: number, atMs: number): Incident {
+  const oldLeader = earlier?.oldLeader ?? leader;
+  const isFirstOfLeader =
+    changes.has(oldLeader) && earlier?.changesById.has(oldLeader) !== true && leader === oldLeader;
+  const startMs = isFirstOfLeader ? atMs : (earlier?.startMs ?? atMs);
+  return { oldLeader, startMs, lastChangeMs: atMs, changesById: mergeChanges(earlier?.changesById, changes) };
+}
+
+function describeCause({ oldLeader, changesById }: Incident, nodeCount: number): string {
+  return changesById.size === 0 ? `n${oldLeader} stopped leading` : describeChanges(changesById, oldLeader, nodeCount);
+}
+
+function describeEffect(state: IncidentState, incident: Incident, conclude: Conclude): Outcome {
+  const { atMs, leader, quorum, links, writableNodes, hasWorkingLeader, patienceMs } = state.last;
+  const leaderText = leader === 0 ? 'There is no leader' : `n${leader} leads, but has no working majority`;
+  if (!hasWorkingLeader || countUpVoters(writableNodes, links, leader) < quorum) {
+    // A stall says nothing about the acknowledged writes, because no leader can confirm them.
+    const upCount = countUpVoters(writableNodes, links);
+    const countText = upCount === 0 ? 'no node works' : `only ${upCount} can take part`;
+    const reason = upCount < quorum ? `A majority is ${quorum}, and ${countText}.` : '';
+    const isHopeless = leader === 0 && upCount < quorum;
+    if (atMs - state.busyMs >= (isHopeless ? SETTLE_MS : patienceMs)) {
+      return { stage: 'stalled', tone: 'warning', text: `${leaderText}. ${reason}` };
+    }
+    return { stage: 'waiting', tone: 'muted', text: leader === 0 ? 'Waiting for a leader …' : 'Watching …' };
+  }
+
+  const electionMs = (state.leadership?.sinceMs ?? 0) - incident.startMs;
+  const isNewLeader = electionMs >= 0 && (electionMs > 0 || leader !== incident.oldLeader);
+  const verb = incident.oldLeader === 0 || incident.oldLeader === leader ? 'was elected' : 'took over';
+  const duration = electionMs < 100 ? 'under 0.1' : (electionMs / 1000).toFixed(1);
+  const text = `n${leader} ${isNewLeader ? `${verb} in ${duration} s` : 'still leads'}.`;
+
+  const conclusion = atMs - incident.lastChangeMs >= SETTLE_MS ? conclude(state, isNewLeader) : undefined;
+  if (conclusion === undefined) {
+    return { stage: 'waiting', tone: 'muted', text: isNewLeader ? `${text} …` : 'Watching …' };
+  }
+  return { ...conclusion, text: `${text} ${conclusion.text}` };
+}

@@ -1,0 +1,160 @@
+/**
+ * The demo for screen readers. Nothing is drawn: each event is printed once as a sentence, and commands are read line
+ * by line.
+ */
+import type { Readable } from 'node:stream';
+import { isUp } from '../cluster/cluster-view.ts';
+import { LineSplitter } from '../lib/line-splitter.ts';
+import { formatAction } from '../sim/script/action.ts';
+import { COMMANDS } from '../sim/script/commands.ts';
+import type { Executor } from '../sim/script/executor.ts';
+import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import { describeEvent } from './event-text.ts';
+import { CommandRunner } from './command-runner.ts';
+import { Outcomes } from './outcomes.ts';
+import { findDirectory, findNode } from './queries.ts';
+import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from './dashboard-state.ts';
+import type { TourPage } from './tour.ts';
+
+const LINE_BYTES_MAX = 8192;
+const VERDICT_TEXTS = {
+  linearizable: 'linearizable',
+  violated: 'not linearizable',
+  unchecked: 'not fully checked',
+};
+
+interface ScreenReaderOptions {
+  /** The caller stops the cluster. */
+  readonly cluster: InteractiveCluster;
+  /** The user's input, as a stream of bytes. */
+  readonly input: Readable;
+  /** Prints one line. It must sanitize the text, which may quote what clients have written. */
+  readonly printLine: (text: string) => void;
+  /** Resolves when the demo must end. */
+  readonly stopped: Promise<void>;
+}
+
+/** Reports events and runs commands until the user types `quit`, the input ends, or `stopped` resolves. */
+export async function runScreenReader({ cluster, input, printLine, stopped }: ScreenReaderOptions): Promise<void> {
+  const commandRunner = new CommandRunner(cluster);
+  const { executor, tour } = commandRunner;
+  let lastPage: string | undefined;
+  let isClosed = false;
+
+  /** Prints a text with a final period, which makes a screen reader pause. */
+  const printSentence = (text: string): void => {
+    if (!isClosed) printLine(/[.?!]$/.test(text) ? text : `${text}.`);
+  };
+  const printPageIfChanged = (): void => {
+    const page = describePage(tour.observe());
+    if (page !== lastPage) printLine(page ?? 'The tour has ended.');
+    lastPage = page;
+  };
+
+  const runCommand = async (command: string): Promise<void> => {
+    const outcome = await commandRunner.run(command, (reason) => {
+      if (reason !== undefined) printSentence(`${command} ${reason}`);
+    });
+    if ('failure' in outcome) {
+      printSentence(outcome.failure);
+    } else if (outcome.action.kind !== 'tour') {
+      printSentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
+    }
+  };
+
+  const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
+  printLine(`A real cluster of ${size} is ready. Type tour, status, help or quit.`);
+
+  const unsubscribeFromViews = cluster.onView(printPageIfChanged);
+  const outcomes = new Outcomes(executor, ({ text }) => {
+    // The tour explains outcomes itself.
+    if (lastPage === undefined) printSentence(text);
+  });
+  const unsubscribeFromEvents = cluster.onEvent((event) => {
+    const line = describeEvent(event);
+    // The user's own actions are skipped here, because `runCommand` reports their results.
+    if (line !== undefined && line.tone !== 'action') {
+      printSentence(event.node === 0 ? line.text : `n${event.node} ${line.text}`);
+    }
+  });
+
+  const inputEnded = readLines(input, printLine, (line) => {
+    if (line === 'tour') lastPage = undefined;
+    if (line === '') tour.turnPage();
+    else if (line === 'end tour') tour.leave();
+    else if (line === 'status') describeStatus(executor).forEach(printSentence);
+    else if (line === 'help' || line === '?') listCommands().forEach(printSentence);
+    else void runCommand(line);
+    printPageIfChanged();
+  });
+  await Promise.race([inputEnded, stopped]);
+
+  isClosed = true;
+  input.pause();
+  unsubscribeFromViews();
+  unsubscribeFromEvents();
+  outcomes.close();
+  await executor.close();
+}
+
+/** Calls `onLine` for each line, and resolves when the user types `quit` or the input ends. */
+function readLines(input: Readable, printLine: (text: string) => void, onLine: (line: string) => void): Promise<void> {
+  const lines = new LineSplitter(LINE_BYTES_MAX);
+  return new Promise((resolve) => {
+    input.on('end', resolve).on('error', () => resolve());
+
+    input.on('data', (bytes: Uint8Array) => {
+      lines.push(bytes);
+      for (let line = lines.next(); line !== undefined; line = lines.next()) {
+        const text = new TextDecoder().decode(line).trim();
+        if (text === 'quit' || text === 'q') return resolve();
+        onLine(text);
+      }
+
+      if (!lines.hasOverflowed) return undefined;
+      printLine(`The input has a line of more than ${LINE_BYTES_MAX} bytes, so the demo ends.`);
+      return resolve();
+    });
+  });
+}
+
+function describePage(page: TourPage | undefined): string | undefined {
+  if (page === undefined) return undefined;
+  const hint = page.nextAction === 'skip' ? '' : ' Press Enter to continue.';
+  return `${page.title}. ${page.text}${page.command === undefined ? hint : ` Type: ${page.command}`}`;
+}
+
+function describeStatus(executor: Executor): readonly string[] {
+  const { cluster, summary } = executor;
+  const view = cluster.view();
+  const { leader } = view;
+  const summaries = summarizeNodes(view);
+  const nodes = summaries.map(({ id, state, role, term, lastIndex, commitIndex, faults }) => {
+    const volatileState = isUp({ state }) ? [`commit index ${commitIndex}`] : [];
+    const roleName = role === 'preCandidate' ? 'pre-candidate' : role;
+    const details = [`${roleName} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
+    const client = findNode(view, id)?.client ?? '';
+    const directory = findDirectory(cluster, id) ?? '';
+    const places = `${client && `, client port ${client}`}${directory && `, data directory ${directory}`}`;
+    return `n${id} is ${details.join(', ')}${places}`;
+  });
+
+  return [
+    leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
+    ...nodes,
+    ...[describeTakenPort(cluster.takenPort, view) ?? []].flat(),
+    ...[describeRefusal(summaries, view.quorum) ?? []].flat(),
+    `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICT_TEXTS[summary.verdict]}`,
+    ...[describeViolation(executor) ?? []].flat(),
+  ];
+}
+
+function listCommands(): readonly string[] {
+  const usableCommands = COMMANDS.filter(
+    ({ syntax, isSimulatedOnly }) => !syntax.startsWith('expect ') && isSimulatedOnly !== true,
+  );
+  return [
+    'status: describe the cluster. end tour: leave the tour. quit: end the demo',
+    ...usableCommands.map(({ syntax, description }) => `${syntax}: ${description}`),
+  ];
+}

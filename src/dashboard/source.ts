@@ -1,0 +1,69 @@
+/** What the dashboard needs from the cluster that it shows, and the implementation for a cluster of the store. */
+import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import { STORE_CONTROLS } from './actions.ts';
+import { CommandRunner } from './command-runner.ts';
+import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './dashboard-state.ts';
+import { describeEvent } from './event-text.ts';
+import { type KeyspaceWindow, KeyspaceWindowReader } from './keyspace.ts';
+import { Outcomes } from './outcomes.ts';
+import { findDirectory, findNode } from './queries.ts';
+import { Recovery } from './recovery.ts';
+import { Timeline } from './timeline.ts';
+import type { Tour } from './tour.ts';
+
+export interface DashboardSource extends Pick<CommandRunner, 'run'>, Pick<DashboardState, 'controls'> {
+  readonly timeline: Timeline;
+  readonly tour?: Tour;
+  /** Returns the present state. Its summary includes the title and the verdict that the header shows. */
+  read(): Pick<DashboardState, 'summary' | 'nodes' | 'keyspace'> & { readonly atMs: number };
+  /** Returns what the details page shows about a node. */
+  inspect?(id: number): InspectedNode | undefined;
+  /** Reads the keys that the next call of `read` returns. */
+  updateKeyspace(window: KeyspaceWindow): Promise<void> | void;
+  /** Stops the write load and ends all pending requests. It does not stop the cluster. */
+  close(): Promise<void> | void;
+}
+
+export function createStoreSource(cluster: InteractiveCluster): DashboardSource {
+  const runner = new CommandRunner(cluster);
+  const keyspaceReader = new KeyspaceWindowReader(cluster);
+  const timeline = new Timeline();
+
+  const outcomes = new Outcomes(runner.executor);
+  const recovery = new Recovery();
+  const cleanups = [
+    outcomes.close,
+    cluster.onView((view) => timeline.addView(view)),
+    cluster.onEvent((event) => {
+      recovery.observe(event);
+      const line = describeEvent(event);
+      if (line !== undefined) timeline.addEvent({ ...line, atMs: event.atMs, node: event.node });
+    }),
+  ];
+
+  return {
+    controls: STORE_CONTROLS,
+    timeline,
+    tour: runner.tour,
+    read() {
+      const view = cluster.view();
+      const nodes = summarizeNodes(view, (cluster.baseDelayMs ?? 0) > 0);
+      const summary = {
+        ...summarizeCluster(view, nodes, runner.executor),
+        outcome: outcomes.current,
+        recovery: recovery.describe(),
+      };
+      return { atMs: view.atMs, summary, nodes, keyspace: keyspaceReader.current };
+    },
+    inspect(id) {
+      const node = findNode(cluster.view(), id);
+      return node && { ...node, directory: findDirectory(cluster, id) };
+    },
+    updateKeyspace: (window) => keyspaceReader.update(window),
+    run: (command, onWait) => runner.run(command, onWait),
+    async close() {
+      for (const cleanup of cleanups.splice(0)) cleanup();
+      await runner.executor.close();
+    },
+  };
+}

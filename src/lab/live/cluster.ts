@@ -1,0 +1,97 @@
+/**
+ * Runs five of the student's nodes in real time. Their threads belong to a child process, which runs supervisor.ts,
+ * because V8 ends the whole process when a thread runs out of memory in one large allocation.
+ */
+import { type ChildProcess, fork } from 'node:child_process';
+import { mkdtempSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { NetworkFaults } from '../../cluster/network-faults.ts';
+import { resolvePackageFile } from '../../cluster/package-files.ts';
+import { discardPath } from '../../storage/fs.ts';
+import type { CodeError } from '../protocol.ts';
+import { explainExit, STDERR_CHARACTERS_MAX } from '../run-lab.ts';
+import type { LiveEvent, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
+import { NODE_IDS } from './protocol.ts';
+
+/**
+ * @example
+ *   import { LiveCluster } from './cluster.ts';
+ *
+ *   const cluster = new LiveCluster('raft.ts', (event) => console.log(event.text));
+ *   await cluster.started;
+ *   cluster.act('crash', 1);
+ *   await cluster.close();
+ */
+export class LiveCluster {
+  /** The latest state, which is replaced ten times per second. It has no nodes before `started` has resolved. */
+  view: LiveView = { nodes: [], leader: 0, committedCount: 0, stepCount: 0, violation: undefined };
+  /** Cuts and heals links. */
+  readonly network: NetworkFaults;
+  /** Resolves when all nodes have run their constructors, or when the cluster has ended. */
+  readonly started: Promise<unknown>;
+  /**
+   * Resolves when the threads and their directories are gone: with the error that ended them, or with nothing after
+   * `close()`.
+   */
+  readonly ended: Promise<CodeError | undefined>;
+  readonly #child: ChildProcess;
+
+  constructor(path: string, onEvent: (event: LiveEvent) => void) {
+    const directory = mkdtempSync(join(tmpdir(), 'oxide-lab-'));
+    // A detached process gets no signals from the terminal. It ends by itself when this process has gone.
+    const child = fork(resolvePackageFile('#workers/lab-node'), [resolve(path), directory], {
+      execArgv: ['--stack-trace-limit=50'],
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+      serialization: 'advanced',
+      detached: process.platform !== 'win32',
+    });
+    this.#child = child;
+
+    this.network = new NetworkFaults((node, _, text) => {
+      this.#send({ kind: 'links', faultyLinks: this.network.faultyLinks });
+      onEvent({ node, text, tone: 'action' });
+    });
+    for (const id of NODE_IDS) this.network.add(id);
+
+    let failure: CodeError | undefined;
+    let stderr = '';
+    child.stderr?.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
+    child.on('error', (error) => (stderr = String(error)));
+    child.on('message', (output: SupervisorOutput) => {
+      this.view = output.view;
+      for (const event of output.events) onEvent(event);
+      failure ??= output.failure;
+      if (failure !== undefined) child.kill('SIGKILL');
+    });
+
+    this.ended = new Promise((onClose) => child.on('close', onClose)).then(() => {
+      discardPath(directory);
+      return failure ?? (child.killed ? undefined : explainExit(stderr));
+    });
+    this.started = Promise.race([new Promise((onView) => child.once('message', onView)), this.ended]);
+  }
+
+  /** A crash ends the node's thread wherever it is. A restart of a running node crashes it first. */
+  act(action: NodeAction, node: number): void {
+    this.#send({ kind: 'act', action, node });
+  }
+
+  /**
+   * Hands a command such as `x=3` to a node. The command is lost unless the node is a leader that keeps up with its
+   * commands.
+   */
+  submit(command: string, node: number): void {
+    this.#send({ kind: 'command', command, node });
+  }
+
+  async close(): Promise<void> {
+    this.#child.kill('SIGKILL');
+    await this.ended;
+  }
+
+  #send(input: SupervisorInput): void {
+    // Sending fails only if the process has ended, which `ended` reports.
+    this.#child.send(input, () => undefined);
+  }
+}

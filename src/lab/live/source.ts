@@ -1,0 +1,253 @@
+/** Presents a cluster of the student's nodes to the dashboard, and executes the dashboard's commands on it. */
+import { basename } from 'node:path';
+import { createUnknownNodeError } from '../../cluster/options.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { majority } from '../../raft/quorum.ts';
+import { type Action, resolveLeader } from '../../sim/script/action.ts';
+import { parseCommand } from '../../sim/script/commands.ts';
+import { LOAD_KEYS } from '../../sim/script/workload.ts';
+import { STORE_CONTROLS } from '../../dashboard/actions.ts';
+import type { CommandOutcome } from '../../dashboard/command-runner.ts';
+import {
+  type ClusterSummary,
+  type Controls,
+  countUpVoters,
+  type EventLine,
+  type NodeSummary,
+} from '../../dashboard/dashboard-state.ts';
+import { type IncidentState, observeIncident } from '../../dashboard/incident.ts';
+import type { KeyspaceView, KeyspaceWindow } from '../../dashboard/keyspace.ts';
+import type { DashboardSource } from '../../dashboard/source.ts';
+import { clip, makePrintable } from '../../dashboard/text.ts';
+import { Timeline } from '../../dashboard/timeline.ts';
+import { LiveCluster } from './cluster.ts';
+import type { LiveNodeView } from './protocol.ts';
+
+/** A leader may collect commands before it appends them, but hardly for this long. */
+const APPEND_MS_MAX = 2000;
+/** If the student's nodes have no working leader after this time, the outcome says so. */
+const PATIENCE_MS = 3000;
+const IDLE_ALERT = 'No node has a running timer. Press q, and begin with stage 1 of "oxide-kv lab".';
+
+export class LiveSource implements DashboardSource {
+  readonly controls: Controls = {
+    unavailableKeys: ['Enter', 'm', 't'],
+    commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
+    commandHelp: STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|crash|partition|cut|slow|lossy) /.test(syntax)),
+  };
+  readonly timeline: Timeline = new Timeline();
+  readonly cluster: LiveCluster;
+  readonly #startMs = performance.now();
+  readonly #fileName: string;
+  #window: KeyspaceWindow = { filter: '', offset: 0, count: 1 };
+  #load: { readonly rate: number; readonly timer?: NodeJS.Timeout } = { rate: 0 };
+  #writeCount = 0;
+  #incidentState: IncidentState | undefined;
+  #appendTimer: NodeJS.Timeout | undefined;
+
+  /** Starts the cluster, which the caller must close. */
+  constructor(path: string, onEvent: (event: EventLine) => void) {
+    this.#fileName = clip(makePrintable(basename(path)), 16);
+    this.cluster = new LiveCluster(path, (event) => {
+      onEvent({ ...event, atMs: performance.now() - this.#startMs });
+      // Frames are too far apart to time an election.
+      if (event.tone !== 'muted') this.#observeIncident();
+    });
+  }
+
+  read(): ReturnType<DashboardSource['read']> {
+    const atMs = performance.now() - this.#startMs;
+    this.timeline.addRevision(atMs, this.cluster.view.committedCount);
+    this.#observeIncident();
+    const nodes = this.cluster.view.nodes.map((node) => this.#summarizeNode(node));
+    const summary = this.#summarizeCluster(countUpVoters(nodes, this.cluster.network.faultyLinks));
+    return { atMs, nodes, summary, keyspace: this.#buildKeyspace() };
+  }
+
+  updateKeyspace(window: KeyspaceWindow): void {
+    this.#window = window;
+  }
+
+  async run(command: string): Promise<CommandOutcome> {
+    const parsed = parseCommand(command);
+    if (parsed.kind === 'error') return { failure: parsed.message };
+    try {
+      const action = resolveLeader(parsed.action, this.cluster.view.leader);
+      return { action, response: this.#perform(action) ?? '' };
+    } catch (error) {
+      return { failure: `${command} failed: ${getErrorMessage(error)}` };
+    }
+  }
+
+  close(): void {
+    clearTimeout(this.#appendTimer);
+    clearInterval(this.#load.timer);
+  }
+
+  #perform(action: Action): string | void {
+    const { network, view } = this.cluster;
+    const { kind } = action;
+    if (kind === 'crash' || kind === 'restart' || kind === 'freeze' || kind === 'thaw') {
+      const { id, status } = this.#getNode(action.node);
+      if (status === 'crashed' && kind !== 'restart') throw new Error(`n${id} is down. Restart it with r`);
+      if (kind === 'thaw' && status !== 'frozen') throw new Error(`n${id} is not frozen`);
+      return this.cluster.act(kind, id);
+    }
+    if (kind === 'crashAll') return this.#actOnAll('crash');
+    if (kind === 'restartAll') return this.#actOnAll('restart');
+
+    if (kind === 'isolate' || kind === 'rejoin') return network[kind](this.#getNode(action.node).id);
+    if (kind === 'partition') return network.partition(action.groups);
+    if (kind === 'link') return network.link(this.#getNode(action.from).id, this.#getNode(action.to).id, action.faults);
+    if (kind === 'heal') return network.heal();
+    if (kind === 'workload') return this.#setLoad(action.isOn ? (action.rate ?? 20) : 0);
+    if (kind !== 'request' || action.request.kind !== 'set') {
+      throw new Error('the lab has no such command. Press ? for a list');
+    }
+
+    const node = view.nodes[(action.via || view.leader) - 1];
+    if (node?.role !== 'leader' || node.status === 'crashed') {
+      throw new Error(
+        `only a leader takes commands, and ${node === undefined ? 'there is none' : `n${node.id} is not one`}`,
+      );
+    }
+    this.cluster.submit(`${action.request.key}=${action.request.value}`, node.id);
+    this.#appendTimer ??= setTimeout(() => this.#warnOfEmptyLog(node), APPEND_MS_MAX);
+    return `sent to n${node.id}`;
+  }
+
+  /** Crashes all nodes that are up, or restarts all that are down. */
+  #actOnAll(action: 'crash' | 'restart'): void {
+    const isRestart = action === 'restart';
+    const nodes = this.cluster.view.nodes.filter(({ status }) => (status === 'crashed') === isRestart);
+    if (nodes.length === 0) throw new Error(isRestart ? 'no node is down' : 'every node is down');
+    for (const { id } of nodes) this.cluster.act(action, id);
+  }
+
+  /**
+   * A node that has only passed stage 1 ignores commands. The warning is given once, and never about a node that has
+   * moved on.
+   */
+  #warnOfEmptyLog({ id, threadId, currentTerm }: LiveNodeView): void {
+    const now = this.#getNode(id);
+    const text = 'got a command, but its log is still empty (stage 2)';
+    const isUndisturbed = now.status === 'running' && now.threadId === threadId && now.currentTerm === currentTerm;
+    if (isUndisturbed && now.lastIndex === 0) {
+      this.timeline.addEvent({ node: id, text, tone: 'warning', atMs: performance.now() - this.#startMs });
+    } else {
+      this.#appendTimer = undefined;
+    }
+  }
+
+  #setLoad(rate: number): void {
+    clearInterval(this.#load.timer);
+    const write = (): void => void this.run(`set ${LOAD_KEYS[this.#writeCount % 3]} ${++this.#writeCount}`);
+    this.#load = rate === 0 ? { rate } : { rate, timer: setInterval(write, 1000 / rate) };
+  }
+
+  /** The student's nodes acknowledge no writes, so an outcome says only who leads. */
+  #observeIncident(): void {
+    const { network, view } = this.cluster;
+    const nodes = view.nodes.map((node) => this.#summarizeNode(node));
+    const runningNodes = nodes.filter(({ state }) => state === 'running');
+    const leader = runningNodes.find(({ id }) => id === view.leader);
+    const quorum = majority(nodes.length);
+
+    const observation = {
+      atMs: performance.now() - this.#startMs,
+      leader: leader?.id ?? 0,
+      term: leader?.term ?? Math.max(...nodes.map(({ term }) => term)),
+      quorum,
+      nodes,
+      writableNodes: nodes,
+      links: network.faultyLinks,
+      hasWorkingLeader: runningNodes.filter(({ term }) => term === leader?.term).length >= quorum,
+      patienceMs: PATIENCE_MS,
+    };
+    if (nodes.length === 0) return;
+
+    const conclusion = { stage: 'final', text: '', tone: 'plain' } as const;
+    this.#incidentState = observeIncident(this.#incidentState, observation, () => conclusion);
+  }
+
+  #summarizeCluster(upCount: number): ClusterSummary {
+    const { nodes, leader, committedCount, violation } = this.cluster.view;
+    const term = nodes[leader - 1]?.currentTerm ?? Math.max(...nodes.map(({ currentTerm }) => currentTerm));
+    const runningNodes = nodes.filter(({ status }) => status === 'running');
+    const followers = runningNodes.filter(({ role, currentTerm }) => role === 'follower' && currentTerm === term);
+    const isHealthy = upCount === nodes.length && followers.length === nodes.length - 1;
+    const idleAlert = term === 0 && nodes.every(({ timerCount }) => timerCount === 0) ? IDLE_ALERT : undefined;
+    const healthWithLeader = isHealthy ? 'HEALTHY' : 'DEGRADED';
+
+    return {
+      title: { wide: `your ${this.#fileName} · real threads over MessageChannel`, narrow: this.#fileName },
+      health: leader === 0 ? 'NO LEADER' : healthWithLeader,
+      leader,
+      term,
+      upCount,
+      quorum: Math.floor(nodes.length / 2) + 1,
+      acknowledgedCount: committedCount,
+      countLabel: { wide: 'commands applied', narrow: 'applied' },
+      verdict: violation
+        ? { text: `× violates "${violation.property}"`, tone: 'bad' }
+        : { text: 'no violation seen · to search: oxide-kv lab', tone: 'plain' },
+      alert: violation ? `${makePrintable(violation.text)} Checking has stopped; run "oxide-kv lab".` : idleAlert,
+      outcome: this.#incidentState?.outcome,
+      hasProgress: false,
+      clientAddress: '',
+      loadRate: this.#load.rate,
+    };
+  }
+
+  #summarizeNode(node: LiveNodeView): NodeSummary {
+    const { network, view } = this.cluster;
+    const { id, status, role, currentTerm, votedFor } = node;
+
+    const group = view.nodes.filter((other) => network.getGroupName(other.id) === network.getGroupName(id));
+    const networkFault = network.isIsolated(id) ? 'isolated' : 2 * group.length < view.nodes.length && 'minority';
+    const peerIds = group.flatMap((other) => (network.isIsolated(other.id) ? [] : other.id));
+    const isLinkCut = network.faultyLinks.some(
+      ({ from, to, blocked }) => from === id && blocked && peerIds.includes(to),
+    );
+    const faults = [status !== 'running' && status, networkFault || (isLinkCut && 'link cut')] as const;
+
+    return {
+      ...node,
+      role: status === 'crashed' ? 'down' : role,
+      state: status,
+      memberRole: 'voter',
+      faults: faults.filter((fault) => fault !== false),
+      term: currentTerm,
+      votedFor: votedFor ?? 0,
+      firstIndex: 1,
+    };
+  }
+
+  /**
+   * Each column shows only what that node has applied. The column `value` is that of the node that has applied most.
+   */
+  #buildKeyspace(): KeyspaceView {
+    const { nodes } = this.cluster.view;
+    const { filter, count } = this.#window;
+    const newestFirst = nodes.toSorted((a, b) => b.appliedCount - a.appliedCount);
+    const keys = [...new Set(nodes.flatMap(({ values }) => [...values.keys()]))].filter((key) => key.includes(filter));
+    const offset = Math.max(0, Math.min(this.#window.offset, keys.length - count));
+    const shownKeys = keys.toSorted().slice(offset, offset + count);
+    const rows = shownKeys.map((key) => {
+      const cells = newestFirst.map(({ id, values }) => {
+        const value = values.get(key);
+        return { node: id, value: value && makePrintable(value) };
+      });
+      const value = cells[0]?.value;
+      const differences = cells.filter((cell) => cell.value !== value).toSorted((a, b) => a.node - b.node);
+      return { key: makePrintable(key), value, differences, unknownNodeIds: [], isPinned: false };
+    });
+    return { rows, offset, matchCount: keys.length, isTruncated: false };
+  }
+
+  #getNode(id: number): LiveNodeView {
+    const node = this.cluster.view.nodes[id - 1];
+    if (node === undefined) throw createUnknownNodeError(id);
+    return node;
+  }
+}

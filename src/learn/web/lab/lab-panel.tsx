@@ -1,0 +1,152 @@
+/**
+ * The panel beside a failing run of the student's Raft node (`oxide-kv lab`). It explains the failure and the current
+ * step.
+ */
+import type { ReactNode } from 'react';
+import { unreachable } from '../../../lib/assert.ts';
+import { listChanges } from '../../../lab/diagram.ts';
+
+import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../../../lab/protocol.ts';
+import { describeCrash, formatMessage } from '../../../lab/report-text.ts';
+import { formatServers } from '../../lessons/diagram-steps.ts';
+
+import { formatText } from '../common/prose.tsx';
+
+interface LabPanelProps {
+  readonly failure: EmbeddedFailure;
+
+  /** The position that is shown, counted in steps from the start of the run. */
+  readonly position: number;
+  readonly lastPosition: number;
+  readonly onGoTo: (position: number) => void;
+}
+
+/** Draws the findings, and the current step below them. */
+export function LabPanel(props: LabPanelProps): ReactNode {
+  const { stage, property, definition, text, cause, reread, error, steps } = props.failure;
+  const causePosition = cause?.step !== undefined && steps[cause.step] ? cause.step + 1 : undefined;
+
+  return (
+    <article className="lesson level" aria-label="Report">
+      <hgroup>
+        <p className="eyebrow">{`Stage ${stage} · this property is violated`}</p>
+        <h1>{property}</h1>
+      </hgroup>
+      <div className="lesson-body" tabIndex={0} role="group" aria-label="Findings">
+        <Finding title="What went wrong" texts={[error?.message === text ? '' : text]} />
+        {error !== undefined && <ErrorDetails error={error} />}
+        <Finding title="The property" texts={[definition.charAt(0).toUpperCase() + definition.slice(1)]} />
+        <Finding title="The cause" texts={[cause?.text ?? '']}>
+          {causePosition !== undefined && (
+            <button onClick={() => props.onGoTo(causePosition)}>{`Go to step ${causePosition}`}</button>
+          )}
+        </Finding>
+        <Finding title="Reread in Figure 2" texts={reread} />
+      </div>
+      <div className="goal lab-step" tabIndex={0} role="status">
+        <StepDetails {...props} />
+      </div>
+    </article>
+  );
+}
+
+function Finding(props: { title: string; texts: readonly string[]; children?: ReactNode }): ReactNode {
+  if (props.texts.every((text) => text === '')) return undefined;
+  return (
+    <section>
+      <small>
+        {props.title} {props.children}
+      </small>
+      {props.texts.map((text, i) => (
+        <p key={i}>{formatText(text)}</p>
+      ))}
+    </section>
+  );
+}
+
+function ErrorDetails({ error: { message, remedy, location, fields } }: { error: CodeError }): ReactNode {
+  const lines = Object.entries(fields ?? {}).map(([name, value]) => `${name}: ${value}`);
+  return (
+    <section>
+      <small>{location === undefined ? 'The error' : `${location.file}:${location.line}`}</small>
+      {location !== undefined && <pre>{location.source.trim()}</pre>}
+      <p>
+        <b>{message}</b> {formatText(remedy ?? '')}
+      </p>
+      {lines.length > 0 && (
+        <details>
+          <summary>The fields of the node</summary>
+          <pre>{lines.join('\n')}</pre>
+        </details>
+      )}
+    </section>
+  );
+}
+
+function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactNode {
+  const { start, steps, stepCount, end } = failure;
+  const step = steps[position - 1];
+  const earlierSteps = [...start, ...steps.slice(0, position - 1)];
+  const messageId = step?.input.kind === 'message' ? step.input.id : undefined;
+  const message = earlierSteps.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
+  const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
+
+  const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
+  const boundaryTitle = position === 0 ? 'The start' : 'The end of the run';
+  const currentSteps = step === undefined ? [] : [step];
+  const shownSteps = position === 0 ? start : currentSteps;
+  const printedLines = shownSteps.flatMap((each) => each.printed.map((line) => `n${each.node} prints: ${line}`));
+  const timerLines = end.map(({ node, isDown, timers: runningTimers }) => {
+    const texts = runningTimers.map(({ name, remainingMs }) => `"${name}" in ${Math.round(remainingMs)} ms`);
+    return `n${node}: ${isDown ? 'down' : texts.join(', ') || 'no timer is running'}`;
+  });
+
+  return (
+    <>
+      <small>
+        {step ? `Step ${position} of ${stepCount}${time}` : boundaryTitle}
+        <kbd aria-hidden="true">← →</kbd>
+      </small>
+      {position === 0 && <p>The nodes have run their constructors.</p>}
+      {position > steps.length && stepCount > steps.length && (
+        <p>{`Steps ${position} to ${stepCount} are left out.`}</p>
+      )}
+      {step !== undefined && <p>{describeInput(step, message)}</p>}
+      {message !== undefined && <pre>{formatMessage(message).slice(message.type.length).trim()}</pre>}
+      {changes.length > 0 && <p>{formatText(`→ ${changes.join(', ')}`)}</p>}
+      {step !== undefined && <p className="muted">{describeOutput(step)}</p>}
+      {printedLines.length > 0 && <pre>{printedLines.join('\n')}</pre>}
+      {position === lastPosition && (
+        <details open={step === undefined}>
+          <summary>The timers at the end</summary>
+          <pre>{timerLines.join('\n')}</pre>
+        </details>
+      )}
+    </>
+  );
+}
+
+function describeInput({ node, input }: FailureStep, message: SentMessage | undefined): string {
+  switch (input.kind) {
+    case 'timer':
+      return `The timer "${input.name}" of n${node} fires.`;
+    case 'command':
+      return `A client sends ${input.command} to n${node}${input.isRepeated ? ' again' : ''}.`;
+    case 'restart':
+      return `n${node} ${describeCrash(input)}.`;
+    case 'message': {
+      const messageText = message === undefined ? 'a message' : `${message.type} from n${message.from}`;
+      return `n${node} receives ${messageText}${input.isRepeated ? ' again' : ''}.`;
+    }
+    default:
+      return unreachable(input);
+  }
+}
+
+function describeOutput({ sent, applied }: FailureStep): string {
+  const sentences = [...new Set(sent.map(({ type }) => type))].map((type) => {
+    const receivers = sent.filter((message) => message.type === type).map(({ to }) => to);
+    return `It sends ${type} to ${formatServers(receivers)}.`;
+  });
+  return [...sentences, ...(applied.length > 0 ? [`It applies ${applied.join(', ')}.`] : [])].join(' ');
+}

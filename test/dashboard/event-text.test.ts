@@ -1,0 +1,38 @@
+/** Tests the lines that the dashboard shows for the events of a simulated cluster. */
+import { expect, onTestFinished, test } from 'vitest';
+import type { ClusterEvent } from '../../src/cluster/view.ts';
+import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { formatLines } from './support.ts';
+
+test('describes a partition, an election and the repair of a log', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1] });
+  onTestFinished(() => cluster.stop());
+  const events: ClusterEvent[] = [];
+  cluster.onEvent((event) => events.push(event));
+  const advanceTime = (): Promise<boolean> => cluster.time.runFor(3000, () => false);
+  const client = cluster.client({ node: 1 });
+  await advanceTime();
+  await Promise.all([client.set('x', '1'), advanceTime()]);
+  cluster.partition([[1]]);
+  // The isolated leader appends this write, and cannot commit it.
+  client.set('x', '2').catch(() => undefined);
+  await advanceTime();
+  cluster.heal();
+  await advanceTime();
+  await cluster.node(2).crash();
+  await Promise.all([cluster.node(2).restart(), advanceTime()]);
+  const lines = formatLines(events);
+  for (const line of [
+    /^1 warning: sends RequestVote for term 1\n1 good: wins term 1: votes of n1 n[23]$/m,
+    /^0 action: $/m,
+    /^1 warning: steps down: lost its quorum$/m,
+    /^[23] plain: election timeout after \d+ ms$/m,
+    /^0 bad: n1: no quorum, 1 vote, 2 needed$/m,
+    /^1 warning: overwrites its log from index \d+$/m,
+    /^2 action: \n2 action: restarts\n2 plain: recovered term 2, log up to \d+$/m,
+  ]) {
+    expect(lines).toMatch(line);
+  }
+  const details = events.map(({ detail }) => detail);
+  expect(JSON.parse(JSON.stringify(details))).toEqual(details);
+});

@@ -1,0 +1,188 @@
+/**
+ * Sends every hotkey and command to real clusters in random order, and checks that the dashboard shows only what is
+ * true. Each frame must obey the rules in oracle/frame-rules.ts. After each action, the screen must come to agree with
+ * independent sources (oracle/sources.ts). That includes the outcome line, whose writes the test reads back for itself
+ * (oracle/outcome.ts).
+ *
+ * A seed determines the clusters, the order of the inputs and the random choices, but not the timing of the threads.
+ * `SEED=7` in the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
+ */
+import { expect, test } from 'vitest';
+import { HOTKEYS } from '../../src/dashboard/actions.ts';
+import { at, defined } from '../../src/lib/assert.ts';
+import { Random } from '../../src/lib/random.ts';
+import { findLeader } from './oracle/comparison.ts';
+import { type Counters, Episode, type EpisodeOptions } from './oracle/episode.ts';
+import { type Input, listInputs, USER_KEYS } from './oracle/inputs.ts';
+import type { Observation } from './oracle/sources.ts';
+
+const SEED_COUNT = process.env['EVERYTHING'] === '1' ? 8 : 1;
+const SEEDS = process.env['SEED']?.split(',').map(Number) ?? Array.from({ length: SEED_COUNT }, (_, i) => i + 1);
+/** An episode mostly waits, so several run at once. */
+const CONCURRENT_EPISODES = 3;
+
+/** A run that compares a subject less often than this has not tested it. A usual run has at least twice as many. */
+const COUNTS_MIN: Readonly<Record<Exclude<Parameters<Counters['get']>[0], 'abandoned comparison'>, number>> = {
+  frame: 250,
+  'frame with a starting node': 2,
+  header: 200,
+  'header without a leader': 2,
+  'healthy header': 9,
+  outcome: 9,
+  'writes of an outcome': 9,
+  members: 500,
+  'node that is no member': 1,
+  'refused node': 1,
+  role: 500,
+  term: 500,
+  index: 1000,
+  'frozen node': 1,
+  'data directory': 10,
+  'list of keys': 300,
+  value: 500,
+  'value of a stale replica': 1,
+  'value of a silent replica': 1,
+};
+
+/** A comparison is abandoned if the cluster keeps changing, and the screen neither agrees with it nor stays false. */
+const ABANDONED_COMPARISONS_MAX = 3;
+
+type Opening = (episode: Episode, leader: number, followers: readonly number[]) => Promise<void>;
+
+/**
+ * Each episode begins with one of these, and goes on with random inputs. They reach situations that take several
+ * particular steps, and that a short random sequence would seldom reach.
+ */
+const OPENINGS: Readonly<Record<string, Opening>> = {
+  async 'the leader crashes and restarts'(episode, leader) {
+    await episode.press([`${leader}`, 'c']);
+    await episode.awaitSituation('a new leader', hasLeader);
+    await episode.press(['r']);
+  },
+  async 'a wiped node returns'(episode, _, followers) {
+    await episode.type(`wipe n${at(followers, 0)}`);
+    await episode.type(`restart n${at(followers, 0)}`);
+    await episode.awaitSituation('a refused node', ({ nodes }) =>
+      nodes.some(({ status }) => status?.problems.some((text) => text.startsWith('It refuses'))),
+    );
+  },
+  async 'a node is added without a majority'(episode, _, followers) {
+    await episode.press(followers.flatMap((id) => [`${id}`, 'c']));
+    await episode.press(['m', 'a']);
+    await episode.awaitSituation('a new node', ({ nodes }) => nodes[followers.length + 1]?.port === 'responding');
+    await episode.type('restart all');
+  },
+  async 'a crashed node misses writes'(episode, _, followers) {
+    await episode.type(`crash n${at(followers, 0)}`);
+    await episode.type('set apple missed');
+    await episode.type('del zebra');
+  },
+  async 'a frozen leader misses writes'(episode, leader) {
+    await episode.press([`${leader}`, 'z']);
+    await episode.type('set zebra missed');
+    await episode.press(['z']);
+  },
+  async 'an isolated node misses writes'(episode, _, followers) {
+    await episode.press([`${at(followers, 0)}`, 'x']);
+    await episode.type('set apple missed');
+    await episode.awaitSituation('a write', ({ nodes }) =>
+      nodes.some(({ keyValues }) => keyValues?.get('apple')?.value === 'missed'),
+    );
+  },
+  async 'the leader is removed'(episode, leader) {
+    await episode.type('add learner');
+    await episode.type(`remove n${leader}`);
+  },
+  async 'all nodes crash'(episode, leader, followers) {
+    await episode.press([leader, ...followers].flatMap((id) => [`${id}`, 'c']));
+    await episode.type(`restart n${leader}`);
+    await episode.type('restart all');
+  },
+  async 'the demo starts'(episode) {
+    await episode.press(['w']);
+  },
+};
+
+function hasLeader(observation: Observation): boolean {
+  return findLeader(observation) !== undefined;
+}
+
+function chooseOptions(random: Random): EpisodeOptions {
+  return {
+    nodes: random.pick([3, 3, 4, 5]),
+    engine: random.pick(['memory', 'lsm'] as const),
+    transport: random.pick(['channel', 'channel', 'tcp'] as const),
+    seed: random.uint32(),
+    rowCount: random.pick([4, 20, 20]),
+  };
+}
+
+async function playEpisode(
+  episode: Episode,
+  opening: Opening,
+  inputs: readonly Input[],
+  random: Random,
+): Promise<void> {
+  // A crashed replica may be shown in any state that it was seen to have, so its first state must be seen too.
+  await episode.awaitSituation('empty replicas', ({ nodes }) => nodes.every(({ keyValues }) => keyValues?.size === 0));
+  await episode.press(Array.from(':set apple 1\r:set zebra 2\r', (key) => (key === '\r' ? 'return' : key)));
+  const observation = await episode.awaitSituation('two keys on all nodes, and a leader', (current) => {
+    return hasLeader(current) && current.nodes.every(({ keyValues }) => keyValues?.size === 2);
+  });
+  const leader = defined(findLeader(observation), 'a leader').id;
+  await opening(
+    episode,
+    leader,
+    random.toShuffled(observation.nodes.map(({ id }) => id).filter((id) => id !== leader)),
+  );
+  // Most random inputs follow each other too quickly for an outcome.
+  await episode.awaitSituation('an outcome', () => episode.screen.summary.outcome?.tone !== 'muted');
+  await episode.awaitSituation('a comparison of that outcome', () => true);
+  for (const { chooseKeys, isEffective } of inputs) {
+    await episode.press(chooseKeys(episode.screen, random), isEffective);
+    if (!isEffective) continue;
+    // Without repairs, most inputs would meet a cluster that can do nothing.
+    if (episode.screen.header.leader === 0 && random.chance(0.5)) await episode.type('reset');
+    if (random.chance(0.3)) await episode.writeFromOutside(`${random.pick(USER_KEYS)}2`, `w${random.uint32()}`);
+  }
+}
+
+async function listAllInputs(options: EpisodeOptions): Promise<readonly Input[]> {
+  const episode = await Episode.start(options, new Map());
+  await episode.stop();
+  return listInputs(episode.screen);
+}
+
+test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout: 600_000 }, async (seed) => {
+  const random = new Random(seed);
+  const counters: Counters = new Map();
+  const inputs = await listAllInputs(chooseOptions(random));
+  const hotkeyNames = HOTKEYS.map(({ key }) => `key ${key}`);
+  expect(inputs.map(({ name }) => name)).toEqual(expect.arrayContaining(hotkeyNames));
+
+  // The inputs are dealt to the episodes like cards, so that each is used.
+  const deck = random.toShuffled(inputs).toSorted((a, b) => Number(a.isEffective) - Number(b.isEffective));
+  const plans = Object.entries(OPENINGS).map(([name, opening], position, { length }) => {
+    const hand = random.toShuffled(deck.filter((_, card) => card % length === position));
+    return { name, opening, hand, options: chooseOptions(random), choices: random.fork(name) };
+  });
+  const failures: string[] = [];
+  const playRemainingPlans = async (): Promise<void> => {
+    for (let plan = plans.shift(); plan !== undefined; plan = plans.shift()) {
+      const { name, opening, hand, options, choices } = plan;
+      const episode = await Episode.start(options, counters);
+      const failure = await playEpisode(episode, opening, hand, choices).catch((error: unknown) => String(error));
+      await episode.stop();
+      for (const text of [episode.frameFailure, failure]) {
+        if (text !== undefined) failures.push(`SEED=${seed}, episode "${name}": ${text}`);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_EPISODES }, playRemainingPlans));
+  if (failures.length > 0) throw new Error(failures.join('\n\n'));
+
+  const counts: Partial<Record<string, number>> = Object.fromEntries(counters);
+  const neglectedSubjects = Object.entries(COUNTS_MIN).filter(([subject, min]) => (counts[subject] ?? 0) < min);
+  expect(neglectedSubjects, `Too few comparisons: ${JSON.stringify(counts)}`).toEqual([]);
+  expect(counts['abandoned comparison'] ?? 0).toBeLessThanOrEqual(ABANDONED_COMPARISONS_MAX);
+});

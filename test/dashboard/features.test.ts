@@ -1,0 +1,45 @@
+/** Tests that the dashboard shows how reads are confirmed. */
+import { expect, test } from 'vitest';
+import { listWaitingReads } from '../../src/dashboard/queries.ts';
+import { openEventLog, openSession } from './support.ts';
+
+test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
+  const { run } = await openEventLog(3);
+  await run('set größe 1');
+  expect(await run('get größe')).toBe('get größe → 1 (confirmed by ReadIndex)');
+  await run('isolate n1', 0);
+  expect(await run('get größe via n1', 1000)).toMatch(
+    /waits for a majority: n1 must confirm that it still leads[^]*waits for a majority: n1 knows no leader/,
+  );
+  // The read that still waits at n1 must not be mistaken for this one.
+  await run('slow n2>n3 100ms', 0);
+  expect(await run('get größe')).not.toContain('n1 knows no leader');
+  expect(await run('heal', 1000)).toContain('get größe via n1 → 1 (confirmed by ReadIndex)');
+});
+
+test('a healthy get causes no warning, even if a view shows it during its round trip', async () => {
+  const { cluster, session, type } = await openSession(3);
+  await type(':get x\r', 0);
+  let waitingViewCount = 0;
+  cluster.onView(({ nodes }) => {
+    if (nodes.some((node) => listWaitingReads(node, 'x').length > 0)) waitingViewCount += 1;
+  });
+  for (let i = 0; i < 100; i++) await type('', 0.5);
+  await type('', 0);
+  const texts = session.getState().events.map(({ text }) => text);
+  expect(waitingViewCount).toBeGreaterThan(0);
+  expect(texts.filter((text) => text.startsWith('get x'))).toEqual(['get x → no such key (confirmed by ReadIndex)']);
+});
+
+test('with lease reads, a get names the lease only if the lease confirmed it', async () => {
+  const { run } = await openEventLog(3, 'memory', true);
+  expect(await run('get x')).toContain("(confirmed by the leader's lease)");
+  expect(await run('get x via n2')).toContain('(confirmed by ReadIndex)');
+  // While the followers are frozen the lease expires, and nobody else is elected.
+  await run('freeze n2', 0);
+  await run('freeze n3', 0);
+  await run('freeze n1', 240);
+  await run('thaw n1', 0);
+  await run('get x via n1', 5);
+  expect(await run('thaw n2', 1000)).toContain('get x via n1 → no such key (confirmed by ReadIndex)');
+});

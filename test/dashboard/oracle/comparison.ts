@@ -1,0 +1,288 @@
+/** Compares a frame of the dashboard with what the nodes and their data directories say. */
+import { isDeepStrictEqual } from 'node:util';
+import type { NodeSummary } from '../../../src/dashboard/dashboard-state.ts';
+import type { KeyRow, KeyspaceView } from '../../../src/dashboard/keyspace.ts';
+import type { Frame } from './frame-rules.ts';
+import type { NodeObservation, Observation, PortStatus } from './sources.ts';
+
+/**
+ * What a comparison is about. The test counts the comparisons of each subject, to show that it has really made them.
+ */
+export type Subject =
+  | 'header'
+  | 'header without a leader'
+  | 'healthy header'
+  | 'outcome'
+  | 'writes of an outcome'
+  | 'members'
+  | 'node that is no member'
+  | 'refused node'
+  | 'role'
+  | 'term'
+  | 'index'
+  | 'frozen node'
+  | 'data directory'
+  | 'list of keys'
+  | 'value'
+  | 'value of a stale replica'
+  | 'value of a silent replica';
+
+export interface Comparison {
+  readonly subject: Subject;
+  /** It is undefined if the screen agrees with the sources. */
+  readonly mismatch: string | undefined;
+}
+
+/** What earlier observations of the same cluster have shown. */
+export interface Past {
+  /** The status of each node when the screen last agreed with it. */
+  readonly confirmedStatuses: ReadonlyMap<number, PortStatus>;
+  /** Whether an observation has found this value, or no value, in a replica. */
+  hasHeld(id: number, key: string, value: string | undefined): boolean;
+}
+
+const UNKNOWN = Symbol('unknown');
+/** The load writes these keys, often faster than they are observed. */
+const LOAD_KEY = /^(?:load\/.|[xyz])$/;
+
+export function* compareFrame(
+  frame: Frame,
+  observation: Observation,
+  past: Past,
+  rowCount: number,
+): Generator<Comparison> {
+  yield* compareHeader(frame, observation);
+  const [shownIds, actualIds] = [frame.nodes, observation.nodes].map((nodes) => nodes.map(({ id }) => id));
+  yield compare('members', 'the nodes', shownIds, actualIds);
+  for (const actual of observation.nodes) {
+    const shown = frame.nodes.find(({ id }) => id === actual.id);
+    if (shown === undefined) continue;
+    if (actual.status === undefined) yield* compareSilentNode(shown, actual, past);
+    else yield* compareRespondingNode(shown, actual.status, observation);
+    yield* compareValues(frame.keyspace, actual, observation, past);
+  }
+  yield* compareKeyList(frame, observation, rowCount);
+}
+
+/** Returns the status of the responding node that says that it leads the highest term. */
+export function findLeader({ nodes }: Observation): (PortStatus & { readonly id: number }) | undefined {
+  const leaders = nodes.flatMap(({ id, status }) => (status?.raft.role === 'leader' ? [{ ...status, id }] : []));
+  return leaders.toSorted((a, b) => b.raft.term - a.raft.term)[0];
+}
+
+function compare(subject: Subject, name: string, shown: unknown, actual: unknown): Comparison {
+  const mismatch = `${name}: the screen shows ${JSON.stringify(shown)}, the sources say ${JSON.stringify(actual)}`;
+  return check(subject, isDeepStrictEqual(shown, actual), mismatch);
+}
+
+function check(subject: Subject, isMet: boolean, mismatch: string): Comparison {
+  return { subject, mismatch: isMet ? undefined : mismatch };
+}
+
+function* compareHeader(
+  { header, summary, nodes: shownNodes }: Frame,
+  observation: Observation,
+): Generator<Comparison> {
+  const { nodes, committed } = observation;
+  const leader = findLeader(observation);
+  const getStatus = (id: number): PortStatus | undefined => nodes.find((node) => node.id === id)?.status;
+  yield compare(
+    leader === undefined ? 'header without a leader' : 'header',
+    'the leader',
+    header.leader,
+    leader?.id ?? 0,
+  );
+  if (leader !== undefined) yield compare('header', 'the term', header.term, leader.raft.term);
+  if (summary.clientAddress !== '') {
+    const isServed = nodes.some(({ status }) => status?.client === summary.clientAddress);
+    yield check('header', isServed, `no node responds at the client port ${summary.clientAddress}`);
+  }
+  if (committed === undefined) return;
+  const members = [...committed.voters, ...committed.learners];
+  const ableVoters = committed.voters.filter(
+    (id) =>
+      getStatus(id) !== undefined &&
+      getStatus(id)?.storage !== 'failed' &&
+      !nodes.some(({ status }) => status?.problems.some((text) => text.startsWith(`It refuses n${id}:`))),
+  );
+  yield compare('members', 'the number of voters', header.memberCount, committed.voters.length);
+  // The ports do not tell which links are cut, or that a disk is full before it is written. Such faults can only lower
+  // the count.
+  if (shownNodes.some(({ faults }) => /isolated|minority|link|disk full/.test(faults.join()))) {
+    yield check(
+      'members',
+      header.upCount <= ableVoters.length,
+      `up ${header.upCount}, but ${ableVoters.length} can vote`,
+    );
+  } else {
+    yield compare('members', 'up', header.upCount, ableVoters.length);
+  }
+  if (!committed.isJoint) {
+    yield compare('members', 'the quorum', header.quorum, Math.floor(committed.voters.length / 2) + 1);
+  }
+  const isFollowing = (id: number): boolean => {
+    const status = getStatus(id);
+    if (status?.storage !== 'ok' || status.raft.leader !== leader?.id) return false;
+    // A refused node knows the leader and its term, too. Only its log shows that it takes no part in replication.
+    return status.raft.term === leader.raft.term && status.raft.last.index >= leader.raft.commit;
+  };
+  const strayVoters = committed.voters.filter((id) => !isFollowing(id));
+  if (header.health === 'HEALTHY') {
+    yield check(
+      'healthy header',
+      strayVoters.length === 0,
+      `HEALTHY, but n${strayVoters[0]} does not follow the leader`,
+    );
+  } else if (nodes.every(({ id }) => isFollowing(id) && members.includes(id))) {
+    const hasReason = shownNodes.some(({ faults }) => faults.length > 0);
+    yield check('header', hasReason, `${header.health}, but all nodes follow the leader, and none shows a fault`);
+  }
+}
+
+function* compareRespondingNode(
+  shown: NodeSummary,
+  { raft }: PortStatus,
+  observation: Observation,
+): Generator<Comparison> {
+  const { id } = shown;
+  const { committed, nodes } = observation;
+  const leader = findLeader(observation);
+  yield compare('role', `the state of n${id}`, shown.state, 'running');
+  yield compare('term', `the term and vote of n${id}`, [shown.term, shown.votedFor], [raft.term, raft.vote]);
+  yield compare('index', `commitIndex of n${id}`, shown.commitIndex, raft.commit);
+  yield compare('index', `lastApplied of n${id}`, shown.lastApplied, raft.applied);
+  yield compare('index', `the log of n${id}`, [shown.firstIndex, shown.lastIndex], [raft.first, raft.last.index]);
+  if (raft.last.index >= raft.first) {
+    yield compare('term', `the term of the last entry of n${id}`, shown.terms.at(-1)?.term, raft.last.term);
+  }
+  const matchIndex = leader?.id === id ? undefined : leader?.raft.peers.find((peer) => peer.id === id)?.match;
+  yield compare('index', `matchIndex of n${id}`, shown.progress?.matchIndex, matchIndex);
+  if (committed === undefined) return;
+  const labels = [shown.role, ...shown.faults].join(', ');
+  const isMember = committed.voters.includes(id) || committed.learners.includes(id);
+  const isMarked = /joining|gone/.test(labels);
+  if (!isMember) {
+    const isDrawnAsMember = !isMarked || shown.role === 'follower';
+    yield check('node that is no member', !isDrawnAsMember, `n${id} is no member, but is drawn as "${labels}"`);
+    return;
+  }
+  yield check('members', !isMarked, `n${id} is a member, but is drawn as "${labels}"`);
+  const isRefused = nodes.some(({ status }) => status?.problems.some((text) => text.startsWith(`It refuses n${id}:`)));
+  if (isRefused) {
+    yield check(
+      'refused node',
+      labels.includes('refused'),
+      `n${id} is refused by its peers, but is drawn as "${labels}"`,
+    );
+    return;
+  }
+  const raftRole = raft.role === 'pre_candidate' ? 'preCandidate' : raft.role;
+  const isLearner = committed.learners.includes(id) && raftRole === 'follower';
+  yield compare('role', `the role of n${id}`, shown.role, isLearner ? 'learner' : raftRole);
+}
+
+/**
+ * A node may have gone on after its last report, and its last report may include what it has not written yet. What the
+ * screen shows must therefore lie between the last status that was confirmed and the data directory.
+ */
+function* compareSilentNode(
+  shown: NodeSummary,
+  { id, port, readDirectory }: NodeObservation,
+  past: Past,
+): Generator<Comparison> {
+  if (port === 'silent') yield compare('frozen node', `the state of n${id}`, shown.state, 'frozen');
+  else yield check('role', shown.role === 'down', `the port of n${id} is closed, but it is drawn as ${shown.role}`);
+  const stored = readDirectory();
+  yield check('data directory', stored !== undefined, `the directory of n${id} cannot be read`);
+  if (stored === undefined) return;
+  const confirmed = stored.term === 0 ? undefined : past.confirmedStatuses.get(id)?.raft;
+  const bounds = [
+    ['term', shown.term, stored.term, confirmed?.term ?? 0],
+    ['last index', shown.lastIndex, stored.lastIndex, confirmed?.last.index ?? 0],
+  ] as const;
+  // With a faulty disk, a node can be any distance ahead of its directory.
+  const hasDiskFault = shown.faults.some((fault) => fault.startsWith('disk'));
+  for (const [name, value, onDisk, before] of bounds) {
+    const isWithin = value >= Math.min(onDisk, before) && (hasDiskFault || value <= Math.max(onDisk, before));
+    yield check(
+      'data directory',
+      isWithin,
+      `the ${name} of n${id} is shown as ${value}, was ${before}, and is ${onDisk} on disk`,
+    );
+  }
+}
+
+function listRows({ pinnedRow, rows }: KeyspaceView): readonly KeyRow[] {
+  return [pinnedRow ?? [], rows].flat();
+}
+
+/** Returns the value that the column of a replica stands for. */
+function readCell(row: KeyRow, id: number): string | undefined | typeof UNKNOWN {
+  const difference = row.differences.find(({ node }) => node === id);
+  if (difference !== undefined) return difference.value;
+  return row.unknownNodeIds.includes(id) ? UNKNOWN : row.value;
+}
+
+function* compareValues(
+  keyspace: KeyspaceView,
+  replica: NodeObservation,
+  { nodes }: Observation,
+  past: Past,
+): Generator<Comparison> {
+  const { id, keyValues } = replica;
+  const stored = keyValues === undefined ? replica.readDirectory() : undefined;
+  for (const row of listRows(keyspace)) {
+    const { key } = row;
+    const shown = readCell(row, id);
+    if (keyValues !== undefined) {
+      const actual = keyValues.get(key)?.value;
+      const subject = actual === row.value ? 'value' : 'value of a stale replica';
+      yield compare(subject, `${key} on n${id}`, shown === UNKNOWN ? '?' : shown, actual);
+    } else if (shown !== UNKNOWN && stored !== undefined) {
+      // The screen may show the last value that it read from this replica, but never one that the replica did not get.
+      const isNewer = nodes.some((other) => {
+        const version = other.keyValues?.get(key);
+        return version !== undefined && version.value === shown && version.revision > stored.revision;
+      });
+      const isOwn = shown === stored.keyValues.get(key)?.value || past.hasHeld(id, key, shown);
+      const mismatch = `${key} on n${id} is shown as ${shown}, which that replica never had`;
+      yield check('value of a silent replica', isOwn || (LOAD_KEY.test(key) && !isNewer), mismatch);
+    }
+  }
+}
+
+/**
+ * The panel must count all keys of the responding replicas, fill its rows with them, and show the newest value of each.
+ */
+function* compareKeyList(
+  { keyspace, uiState }: Frame,
+  { nodes }: Observation,
+  rowCount: number,
+): Generator<Comparison> {
+  if (nodes.every(({ keyValues }) => keyValues === undefined)) return;
+  const keys = new Set(nodes.flatMap(({ keyValues }) => [...(keyValues?.keys() ?? [])]));
+  const matchingKeys = [...keys].filter((key) => key.includes(uiState.filter));
+  const { matchCount, rows } = keyspace;
+  // A replica that does not respond may have further keys, which the screen remembers.
+  if (nodes.every(({ keyValues }) => keyValues !== undefined)) {
+    yield compare('list of keys', 'the number of keys', matchCount, matchingKeys.length);
+  } else {
+    yield check(
+      'list of keys',
+      matchCount >= matchingKeys.length,
+      `only ${matchCount} of ${matchingKeys.length} keys are counted`,
+    );
+  }
+  const shownKeys = listRows(keyspace).map(({ key }) => key);
+  yield check(
+    'list of keys',
+    shownKeys.length >= Math.min(rowCount, matchCount),
+    `only ${shownKeys.length} rows are filled`,
+  );
+  yield check('list of keys', new Set(shownKeys).size === shownKeys.length, 'a key is shown twice');
+  const strayRow = rows.find(({ key }) => !key.includes(uiState.filter));
+  yield check('list of keys', strayRow === undefined, `${strayRow?.key} does not match the filter`);
+  if (rows.length < matchCount) return;
+  const missingKey = matchingKeys.find((key) => !shownKeys.includes(key));
+  yield check('list of keys', missingKey === undefined, `${missingKey} is not shown`);
+}

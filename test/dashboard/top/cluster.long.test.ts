@@ -1,0 +1,38 @@
+/** Attaches the source of `top` to a real cluster. */
+import { expect, onTestFinished, test } from 'vitest';
+import { RemoteSource } from '../../../src/dashboard/top/source.ts';
+import { Cluster } from '../../../src/index.ts';
+
+const PATIENCE = { timeout: 30_000 };
+
+test('it finds the members and their keys, changes no term, index or revision, and outlives its endpoint', async () => {
+  const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+  onTestFinished(() => cluster.stop());
+  await cluster.client().set('color', 'green');
+  const listPositions = (): readonly unknown[] =>
+    cluster.view().nodes.map(({ status }) => [status?.raft.term, status?.raft.last.index, status?.revision]);
+  await expect.poll(() => cluster.view().nodes.map(({ status }) => status?.revision), PATIENCE).toEqual([2, 2, 2]);
+  // Opening a session appends an entry, so the last index would show it.
+  const positionsBefore = listPositions();
+
+  const { leader, nodes } = cluster.view();
+  const source = new RemoteSource({ readCertificates: undefined });
+  onTestFinished(() => source.close());
+  source.addEndpoints(nodes.filter(({ id }) => id === leader).map(({ client }) => client));
+  const readFrame = async (): Promise<unknown> => {
+    await source.updateKeyspace({ filter: '', offset: 0, count: 5 });
+    return source.read();
+  };
+  await expect.poll(readFrame, PATIENCE).toMatchObject({
+    summary: { health: 'HEALTHY', leader, upCount: 3 },
+    keyspace: { rows: [{ key: 'color', value: 'green', differences: [], unknownNodeIds: [] }] },
+  });
+  await expect.poll(() => source.timeline.listThroughput(source.read().atMs), PATIENCE).toContain(0);
+  expect(listPositions()).toEqual(positionsBefore);
+
+  await cluster.node(leader).crash();
+  await expect.poll(readFrame, PATIENCE).toMatchObject({
+    summary: { health: 'DEGRADED', upCount: 2 },
+    keyspace: { rows: [{ key: 'color', unknownNodeIds: [leader] }] },
+  });
+});

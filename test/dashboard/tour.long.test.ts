@@ -1,0 +1,65 @@
+/**
+ * Plays the whole tour on the built demo, in a terminal of 80×24. The test presses the keys that the screen asks for.
+ */
+import { expect, onTestFinished, test } from 'vitest';
+import { BIN } from '../cli/processes.ts';
+import { findFreePorts } from '../support/ports.ts';
+import { openPty, PROMPT, pollScreen } from '../support/pty.ts';
+
+const PAGES_MAX = 60;
+
+/** Returns the top border of the tour's panel, and the text of the panel as one line. */
+function readPage(screen: string): { readonly topBorder: string; readonly text: string } {
+  const [, topBorder = '', body = ''] = /(Tour \d+\/10:.*)\n((?:│.*\n)+)╰/.exec(screen) ?? [];
+  return { topBorder, text: body.replaceAll(/[│\s]+/g, ' ').trim() };
+}
+
+/** Returns the keys that a page asks for, or undefined while the tour waits for the cluster. */
+function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly string[] | undefined {
+  if (/t (next|finish)/.test(topBorder)) return ['t'];
+  const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
+  if (command !== undefined) return [':', command, 'Enter'];
+  const keys = /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
+  return keys?.slice(1);
+}
+
+test('plays the tour on a real cluster', async () => {
+  const pty = openPty();
+  onTestFinished(() => pty.close());
+  pty.resize(80, 24);
+  pty.sendKeys(`${process.execPath} ${BIN} demo --client-port ${await findFreePorts(5)}`, 'Enter');
+  await pollScreen(pty, 'a leader', (screen) => screen.includes('LEADER'));
+  pty.sendKeys('t');
+  await pollScreen(pty, 'the tour', (screen) => screen.includes('Tour 1/10'));
+  pty.sendKeys('Escape');
+  await pollScreen(pty, 'no tour', (screen) => !screen.includes('Tour 1/10'));
+  pty.sendKeys('t');
+
+  let screen = '';
+  let page = readPage(screen);
+  const pages: string[] = [];
+  while (!page.topBorder.includes('t finish')) {
+    const { text: previousText } = page;
+    await pollScreen(pty, `the page after "${previousText}"`, (currentScreen) => {
+      screen = currentScreen;
+      const nextPage = readPage(currentScreen);
+      // The next key has to wait until the command prompt has closed.
+      return nextPage.text !== previousText && chooseKeys(nextPage) !== undefined && currentScreen.includes('q quit');
+    });
+    page = readPage(screen);
+    expect(pages.push(page.text), pages.join('\n')).toBeLessThan(PAGES_MAX);
+    for (const id of [1, 2, 3, 4, 5]) expect(screen).toMatch(new RegExp(`^│ .n${id} `, 'm'));
+    expect(screen).toMatch(/c crash +r restart .* h heal/);
+    pty.sendKeys(...(chooseKeys(page) ?? []));
+  }
+  expect(pages.join('\n')).toMatch(
+    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
+  );
+  await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 10/10'));
+  pty.sendKeys('q');
+  await pollScreen(
+    pty,
+    'the shell',
+    (currentScreen) => !pty.flags().isAlternateScreen && currentScreen.trimEnd().endsWith(PROMPT),
+  );
+});

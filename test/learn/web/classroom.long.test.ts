@@ -1,0 +1,274 @@
+/** Tests the classroom mode with a teacher and two students, each in a separate browser context. */
+import type { Browser, Locator, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import type { Slide } from '../../../src/learn/lessons/slides.ts';
+import { PageServer } from '../../../src/learn/web/server/page-server.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+
+const SECTION = at(SECTIONS, 1);
+const QUESTION = defined(SECTION.question, 'question');
+const CHOICES = [...QUESTION.choices.values()];
+const VERDICT = /Your prediction was right|The answer is:/;
+const WAY_BACK = 'Back to your teacher’s section';
+
+const findSection = (student: Page): Locator => student.getByRole('region', { name: SECTION.title });
+
+async function clickChoice(student: Page, index: number): Promise<void> {
+  await findSection(student).getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
+}
+
+/** Presses PageDown until the lecture shows a slide of this kind. */
+async function turnTo(teacher: Page, kind: Slide['kind']): Promise<void> {
+  while ((await teacher.getByRole('figure').getAttribute('data-kind')) !== kind) {
+    await teacher.keyboard.press('PageDown');
+  }
+}
+
+async function stopWithholding(teacher: Page): Promise<void> {
+  await teacher.getByRole('button', { name: 'Progress' }).click();
+  await teacher.getByRole('button', { name: 'Stop withholding answers' }).click();
+}
+
+describe('the classroom', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  let server: PageServer;
+  let requests: string[] = [];
+  let errors: Error[] = [];
+
+  async function openPage(fragment: string, address = server.urls[0]): Promise<Page> {
+    const page = await (await browser.newContext({ reducedMotion: 'reduce' })).newPage();
+    page.on('request', (request) => requests.push(request.url()));
+    page.on('pageerror', (error) => errors.push(error));
+    await page.goto(`${address}#${fragment}`);
+    return page;
+  }
+
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+
+  beforeEach(async () => {
+    [requests, errors] = [[], []];
+    server = await PageServer.start({ host: '127.0.0.1', port: 0 });
+  });
+
+  afterEach(async () => {
+    for (const context of browser.contexts()) await context.close();
+    await server.close();
+    expect(errors).toEqual([]);
+  });
+
+  afterAll(() => browser.close());
+
+  test('the teacher sees only the first answer of each student, and the tally comes before the answer', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByRole('img', { name: `QR code of ${server.urls[0]}` }).waitFor();
+    await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
+    await teacher.reload();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'question');
+    const votesRegion = teacher.getByRole('region', { name: 'Votes' });
+    const readVotes = async (): Promise<number[]> => (await votesRegion.locator('li > b').allInnerTexts()).map(Number);
+    const expectedVotes = CHOICES.map((_, i) => (i < 2 ? 1 : 0));
+
+    const [ann, ben] = [await openPage(SECTION.name), await openPage(SECTION.name)];
+    await clickChoice(ann, 0);
+    await clickChoice(ben, 1);
+    await votesRegion.getByText('2 of 2 have answered').waitFor();
+    expect(await votesRegion.innerText()).not.toContain('Correct');
+    await teacher.getByRole('img', { name: /^n1 follower/ }).waitFor();
+
+    // A student who comes back finds the vote, and sees no run.
+    await ann.reload();
+    await ann.getByText('Your teacher will reveal').waitFor();
+    await findSection(ann)
+      .getByRole('img', { name: /^n1 follower/ })
+      .waitFor();
+    expect(await findSection(ann).getByRole('slider').isDisabled()).toBe(true);
+    expect(await findSection(ann).innerText()).not.toContain('The shortest timeout');
+    expect(await ann.getByRole('button', { name: 'Show me' }).count()).toBe(0);
+
+    // Even a browser that has forgotten its first answer cannot vote again.
+    await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
+    await ben.reload();
+    await clickChoice(ben, 0);
+    await ben.goto(`${server.urls[0]}#free`);
+    await teacher.keyboard.press('p');
+    await teacher.getByText('1 in free play').waitFor();
+    await teacher.keyboard.press('q');
+    await teacher.getByRole('img', { name: /^QR code/ }).waitFor();
+    await teacher.keyboard.press('PageDown');
+    await votesRegion.getByText('2 of 2 have answered').waitFor();
+    expect(await readVotes()).toEqual([]);
+
+    await turnTo(teacher, 'tally');
+    await teacher.reload();
+    await expect.poll(readVotes).toEqual(expectedVotes);
+    expect(await votesRegion.innerText()).not.toContain('Correct');
+    await turnTo(teacher, 'step');
+    const summary = await (await teacher.waitForResponse(/class\?.*view=/)).json();
+    expect(summary.withheldLessons).toContain(SECTION.name);
+
+    // A vote during the run comes too late.
+    const lateVote = `answer=${SECTION.name}:${QUESTION.correctKey}&student=${'a'.repeat(32)}`;
+    await fetch(`${server.urls[0]}report?${lateVote}`, { method: 'PUT' });
+
+    await turnTo(teacher, 'answer');
+    await votesRegion.getByText('2 of 3 have answered').waitFor();
+    expect(await readVotes()).toEqual(expectedVotes);
+    const correctItem = votesRegion.getByRole('listitem').filter({ hasText: 'Correct' });
+    expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
+    await teacher.getByRole('img', { name: /^n1 candidate/ }).waitFor();
+    await ann.getByText(VERDICT).waitFor();
+  });
+
+  test('a student gets no lecture while answers are withheld, even with a made-up token', async () => {
+    const student = await openPage('');
+    await student.getByRole('link', { name: 'Lecture' }).click();
+    await student.getByRole('figure').waitFor();
+
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await student.getByText('The lecture opens when your teacher').waitFor();
+    await student.getByRole('link', { name: 'Go to the essay' }).click();
+    await student.getByRole('link', { name: 'Free play' }).waitFor();
+    expect(await student.getByRole('link', { name: 'Lecture' }).count()).toBe(0);
+
+    await student.goto(`${server.urls[0]}#teacher=guess`);
+    await student.getByRole('alert').getByText('teacher’s latest link').waitFor();
+    await student.goto(`${server.urls[0]}#lecture/${SECTION.name}/answer-1`);
+    await student.getByText('The lecture opens when your teacher').waitFor();
+    expect(await student.getByRole('figure').count()).toBe(0);
+
+    await stopWithholding(teacher);
+    await student.getByText('✓ Correct').waitFor();
+  });
+
+  test('a student who has uncovered everything before the class sees no answer in it, and can vote', async () => {
+    const student = await openPage(SECTION.name);
+    const contents = findSection(student).getByRole('button', { name: 'Contents' });
+    await contents.click();
+    await student.getByRole('button', { name: 'Show all explanations' }).click();
+    await findSection(student).getByText(VERDICT).waitFor();
+
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+    await student.reload();
+    await clickChoice(student, 0);
+    await student.getByText('Your teacher will reveal').waitFor();
+    expect(await student.getByText(VERDICT).count()).toBe(0);
+    await contents.click();
+    expect(await student.getByRole('dialog').innerText()).not.toContain('Show all');
+  });
+
+  test('a passing error loses neither a vote nor a reveal, and does not blame the link', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByText('0 joined').waitFor();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'question');
+    const student = await openPage(SECTION.name);
+    await teacher.getByText('0 of 1 have answered').waitFor();
+    await student.route(/report\?/, (route) => route.fulfill({ status: 502 }), { times: 2 });
+    await clickChoice(student, 0);
+    await teacher.getByText('1 of 1 have answered').waitFor();
+    expect(await student.getByText(VERDICT).count()).toBe(0);
+    await teacher.route(/reveal=/, (route) => route.fulfill({ status: 502 }), { times: 1 });
+    await stopWithholding(teacher);
+    await teacher.getByRole('alert').getByText('does not respond').waitFor();
+    await student.getByText(VERDICT).waitFor();
+  });
+
+  test('a student follows the teacher, except after scrolling away, in a level, and after the class', async () => {
+    const announce = (query: string): Promise<unknown> =>
+      fetch(`${server.urls[0]}class?token=${server.teacherToken}&${query}`, { method: 'PUT' });
+    // The student's page is open before the class begins.
+    const student = await openPage('');
+    await student.setViewportSize({ width: 390, height: 664 });
+    const wayBack = student.getByRole('link', { name: WAY_BACK });
+    const readPlace = (): Promise<string> =>
+      student.evaluate(`document.elementFromPoint(innerWidth / 2, innerHeight / 2).closest('main > section').id`);
+    await announce('section=tour-3');
+    await student.waitForURL(/#tour-3$/);
+    await announce('section=tour-2');
+    await expect.poll(readPlace).toBe('tour-2');
+    expect(await wayBack.count()).toBe(0);
+
+    await student.locator('#tour-11').evaluate((section) => section.scrollIntoView());
+    await announce('section=tour-4');
+    await expect.poll(() => wayBack.getAttribute('href')).toBe('#tour-4');
+    expect(await readPlace()).toBe('tour-11');
+    await wayBack.click();
+    await wayBack.waitFor({ state: 'detached' });
+    await announce('section=tour-6');
+    await expect.poll(readPlace).toBe('tour-6');
+
+    // The page of this level keeps asking the server, because the answer to its question is withheld.
+    const level = defined(
+      LEVELS.find(({ question }) => question !== undefined),
+      'level',
+    );
+    await student.goto(`${server.urls[0]}#${level.name}`);
+    await student.locator('.goal').waitFor();
+    await announce('section=tour-7');
+    await student.waitForResponse(async (response) => (await response.text()).includes('"teacherSection":"tour-7"'));
+    await student.goBack();
+    await wayBack.waitFor();
+    expect(await readPlace()).toBe('tour-6');
+
+    // A level that is put to the vote is offered in the essay, and in free play.
+    const invitation = student.getByRole('link', { name: 'Vote on your teacher’s level' });
+    await announce(`section=${level.name}`);
+    await invitation.waitFor();
+    await student.goto(`${server.urls[0]}#free`);
+    await student.locator('.essay').waitFor({ state: 'detached' });
+    await invitation.click();
+    await student.locator('.goal').waitFor();
+    await invitation.waitFor({ state: 'detached' });
+    await announce('section=tour-7');
+    await student.goto(`${server.urls[0]}#tour-6`);
+    await wayBack.waitFor();
+
+    await announce([...SECTIONS, ...LEVELS].map(({ name }) => `reveal=${name}`).join('&'));
+    await wayBack.waitFor({ state: 'detached' });
+  });
+
+  test('a student gets the answer, and is no longer called back, if the server has gone', async () => {
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}&section=tour-11`, { method: 'PUT' });
+    const student = await openPage(SECTION.name);
+    // A fake clock shortens the pauses between the retries.
+    await student.clock.install();
+    await clickChoice(student, 0);
+    await student.getByText('Your teacher will reveal').waitFor();
+    const wayBack = student.getByRole('link', { name: WAY_BACK });
+    await wayBack.waitFor();
+    await server.close();
+    const readVerdictCount = (): Promise<number> =>
+      student.clock.fastForward(1500).then(() => student.getByText(VERDICT).count());
+    await expect.poll(readVerdictCount).toBe(1);
+    expect(await wayBack.count()).toBe(0);
+  });
+
+  test('the teacher sees how many students are playing a level, and how many have solved it', async () => {
+    const { name, title } = at(LEVELS, 0);
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByRole('button', { name: 'Progress' }).click();
+    const row = teacher.getByRole('region', { name: 'Levels' }).getByRole('listitem').filter({ hasText: title });
+    const student = await openPage(name);
+    await row.getByText('1 here').waitFor();
+    expect(await row.locator('b').innerText()).toBe('');
+    // The first level is solved by crashing the selected node and letting time run. The `]` key increases the speed.
+    await student.getByRole('button', { name: /^Crash/ }).click();
+    for (let i = 0; i < 6; i++) await student.keyboard.press(']');
+    const runButton = student.getByRole('article').getByRole('button', { name: 'Run', exact: true });
+    if (await runButton.isVisible()) await runButton.click();
+    await expect.poll(() => row.locator('b').innerText()).toBe('1');
+  });
+
+  test('the page makes no network request when it is opened as a local file', async () => {
+    const student = await openPage(SECTION.name, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
+    await clickChoice(student, 0);
+    await student.getByRole('button', { pressed: true }).first().waitFor();
+    expect(requests.filter((url) => !/oxide-kv\.html|^data:/.test(url))).toEqual([]);
+  });
+});

@@ -1,0 +1,163 @@
+/** Opens every level, and free play, of the built page on a laptop and on a phone, and checks what is in view. */
+import type { Browser, Page } from 'playwright-core';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { defined } from '../../../src/lib/assert.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+
+const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
+const LAPTOP = { width: 1280, height: 720 };
+const PHONE = { width: 390, height: 844 };
+/** This is what a browser's own bars leave of that phone. */
+const SHORT_PHONE = { width: 390, height: 664 };
+const SCENES = [...LEVELS, { name: 'free', title: 'Free play' }];
+
+/**
+ * Defines `isInView`, which is true if nothing covers or clips the upper edge, the centre and the lower edge of an
+ * element.
+ */
+const IS_IN_VIEW_SCRIPT = `window.isInView = (element, container = element) => {
+  const { x, y, width, height } = element.getBoundingClientRect();
+  return [y + 2, y + height / 2, y + height - 2].every((top) => container.contains(document.elementFromPoint(x + width / 2, top)));
+}`;
+
+/** Finds the last visible part of the picture, in the order in which the lessons introduce the parts. */
+const FIND_LAST_PART_SCRIPT = `['.server', '.logs', '.fields', '.leader-progress']
+  .findLast((part) => document.querySelector(part)?.checkVisibility())`;
+
+/**
+ * Scrolls to each button in turn, and lists what is wrong with the layout. On a phone, the servers and their logs must
+ * be in view together with each button that changes them.
+ */
+const LIST_FAULTS_SCRIPT = `(() => {
+  const faults = [];
+  const findVisible = (selector) => [...document.querySelectorAll(selector)].filter((each) => each.checkVisibility());
+  const commandsByLabel = new Map();
+  for (const button of findVisible('button, nav a, select')) {
+    const label = button.ariaLabel ?? button.firstChild.textContent.trim();
+    button.scrollIntoView({ block: 'nearest' });
+    if (!isInView(button)) faults.push(label + ' is covered');
+    if ((commandsByLabel.get(label) ?? button.title) !== button.title) faults.push(label + ' has two meanings');
+    commandsByLabel.set(label, button.title);
+    if (innerWidth > 900 || button.closest('.prediction, .toolbox, .actions') === null) continue;
+    for (const part of findVisible('.server .body, .logs tbody th'))
+      if (!isInView(part, part.closest('svg, table'))) faults.push('the picture is out of view at ' + label);
+  }
+  const track = document.querySelector('.track').getBoundingClientRect();
+  for (const mark of findVisible('.track :is(.mark, .band, .head)')) {
+    const { x, width } = mark.getBoundingClientRect();
+    if (x + width / 2 < track.left - 1 || x + width / 2 > track.right + 1) faults.push(mark.title + ' is off the timeline');
+  }
+  if (document.documentElement.scrollWidth > innerWidth) faults.push('the page is too wide');
+  scrollTo(0, 0);
+  return [...new Set(faults)];
+})()`;
+
+describe('the layout of the page', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  let page: Page;
+  beforeAll(async () => {
+    browser = await launchChromium();
+    page = await browser.newPage({ viewport: LAPTOP, reducedMotion: 'reduce' });
+    await page.addInitScript(IS_IN_VIEW_SCRIPT);
+  });
+  afterAll(() => browser.close());
+
+  async function openScene({ name, title }: { name: string; title: string }): Promise<void> {
+    await page.goto(`${PAGE.href}#${name}`);
+    await page.getByRole('heading', { name: title, exact: true, level: 1 }).waitFor();
+    await page.locator('.app[aria-busy=false]').waitFor();
+  }
+
+  /** Checks the open scene at both sizes. `parts` must be in view without scrolling. */
+  async function checkLayout(name: string, parts: readonly string[] = []): Promise<void> {
+    for (const viewport of [PHONE, LAPTOP]) {
+      await page.setViewportSize(viewport);
+      // The page adapts to a new size in the next animation frame.
+      await page.evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))');
+      const context = `${name} at ${viewport.width} px`;
+      for (const part of parts) {
+        expect
+          .soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${context}`)
+          .toBe(true);
+      }
+      expect.soft(await page.evaluate(LIST_FAULTS_SCRIPT), context).toEqual([]);
+    }
+  }
+
+  /** Checks that a scene opens with its goal and Run in view. The early levels and free play also show a move. */
+  async function checkFirstScreen(name: string): Promise<void> {
+    const levelIndex = LEVELS.findIndex((level) => level.name === name);
+    const parts = name === 'free' ? ['.inspector-actions .more'] : ['.goal', '.lesson .primary'];
+    if (levelIndex < 11) parts.push('.inspector-actions button');
+    for (const part of parts) {
+      expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${name}`).toBe(true);
+    }
+  }
+
+  test('every scene opens with its goal, shows only what has been introduced, and has no covered or ambiguous button', async () => {
+    const lastParts = new Map<string, string>();
+    for (const scene of SCENES) {
+      await page.setViewportSize(SHORT_PHONE);
+      await openScene(scene);
+      await checkFirstScreen(scene.name);
+      lastParts.set(scene.name, await page.evaluate(FIND_LAST_PART_SCRIPT));
+      await checkLayout(scene.name);
+    }
+    expect(Object.fromEntries(lastParts)).toMatchObject({
+      'crash-the-leader': '.fields',
+      'the-consistency-check': '.leader-progress',
+      free: '.leader-progress',
+    });
+  });
+
+  test('the key m selects the held message that a hint speaks of', async () => {
+    await openScene({ name: 'a-vote-counted-twice', title: 'A vote counted twice' });
+    await page.keyboard.press('m');
+    await page.locator('.checks').waitFor();
+    expect(await page.getByRole('region', { name: 'Selection' }).innerText()).toContain('n2 → n3');
+  });
+
+  test('a win of Figure 8 shows its steps, its cause and the verdict on the prediction without scrolling', async () => {
+    await page.setViewportSize(LAPTOP);
+    await openScene({ name: 'figure-8', title: 'Figure 8' });
+    await page.locator('.prediction button').first().click();
+    while ((await page.locator('.app[data-solved=true]').count()) === 0) {
+      await page.locator('[data-hint]').dispatchEvent('click');
+      await page.locator('.app[aria-busy=false]').waitFor();
+    }
+    for (const part of ['.figure-steps', '.evidence', '.prediction']) {
+      expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), part).toBe(true);
+    }
+  });
+
+  test('free play keeps the less common actions behind "More", and their keys work meanwhile', async () => {
+    await page.setViewportSize(LAPTOP);
+    await openScene({ name: 'free', title: 'Free play' });
+    const lessCommon = page.getByRole('button', { name: /^(?:Freeze|Snapshot|Power cut|Add server|Lossy)$/ });
+    expect(await lessCommon.or(page.getByLabel('Command')).count()).toBe(0);
+    await page.keyboard.press('z');
+    await page.getByRole('button', { name: 'Thaw' }).click();
+
+    for (const name of ['More actions', 'More tools']) {
+      await page.getByRole('button', { name, expanded: false }).press('Space');
+    }
+    await expect.poll(() => lessCommon.count()).toBe(5);
+    expect(await page.getByRole('button', { name: /^More/, expanded: true }).count()).toBe(2);
+  });
+
+  test('a win by a violation begins with Solved and the explanation', async () => {
+    const level = defined(
+      LEVELS.find(({ mutantName }) => mutantName !== undefined),
+      'level',
+    );
+    await openScene(level);
+    while ((await page.locator('.app[data-solved=true]').count()) === 0) {
+      await page.locator('[data-hint]').dispatchEvent('click');
+      await page.locator('.app[aria-busy=false]').waitFor();
+    }
+    expect(await page.innerText('article')).toMatch(/^Solved/);
+    expect(await page.innerText('div.prose')).toContain(level.explanation.replaceAll(/`|\*\*/g, '').slice(-20));
+    await checkLayout(level.name, ['.goal', 'div.prose']);
+  });
+});

@@ -1,0 +1,118 @@
+/** Gives the lecture with the keys of a presenter's remote. The votes are tested in classroom.long.test.ts. */
+import type { Browser, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { formatSlideFragment, listSlides, type Slide } from '../../../src/learn/lessons/slides.ts';
+import { PageServer } from '../../../src/learn/web/server/page-server.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { listSlideFaults } from './lecture-faults.ts';
+
+const FILE_URL = new URL('../../../dist/oxide-kv.html', import.meta.url).href;
+
+/** Waits until the figure is at rest, and returns what the slide says and what its picture shows. */
+function readSlide(page: Page): Promise<{ fragment: string; sentence: string | undefined; facts: string | undefined }> {
+  return page.evaluate(async () => {
+    while (document.querySelector('[aria-busy=true]') !== null) await new Promise(requestAnimationFrame);
+    return {
+      fragment: location.hash.slice(1),
+      sentence: document.querySelector('figcaption > p')?.textContent,
+      facts: document.querySelector('.picture')?.ariaLabel ?? undefined,
+    };
+  });
+}
+
+/** Returns the earlier slide whose picture a slide repeats. An answer may recall the step that its section names. */
+function findPictureSource({ chapter, kind }: Slide, earlierSlides: readonly Slide[]): Slide | undefined {
+  if (kind === 'step') return undefined;
+  const chapterSlides = earlierSlides.filter((each) => each.chapter === chapter);
+  const steps = chapterSlides.filter((each) => each.kind === 'step');
+  const stepIndex = kind === 'answer' ? chapter.section?.answerStepIndex : undefined;
+  return steps.at(stepIndex ?? -1) ?? chapterSlides.at(-1);
+}
+
+describe('the lecture', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  const errors: Error[] = [];
+
+  async function openPage(url: string, reducedMotion: 'reduce' | 'no-preference'): Promise<Page> {
+    const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, reducedMotion });
+    page.on('pageerror', (error) => errors.push(error));
+    onTestFinished(() => page.close());
+    await page.goto(url);
+    return page;
+  }
+
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+  afterEach(() => expect(errors).toEqual([]));
+  afterAll(() => browser.close());
+
+  test('PageDown leads through all slides and PageUp back, and each slide can be read from afar', async () => {
+    const server = await PageServer.start({ host: '127.0.0.1', port: 0 });
+    onTestFinished(() => server.close());
+    const page = await openPage(`${server.urls[0]}#teacher=${server.teacherToken}`, 'reduce');
+    await page.getByRole('img', { name: /^QR code/ }).waitFor();
+    const faults = await page.evaluate(listSlideFaults);
+    const factsBySlide = new Map<Slide, string | undefined>();
+
+    const turnTo = async (slide: Slide, key: string): Promise<string | undefined> => {
+      await page.keyboard.press(key);
+      const { fragment, sentence, facts } = await readSlide(page);
+      expect(fragment).toBe(formatSlideFragment(slide));
+      expect(sentence).toBe(slide.kind === 'end' ? undefined : slide.sentence.replaceAll(/[`*]/g, ''));
+      for (const fault of await page.evaluate(listSlideFaults)) faults.push(`${key} to ${fragment}: ${fault}`);
+      return facts;
+    };
+
+    const slides = listSlides(true);
+    for (const slide of slides.slice(1)) factsBySlide.set(slide, await turnTo(slide, 'PageDown'));
+    // Only a step changes the picture of a section, so nothing of the run is seen before it or lost after it.
+    const jumps = slides.filter((slide, i) => {
+      const source = findPictureSource(slide, slides.slice(0, i));
+      return source !== undefined && factsBySlide.get(slide) !== factsBySlide.get(source);
+    });
+    expect(jumps.map(formatSlideFragment)).toEqual([]);
+
+    // The way back is on an old projector, whose lines are shorter.
+    await page.setViewportSize({ width: 1024, height: 768 });
+    for (const slide of slides.slice(0, -1).toReversed()) {
+      expect(await turnTo(slide, 'PageUp')).toBe(factsBySlide.get(slide));
+    }
+    expect(faults).toEqual([]);
+  });
+
+  test('it works from the file, plays a step, and keeps its place after a reload and "Take over"', async () => {
+    const page = await openPage(FILE_URL, 'no-preference');
+    await page.context().setOffline(true);
+    await page.getByRole('link', { name: 'Lecture' }).click();
+
+    // The keys turn the slides, wherever the focus is.
+    await page.getByRole('combobox').focus();
+    await page.getByRole('combobox').selectOption('tour-2');
+    await page.keyboard.press('ArrowRight');
+    await page.getByRole('button', { name: 'Previous' }).focus();
+    for (const key of ['Space', 'Space', 'ArrowLeft']) await page.keyboard.press(key);
+    expect((await readSlide(page)).fragment).toBe('lecture/tour-2/situation-3');
+
+    await page.goto(`${FILE_URL}#lecture/tour-2/question-1`);
+    await page.getByText('show of hands').waitFor();
+    const question = await readSlide(page);
+    const isMoving = await page.evaluate(async () => {
+      dispatchEvent(new KeyboardEvent('keydown', { key: 'PageDown' }));
+      while (!location.hash.includes('step')) await new Promise(requestAnimationFrame);
+      return document.querySelector('figure')?.ariaBusy;
+    });
+    expect(isMoving).toBe('true');
+    const step = await readSlide(page);
+    expect(step.fragment).toBe('lecture/tour-2/step-1');
+    expect(step.facts).not.toBe(question.facts);
+
+    await page.reload();
+    await page.getByRole('link', { name: 'Take over' }).waitFor();
+    expect(await readSlide(page)).toEqual(step);
+    await page.getByRole('link', { name: 'Take over' }).click();
+    await page.getByRole('link', { name: 'Back to the lecture' }).click();
+    await page.getByRole('link', { name: 'Take over' }).waitFor();
+    expect(await readSlide(page)).toEqual(step);
+  });
+});

@@ -1,0 +1,284 @@
+/** Tests the server of `oxide-kv learn` with honest and with hostile clients. */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { type IncomingMessage, request } from 'node:http';
+import { connect, type Socket } from 'node:net';
+import { hostname } from 'node:os';
+import { text } from 'node:stream/consumers';
+import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
+import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
+import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { PageServer } from '../../../src/learn/web/server/page-server.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { requireLinux } from '../../support/requirements.ts';
+import { blockPorts } from '../../support/blocked-ports.ts';
+
+const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
+  question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
+);
+const { name: SECTION_NAME, keys } = at(QUESTIONS, 0);
+const [FIRST_CHOICE, SECOND_CHOICE] = [at(keys, 0), at(keys, 1)];
+const LEVEL_NAME = at(LEVELS, 0).name;
+const [ANN, BEN, TEACHER] = ['a'.repeat(32), 'b'.repeat(32), 'c'.repeat(32)];
+let server: PageServer;
+
+beforeEach(async () => {
+  server = await PageServer.start({ host: '127.0.0.1', port: 0, name: 'Hub.school.example' });
+});
+
+afterEach(() => server.close());
+
+function send(method: string, path: string, headers: Record<string, string> = {}): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    request(server.urls[0] + path, { method, headers, agent: false }, resolve)
+      .on('error', reject)
+      .end();
+  });
+}
+
+async function getStatus(...args: Parameters<typeof send>): Promise<number | undefined> {
+  return (await send(...args)).resume().statusCode;
+}
+
+async function put(path: string): Promise<unknown> {
+  return JSON.parse(await text(await send('PUT', path)));
+}
+
+function readSummary(query = ''): Promise<unknown> {
+  return put(`class?token=${server.teacherToken}&student=${TEACHER}${query}`);
+}
+
+test('serves the page with the attribute that enables classroom reports', async () => {
+  expect(await (await fetch(server.urls[0])).text()).toContain('<html data-classroom');
+});
+
+test('serves the page as it was built to those who download it', async () => {
+  const response = await fetch(`${server.urls[0]}?download`);
+  const built = readFileSync(new URL('../../../dist/oxide-kv.html', import.meta.url));
+  expect(built.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
+});
+
+test('counts only the first answer of each student, and remembers the solved levels', async () => {
+  await getStatus(
+    'PUT',
+    `report?student=${ANN}&place=${SECTION_NAME}&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
+  );
+  await getStatus('PUT', `report?student=${ANN}&place=free`);
+  await getStatus('PUT', `report?student=${ANN}&place=${LEVEL_NAME}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
+  await getStatus(
+    'PUT',
+    `report?student=${BEN}&place=free&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}&solved=${LEVEL_NAME}`,
+  );
+  expect(await readSummary(`&reveal=${SECTION_NAME}`)).toEqual({
+    studentCount: 2,
+    openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
+    solvedCountByLesson: { [LEVEL_NAME]: 2 },
+    voteCountByLesson: { [SECTION_NAME]: 2 },
+    votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 2 } },
+    withheldLessons: QUESTIONS.slice(1).map(({ name }) => name),
+    join: { url: 'http://hub.school.example/', qrCode: { size: 31, path: expect.stringMatching(/^M3 3h1v1h-1z/) } },
+  });
+});
+
+test('tells the teacher the votes before the reveal, and counts no vote after it', async () => {
+  const voteCountByLesson = { [SECTION_NAME]: 1 };
+  const votes = { [SECTION_NAME]: { [FIRST_CHOICE]: 1 } };
+  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
+  expect(await readSummary()).toEqual(expect.objectContaining({ voteCountByLesson, votes }));
+
+  await readSummary(`&reveal=${SECTION_NAME}`);
+  for (const id of [ANN, BEN]) await put(`report?student=${id}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
+  expect(await readSummary()).toEqual(expect.objectContaining({ studentCount: 2, voteCountByLesson, votes }));
+});
+
+test.each([
+  ['https://hub.school.example/user/ann/', 'https://hub.school.example/user/ann/'],
+  ['http://127.0.0.1:9080/', 'http://hub.school.example/'],
+  ['no address', 'http://hub.school.example/'],
+  [`https://hub.school.example/${'a'.repeat(4000)}`, 'http://hub.school.example/'],
+])("chooses an address that students can reach for the teacher's lecture (%#)", async (viewUrl, url) => {
+  expect(await readSummary(`&view=${encodeURIComponent(viewUrl)}`)).toMatchObject({ join: { url } });
+});
+
+test('withholds each answer from students once a teacher has come, until the teacher reveals it', async () => {
+  const names = QUESTIONS.map(({ name }) => name);
+  expect(await getStatus('PUT', `class?token=${ANN}&student=${ANN}&reveal=${SECTION_NAME}`)).toBe(403);
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: [] });
+  await readSummary();
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: names });
+  expect(await put(`report?student=${TEACHER}&place=free`)).toEqual({ withheldLessons: [] });
+  await readSummary(`&reveal=${SECTION_NAME}`);
+  await readSummary();
+  expect(await put(`report?student=${ANN}&place=free`)).toEqual({ withheldLessons: names.slice(1) });
+});
+
+test("tells students the teacher's section, until the teacher stops withholding answers", async () => {
+  const inSection = { teacherSection: SECTION_NAME };
+  await readSummary(`&section=${SECTION_NAME}`);
+  expect(await put(`report?student=${ANN}`)).toMatchObject(inSection);
+  expect(await put(`report?student=${TEACHER}`)).toEqual({ withheldLessons: [] });
+
+  await readSummary();
+  for (const name of ['', 'free', '__proto__', '%22%5D<b>']) await readSummary(`&section=${name}`);
+  expect(await getStatus('PUT', `class?token=${ANN}&section=tour-1`)).toBe(403);
+  expect(await put(`report?student=${ANN}&section=tour-1`)).toMatchObject(inSection);
+
+  await readSummary(QUESTIONS.map(({ name }) => `&reveal=${name}`).join(''));
+  expect(await put(`report?student=${ANN}`)).toEqual({ withheldLessons: [] });
+});
+
+test("does not count the teacher's browser, whether it reports before or after it opens the teacher's link", async () => {
+  await put(`report?student=${TEACHER}&place=free`);
+  expect(await readSummary()).toMatchObject({ studentCount: 0 });
+  await put(`report?student=${TEACHER}&place=free`);
+  await put(`report?student=${ANN}&place=free`);
+  expect(await put(`class?token=${server.teacherToken}&student=${BEN}`)).toMatchObject({ studentCount: 1 });
+});
+
+test("the address without a fragment, which the QR codes contain, opens the teacher's own level", async () => {
+  await server.close();
+  server = await PageServer.start({ host: '127.0.0.1', port: 0, fragment: 'level=abc' });
+  expect(await (await fetch(server.studentUrl)).text()).toContain('<div id="root" data-address="level=abc"');
+});
+
+test('accepts the report of a student who has done everything', async () => {
+  const answers = new Map(QUESTIONS.map((question) => [question.name, at(question.keys, 0)]));
+  const report = { currentLesson: LEVEL_NAME, solvedLessons: [...LESSONS_BY_NAME.keys()], answers };
+  expect(parseReport(new URLSearchParams(encodeReport(report)))).toEqual(report);
+  expect(await getStatus('PUT', `report?student=${ANN}&${encodeReport(report)}`)).toBe(200);
+});
+
+test.each(['removed-level', '__proto__', 'constructor', '%ff%00<b>'])(
+  'keeps the rest of a report that names %s',
+  async (name) => {
+    const known = `solved=${LEVEL_NAME}&answer=${SECTION_NAME}:${at(keys, 0)}`;
+    const query = `place=${name}&solved=${name}&answer=${name}:1&${known}&answer=${SECTION_NAME}:${name}&answer=${SECTION_NAME}`;
+    expect(encodeReport(parseReport(new URLSearchParams(query)))).toBe(
+      new URLSearchParams(`place=free&${known}`).toString(),
+    );
+    expect(await getStatus('PUT', `report?student=${ANN}&${query}`)).toBe(200);
+    expect(await readSummary()).toEqual(
+      expect.objectContaining({ openCountByLesson: { free: 1 }, solvedCountByLesson: { [LEVEL_NAME]: 1 } }),
+    );
+  },
+);
+
+test('rejects hostile requests, which change nothing', async () => {
+  const validPath = `report?student=${ANN}&place=free`;
+  const cases: readonly (readonly [number, ...Parameters<typeof send>])[] = [
+    [400, 'PUT', 'report?student=__proto__&place=free'],
+    [431, 'PUT', `${validPath}&x=${'x'.repeat(9000)}`],
+    [413, 'PUT', validPath, { 'transfer-encoding': 'chunked' }],
+    [413, 'PUT', validPath, { 'content-length': '1000000000' }],
+    [403, 'PUT', validPath, { host: 'rebound.example' }],
+    // A page from another origin can send these methods without a CORS preflight, so they must not record a report.
+    [404, 'GET', validPath],
+    [404, 'POST', validPath],
+    [404, 'OPTIONS', validPath],
+    [404, 'GET', '..%2fpackage.json'],
+    [403, 'PUT', 'class'],
+    [403, 'PUT', `class?token=${'0'.repeat(32)}`],
+    [403, 'PUT', `class?token=${'%C3%A9'.repeat(32)}`],
+  ];
+  for (const [status, ...args] of cases) {
+    expect(await getStatus(...args), JSON.stringify(args).slice(0, 99)).toBe(status);
+  }
+  const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1');
+  expect(await text(socket.end('\0\u00ff nonsense\r\n\r\n'))).toContain('400');
+  expect(await readSummary()).toMatchObject({ studentCount: 0 });
+});
+
+test('accepts the host names of this machine and the configured name, and no others', async () => {
+  const allowedHosts = ['localhost:9080', '[::1]', `${hostname()}:9080`, `${hostname()}.local`, 'hub.school.example'];
+  for (const host of allowedHosts) expect(await getStatus('GET', '', { host }), host).toBe(200);
+  for (const host of ['rebound.example', '127.0.0.1.rebound.example']) {
+    expect(await getStatus('GET', '', { host }), host).toBe(403);
+  }
+});
+
+test('when the classroom is full, an IP address that registers many fake students evicts only its own students', () => {
+  const classroom = new Classroom();
+  const honestReport = { currentLesson: SECTION_NAME, solvedLessons: [], answers: new Map() };
+  classroom.record(ANN, '10.0.0.1', honestReport);
+  for (let i = 0; i < STUDENTS_MAX + 50; i++) {
+    classroom.record(String(i), '10.0.0.66', { ...honestReport, currentLesson: 'free' });
+  }
+  classroom.record(BEN, '10.0.0.2', honestReport);
+  expect(classroom.summarize()).toMatchObject({
+    studentCount: STUDENTS_MAX,
+    openCountByLesson: { [SECTION_NAME]: 2 },
+  });
+});
+
+/** Restarts the server with limits that are low enough for a test to reach. */
+async function restartWith(limits: Parameters<typeof PageServer.start>[1]): Promise<void> {
+  await server.close();
+  server = await PageServer.start({ host: '127.0.0.1', port: 0 }, limits);
+}
+
+async function openSocket(localAddress = '127.0.0.1'): Promise<Socket> {
+  const socket = connect({ port: Number(new URL(server.urls[0]).port), host: '127.0.0.1', localAddress });
+  onTestFinished(() => void socket.destroy());
+  await once(socket, 'connect');
+  // The server may reset a connection that it ends.
+  return socket.on('error', () => undefined).resume();
+}
+
+test('at its limit, closes the oldest idle connection to serve a student at the same address', async () => {
+  await restartWith({ connectionsMax: 2 });
+  const [first, second] = [await openSocket(), await openSocket()];
+  expect(await getStatus('GET', '')).toBe(200);
+  await expect.poll(() => first.closed).toBe(true);
+  expect(second.closed).toBe(false);
+});
+
+// Only Linux has more than one loopback address by default.
+test('an address that opens many connections loses only its own', requireLinux(), async () => {
+  await restartWith({ connectionsMax: 4 });
+  const student = await openSocket();
+  const flood: Socket[] = [];
+  for (let i = 0; i < 10; i++) flood.push(await openSocket('127.0.0.9'));
+  await expect.poll(() => flood.filter(({ closed }) => !closed).length).toBe(3);
+  expect(student.closed).toBe(false);
+  expect(await getStatus('GET', '')).toBe(200);
+});
+
+test('closes an idle connection', async () => {
+  await restartWith({ idleMs: 50, headersMs: 200_000 });
+  const idleSocket = await openSocket();
+  await expect.poll(() => idleSocket.closed).toBe(true);
+});
+
+test('closes a connection that sends its request headers too slowly', async () => {
+  await restartWith({ idleMs: 600_000, headersMs: 50 });
+  const socket = await openSocket();
+  socket.write('GET / HTTP/1.1\r\nX-Slow: ');
+  await expect.poll(() => socket.writable && socket.write('x')).toBe(false);
+});
+
+test('the server skips blocked default ports, and reports a blocked port that was asked for', async () => {
+  blockPorts(9000, 9099, 'EACCES');
+  const movedServer = await PageServer.start({ host: '127.0.0.1', port: undefined });
+  onTestFinished(() => movedServer.close());
+  expect(Number(new URL(movedServer.studentUrl).port)).toBeGreaterThan(9099);
+  await expect(PageServer.start({ host: '127.0.0.1', port: 9080 })).rejects.toThrow(/:9080: permission denied.*--port/);
+});
+
+test('rejects a request with more headers than it reads', async () => {
+  const headers = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`x${i}`, '1']));
+  expect(await getStatus('GET', '', headers)).toBe(431);
+});
+
+test.each(['', 'Expect: anything\r\n', 'Expect: 100-continue\r\n'])(
+  'holds only one response for a client that pipelines requests with %j',
+  async (header) => {
+    const socket = connect(Number(new URL(server.urls[0]).port), '127.0.0.1').on('error', () => undefined);
+    let received = '';
+    socket.on('data', (chunk) => (received += chunk.toString('latin1')));
+    socket.end(`PUT /report?student=${ANN} HTTP/1.1\r\nHost: localhost\r\n${header}\r\n`.repeat(20));
+
+    await expect.poll(() => socket.closed).toBe(true);
+    expect([...received.matchAll(/HTTP\/1\.1 [2-5]/g)].length).toBeLessThanOrEqual(1);
+  },
+);

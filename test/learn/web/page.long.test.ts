@@ -1,0 +1,416 @@
+/** Uses the built page in Chromium, as a student would. */
+import { readFileSync, statSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
+import { writeFailurePage } from '../../../src/lab/failure-page.ts';
+import { loadProgram } from '../../../src/lab/load-program.ts';
+import { checkProgram } from '../../../src/lab/search.ts';
+import { ESSAY, SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
+import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { assert, at, defined } from '../../../src/lib/assert.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { type Edit, withFixture } from '../../lab/fixtures.ts';
+
+const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
+const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
+const FIRST_LEVEL = at(LEVELS, 0);
+const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true, isMobile: true };
+
+const CUSTOM_LEVEL = `# Away with n1
+# cluster: 3 nodes, n1 n2 first
+# tools: crash
+# text: Stop the leader.
+# goal: n1 crashed
+# hint: Select it.
+# why: It is down now.
+run until leader n1
+# solution
+crash n1`;
+
+/**
+ * This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock or hold
+ * its timers.
+ */
+const PROBE_SCRIPT = `{
+  const pending = new Set();
+  for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
+    const [realStart, realCancel] = [window[start], window[cancel]];
+    window[start] = (run, ms) => {
+      const fire = (time) => {
+        if (!pending.has(start + id)) return;
+        if (probe.isFrozen && start === 'setTimeout') return void realStart(fire, 50);
+        if (start !== 'setInterval') pending.delete(start + id);
+        run(time);
+      };
+      const id = realStart(fire, ms);
+      pending.add(start + id);
+      return id;
+    };
+    window[cancel] = (id) => { pending.delete(start + id); realCancel(id); };
+  }
+  const now = performance.now.bind(performance);
+  window.probe = { pending, skippedMs: 0, isFrozen: false };
+  performance.now = () => now() + probe.skippedMs;
+}`;
+
+/**
+ * Lists what is wrong with the section at the current address on a phone, and measures everything that must not move.
+ */
+const INSPECT_SECTION_SCRIPT = `(() => {
+  const section = document.querySelector(location.hash);
+  const parts = [...section.querySelectorAll('hgroup, .picture, figcaption, .transport, .prediction button, :scope > button')];
+  const isCut = (part, frame) => part.getBoundingClientRect().bottom > frame + 1 || part.getBoundingClientRect().top < 0;
+  const isVisible = (selector) => [...section.querySelectorAll(selector)].some((each) => each.checkVisibility());
+  const [caption, table] = ['figcaption', '.logs, .cluster'].map((selector) => section.querySelector(selector));
+  return {
+    faults: [
+      ...parts.filter((part) => isCut(part, innerHeight)).map((part) => part.textContent + ' is off the screen'),
+      ...(caption.scrollHeight > caption.clientHeight + 1 ? ['the caption overflows'] : []),
+      ...(isCut(table, caption.getBoundingClientRect().top) ? ['the picture overflows'] : []),
+      ...(document.documentElement.scrollWidth > innerWidth ? ['the page is too wide'] : []),
+    ],
+    shown: ['.server', '.timer', '.logs', '.state-machine', '.leader-progress'].filter(isVisible).join(' '),
+    positions: [document.body.offsetHeight, ...parts.map((part) => JSON.stringify(part.getBoundingClientRect()))],
+  };
+})()`;
+
+function click(page: Page, name: string | RegExp): Promise<void> {
+  return page.getByRole('button', { name, exact: true }).first().click();
+}
+
+const removeMarkup = (text: string): string => text.replaceAll(/[`*]/g, '');
+
+function waitUntilSolved(page: Page): Promise<void> {
+  return page.locator('.app[data-solved=true]').waitFor();
+}
+
+test('the page is smaller than 1.1 MiB', () => {
+  expect(statSync(PAGE).size).toBeLessThan(1.1 * 2 ** 20);
+});
+
+describe('the page', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  const problems: string[] = [];
+  beforeAll(async () => {
+    browser = await launchChromium();
+  });
+  afterAll(() => browser.close());
+  afterEach(async () => {
+    await Promise.all(browser.contexts().map((context) => context.close()));
+    expect(problems.splice(0)).toEqual([]);
+  });
+
+  async function openPage(target: string | URL, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
+    const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
+    page.on('pageerror', (error) => problems.push(String(error)));
+    page.on('console', (message) => problems.push(message.text()));
+    page.on('request', (request) => request.url().startsWith('file:') || problems.push(request.url()));
+    await page.addInitScript(script);
+    await page.goto(target instanceof URL ? target.href : `${PAGE.href}#${target}`);
+    await page.locator(':is(.app, .figure)[aria-busy=false]').first().waitFor();
+    return page;
+  }
+
+  test('fits each section of the essay on a phone, plays it at its action, and moves nothing', async () => {
+    const page = await openPage('', { ...PHONE, viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
+    const inspect = (): Promise<{ faults: string[]; shown: string }> => page.evaluate(INSPECT_SECTION_SCRIPT);
+    const shownParts: string[] = [];
+    for (const [i, { name, title, question, action = '', caption, script, explanation }] of SECTIONS.entries()) {
+      await page.goto(`${PAGE.href}#${name}`);
+      const section = page.getByRole('region', { name: title });
+      await section.locator('.figure[aria-busy=false]').waitFor();
+      const before = await inspect();
+      expect(before.faults, title).toEqual([]);
+      shownParts.push(before.shown);
+      expect(await section.innerText()).not.toContain(removeMarkup(explanation));
+
+      // The reader takes turns at being right and at not voting.
+      const choice = question?.choices.get(question.correctKey);
+      if (choice === undefined || i % 2 === 0) {
+        await section.getByRole('button', { name: choice ?? action, exact: true }).tap();
+      } else {
+        await section.getByRole('button', { name: 'Show me' }).dispatchEvent('click');
+      }
+      await section.locator('[data-solved=true]').waitFor();
+      const text = await section.innerText();
+      expect(text).toContain(removeMarkup(explanation));
+      expect(text.includes('Your prediction was right.')).toBe(choice !== undefined && i % 2 === 0);
+
+      const slider = section.getByRole('slider');
+      await slider.press('Home');
+      for (const expected of [caption, ...script.flatMap((line) => line.split(' => ').slice(1))]) {
+        await expect.poll(() => section.locator('figcaption').innerText()).toBe(removeMarkup(expected));
+        expect(await inspect(), expected).toEqual(before);
+        if (i % 2 === 0) await slider.press('ArrowRight');
+        else await section.getByRole('button', { name: 'Next caption' }).tap();
+      }
+    }
+    expect(shownParts.slice(0, 13)).toEqual([
+      '.server',
+      ...Array.from({ length: 6 }, () => '.server .timer'),
+      '.logs',
+      '.logs',
+      '.logs .state-machine',
+      '.server .timer',
+      '.logs',
+      '.logs .leader-progress',
+    ]);
+
+    const { name: lastName } = at(ESSAY, ESSAY.length - 1);
+    await page.locator(`#${lastName}`).evaluate((section) => section.scrollIntoView());
+    await page.waitForURL(`**#${lastName}`);
+    expect(await page.getByRole('listitem').count()).toBe(5);
+    await page.getByRole('link', { name: 'Play level 1' }).tap();
+    await page.getByRole('heading', { name: FIRST_LEVEL.title, level: 1 }).waitFor();
+    await page.goBack();
+    await page.getByRole('link', { name: 'Switch the last rule off' }).tap();
+    await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
+  });
+
+  test('opens free play at the caption shown, by keyboard, and returns to the section', async () => {
+    const page = await openPage('tour-15', { reducedMotion: 'reduce' });
+    const section = page.locator('#tour-15');
+    await click(page, 'Play (a) to (c)');
+    await section.locator('[data-solved=true]').waitFor();
+    await section.getByRole('button', { name: 'Previous caption' }).press('Enter');
+    for (let i = 0; i < 2; i++) await page.keyboard.press('Enter');
+    await section.getByText('n5 crashes before').waitFor();
+
+    await section.getByRole('link', { name: 'Take over' }).press('Enter');
+    await page.getByRole('heading', { name: 'Free play', level: 1 }).waitFor();
+    expect(await page.locator('.server.is-crashed .big').allTextContents()).toEqual(['n5']);
+
+    await page.goBack();
+    await section.locator('.figure[aria-busy=false]').waitFor();
+    expect(new URL(page.url()).hash).toBe('#tour-15');
+  });
+
+  test('plays one step at "Next caption", and keeps the explanation until the last one', async () => {
+    const page = await openPage('tour-3', {}, PROBE_SCRIPT);
+    const section = page.locator('#tour-3');
+    await section.locator('.figure[aria-busy=false]').waitFor();
+    // Without its timers, the page ends no motion before the test has looked at it.
+    await page.evaluate('probe.isFrozen = true');
+    await section.getByRole('button', { name: 'Show me' }).click();
+    await section.getByRole('slider').press('Home');
+    await section.getByRole('button', { name: 'Next caption' }).click();
+    await section.getByRole('button', { name: 'Pause' }).waitFor();
+
+    await page.evaluate('probe.skippedMs += 60_000; probe.isFrozen = false');
+    await section.getByRole('button', { name: 'Play' }).waitFor();
+    expect(await section.getByText('voted for n5').count()).toBe(4);
+    expect(await section.locator('.is-leader, [data-solved=true]').count()).toBe(0);
+  });
+
+  test('lets the reader stop and revive the cluster in the first figure', async () => {
+    const page = await openPage('');
+    await page.clock.install();
+    const caption = page.locator('#tour-1 figcaption');
+    await page.locator('#tour-1 .server .big').first().click({ force: true });
+    await click(page, 'Crash n2');
+    await page.getByRole('button', { name: 'Crash n3' }).press('Enter');
+    await caption.getByText('The cluster has stopped').waitFor();
+
+    await page.keyboard.press('Enter');
+    await page.getByRole('button', { name: 'Crash n3' }).waitFor();
+    await page.clock.fastForward(10_000);
+    await caption.getByText('the cluster works').waitFor();
+  });
+
+  test('keeps a prediction and its explanation after a level and after a reload', async () => {
+    const page = await openPage('tour-10', { reducedMotion: 'reduce' });
+    const verdict = page.locator('#tour-10').getByText('Your prediction was right.');
+    await page.locator('#tour-10').getByRole('button', { name: 'No', exact: true }).click();
+    await verdict.waitFor();
+
+    await page.goto(`${PAGE.href}#${FIRST_LEVEL.name}`);
+    await expect.poll(() => page.locator('.level-progress').textContent()).toMatch(/^0 of/);
+    await page.goBack();
+    await verdict.waitFor();
+    await page.reload();
+    await verdict.waitFor();
+    expect(await page.locator('[data-solved=true]').count()).toBe(1);
+  });
+
+  test('shows all explanations without playing the figures, and goes to a section by keyboard', async () => {
+    const page = await openPage('');
+    const contents = page.getByRole('button', { name: 'Contents' }).first();
+    await contents.press('Enter');
+    await page.getByRole('button', { name: 'Show all explanations' }).press('Enter');
+    await page.reload();
+    await expect.poll(() => page.locator('[data-solved=true]').count()).toBe(SECTIONS.length);
+
+    await contents.press('Enter');
+    await page.getByRole('link', { name: 'Who can be elected' }).press('Enter');
+    await page.locator('#tour-10 figcaption').getByText('Two votes are not enough').waitFor();
+    expect(await page.getByRole('button', { name: 'Pause' }).count()).toBe(0);
+    expect(await page.locator('#tour-6 .figure').getAttribute('aria-busy')).toBe('true');
+    await page.keyboard.press('Tab');
+    expect(await page.locator('#tour-10 :focus').count()).toBe(1);
+  });
+
+  test('draws the figure at an address without waiting for the one above the screen', async () => {
+    const page = await openPage('tour-12', { viewport: { width: 1440, height: 900 } });
+    await page.locator('#tour-13 .figure[aria-busy=false]').waitFor();
+    expect(await page.locator('#tour-12 .figure').getAttribute('aria-busy')).toBe('false');
+    expect(await page.locator('#tour-11 .figure').getAttribute('aria-busy')).toBe('true');
+  });
+
+  test('plays a figure by keyboard, draws none that is out of sight, and is idle afterwards', async () => {
+    const page = await openPage('', {}, PROBE_SCRIPT);
+    // The page's timers stand still, so that the run cannot end before the test has looked at it.
+    await page.evaluate('probe.isFrozen = true');
+    const listPending = (): Promise<string> => page.evaluate('[...probe.pending].join()');
+    await page.getByRole('button', { name: 'Crash the leader' }).press('Enter');
+    await page.getByRole('button', { name: 'Pause' }).waitFor();
+    expect(await page.locator('#tour-8 .figure').getAttribute('aria-busy')).toBe('true');
+    await expect.poll(listPending).toContain('requestAnimationFrame');
+    await page.evaluate('probe.skippedMs += 60_000');
+    await page.keyboard.press('End');
+    await expect.poll(listPending).not.toContain('requestAnimationFrame');
+    await page.evaluate('probe.isFrozen = false');
+    await page.locator('#tour-1 [data-solved=true]').waitFor();
+    await expect.poll(listPending).toBe('');
+  });
+
+  test('lets a student solve a level by touch, remembers the solved level, and shares the run', async () => {
+    const page = await openPage('', PHONE);
+    await click(page, 'Levels');
+    await page.getByRole('dialog').getByRole('link', { name: FIRST_LEVEL.title }).tap();
+    await page.getByRole('heading', { name: FIRST_LEVEL.title }).waitFor();
+    await page.getByLabel('Speed').selectOption('1');
+    await click(page, 'Crash');
+    await click(page, 'Run');
+    await waitUntilSolved(page);
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.viewport.width);
+    await click(page, 'Share');
+    const link = page.getByRole('textbox', { name: 'Link' });
+    await expect.poll(() => link.inputValue()).toContain('okv');
+    const sharedPage = await openPage(new URL(await link.inputValue()).hash.slice(1));
+    expect(await sharedPage.locator('.goal').innerText()).toMatch(/Solved\s*1 move/);
+    expect(await sharedPage.locator('.level-progress').innerText()).toMatch(/^0 of/);
+    await page.reload();
+    await expect.poll(() => page.locator('.level-progress').textContent()).toMatch(/^1 of/);
+  });
+
+  test('puts the goal of a level above the picture on a phone and its task below, and hides its question once it is solved', async () => {
+    const page = await openPage(
+      at(
+        LEVELS.filter(({ question }) => question !== undefined),
+        0,
+      ).name,
+      PHONE,
+    );
+    const topOffsets: number[] = [];
+    for (const part of ['.goal', '.stage', '.logs', '.prose', '.prediction', '[data-hint]']) {
+      topOffsets.push(defined((await page.locator(part).boundingBox()) ?? undefined, part).y);
+    }
+    expect(topOffsets).toEqual(topOffsets.toSorted((a, b) => a - b));
+    expect(await page.locator('.goal').innerText()).toContain('Reach a state in which');
+    while ((await page.locator('.app[data-solved=true]').count()) === 0) {
+      await page.locator('[data-hint]').click();
+      await page.locator('.app[aria-busy=false]').waitFor();
+    }
+    expect(await page.locator('.prediction').count()).toBe(0);
+  });
+
+  test('works with the keyboard alone, with AltGr and without localStorage, and opens a custom level from a link', async () => {
+    const page = await openPage(
+      FIRST_LEVEL.name,
+      {},
+      `Object.defineProperty(window, 'localStorage', { get() { throw new Error('Blocked'); } })`,
+    );
+    // Many keyboard layouts need AltGr to type `]`. Browsers report that key as Ctrl and Alt, and the hotkey must still
+    // double the speed.
+    const altGr = { key: ']', ctrlKey: true, altKey: true, modifierAltGraph: true };
+    await page.dispatchEvent('body', 'keydown', altGr);
+    await expect.poll(() => page.getByLabel('Speed').inputValue()).toBe('0.04');
+    await page.keyboard.press('c');
+    await page.getByText('1 move').waitFor();
+    await page.keyboard.press('Space');
+    await waitUntilSolved(page);
+    const readFocus = (): Promise<unknown> => page.evaluate('document.activeElement.textContent');
+    for (let i = 0; i < 20 && (await readFocus()) !== 'Next level'; i++) await page.keyboard.press('Tab');
+    await page.keyboard.press('Enter');
+    await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
+    await page.goto(`${PAGE.href}#${await createLevelFragment(CUSTOM_LEVEL)}`);
+    await page.getByRole('heading', { name: 'Away with n1' }).waitFor();
+    await click(page, 'Crash');
+    await page.getByText('It is down now.').waitFor();
+  });
+
+  test('cuts a link, partitions the cluster and accepts a typed command in free play', async () => {
+    const page = await openPage('free', { reducedMotion: 'reduce' });
+    const network = page.getByRole('group', { name: 'Network' });
+    await click(page, 'More tools');
+    for (const name of ['n2', 'n1', 'Cut', 'Partition']) await network.getByRole('button', { name }).click();
+    await page.getByLabel('Command').fill('crash n4');
+    await page.keyboard.press('Enter');
+    for (const move of ['crash n4', 'partition n1 n2 | n3 n4 n5', 'cut n2>n1']) {
+      await click(page, 'Undo');
+      await page.getByText(`Undone: ${move}`).waitFor();
+    }
+  });
+
+  test('steps through a failure of a student’s own Raft implementation, and shows no explanations that assume a correct node', async () => {
+    const edits: readonly Edit[] = [['&& isFree ', "&& !void console.log('<b>voting</b>') "]];
+    const [page, failure] = await withFixture({ name: 'votes twice', edits }, async (path) => {
+      const { outcome } = checkProgram(loadProgram(path), { seed: 1 });
+      assert(outcome.kind === 'failed', 'The node votes twice');
+      return [await openPage(new URL(await writeFailurePage(outcome.failure, path))), outcome.failure] as const;
+    });
+    const { steps, text, cause, reread } = failure;
+    await page.getByRole('heading', { name: 'Election Safety' }).waitFor();
+    for (const part of ['your own node', text, defined(cause, 'cause').text, ...reread]) {
+      expect(await page.textContent('.app')).toContain(part.replaceAll('`', ''));
+    }
+    await page.locator('.space-time .is-failure').waitFor();
+    await page.keyboard.press('v');
+    await expect.poll(() => page.locator('.server.is-leader').count()).toBe(2);
+
+    await page.keyboard.press('Home');
+    for (const [i, { printed, sent }] of steps.entries()) {
+      await page.keyboard.press('ArrowRight');
+      await page.getByText(`Step ${i + 1} of ${steps.length}`).waitFor();
+      expect((await page.innerText('.lab-step')).includes('<b>voting</b>')).toBe(printed.length > 0);
+      expect(await page.innerText('aside')).not.toMatch(/It (?:has|becomes|sends)|lastApplied/);
+      expect(await page.locator('.message').count()).toBeGreaterThanOrEqual(sent.length);
+    }
+    await page.keyboard.press('m');
+    await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
+    expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
+  });
+
+  test('pauses after a minute without input, and then has no pending timer or animation frame', async () => {
+    const page = await openPage('free', {}, PROBE_SCRIPT);
+    await page.getByRole('button', { name: 'Pause' }).waitFor();
+    await page.evaluate('probe.skippedMs = 61_000');
+    await page.getByText('Paused after a minute').waitFor();
+    await expect.poll(() => page.evaluate('[...probe.pending]')).toEqual([]);
+  });
+
+  test.each(['light', 'dark'] as const)('has no serious accessibility problem in %s mode', async (colorScheme) => {
+    const page = await openPage('', { colorScheme, reducedMotion: 'reduce' }, AXE_SCRIPT);
+    const checkAccessibility = async (): Promise<void> => {
+      const violations =
+        await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+        .filter(({ impact }) => impact === 'serious' || impact === 'critical')
+        .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
+      expect.soft(violations).toEqual([]);
+    };
+    for (const name of ['tour-3', 'tour-12']) {
+      await page.locator(`#${name} .prediction button`).first().click();
+      await page.locator(`#${name} [data-solved=true]`).waitFor();
+    }
+    await checkAccessibility();
+    await click(page, 'Levels');
+    await checkAccessibility();
+    await page.getByRole('dialog').getByRole('link', { name: 'Figure 8' }).click();
+    await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
+    await checkAccessibility();
+    await click(page, 'Diagram');
+    await checkAccessibility();
+  });
+});

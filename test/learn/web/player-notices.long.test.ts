@@ -1,0 +1,62 @@
+/** Tests the notices, predictions and replays of the player in lessons that take long to play. */
+import { afterEach, describe, expect, test } from 'vitest';
+import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import { closePlayers, openPlayer, playUntilPaused, revealSolution, expectLinkReopensRun } from './players.ts';
+
+afterEach(closePlayers);
+const LEVEL_WITH_DISABLED_RULE = defined(
+  LEVELS.find(({ name }) => name === 'figure-8'),
+  'Figure 8',
+);
+
+describe('a level', () => {
+  test.each([
+    ['a-disruptive-server', [], 'raised its term'],
+    ['the-no-op-entry', ['set x 2 via n1'], 'n2 does not know'],
+  ])('says what has happened at the good moment to act in %s', async (name, commands, text) => {
+    const player = await openPlayer(name);
+    for (const command of commands) await player.runCommand(command);
+    await playUntilPaused(player);
+    expect(player.view.notice).toMatch(new RegExp(`${text}.*good moment`));
+  });
+
+  test('accepts no prediction once it is solved', async () => {
+    const { name, question } = at(
+      LEVELS.filter((level) => level.question !== undefined),
+      0,
+    );
+    const player = await openPlayer(name);
+    await revealSolution(player);
+    await player.predict(defined(question, 'question').correctKey);
+    expect(player.view).toMatchObject({ isSolved: true, answer: undefined });
+  });
+
+  test('clears the notice when a hint is shown', async () => {
+    const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
+    await player.runCommand('crash n1');
+    await playUntilPaused(player);
+    expect(player.view.notice).toContain('send a write to n5');
+    await player.showNextHint();
+    expect(player.view).toMatchObject({ hintCount: 1, notice: '' });
+  });
+
+  test('has no violation when it is replayed with its disabled rule enabled, and free play never inherits a disabled rule', async () => {
+    const player = await openPlayer(LEVEL_WITH_DISABLED_RULE.name);
+    await revealSolution(player);
+    expect(player.view.violation?.property).toBe('Leader Completeness');
+    await player.replayWithRuleOn();
+    expect(player.view).toMatchObject({ violation: undefined, isSolved: false });
+    expect(player.view.notice).toContain('With the rule on');
+    expect(player.view.scene?.isRuleRestored).toBe(true);
+    await player.reset();
+    expect(player.view.scene).not.toHaveProperty('isRuleRestored');
+    expect(player.view.scene?.lesson.mutantName).toBe(LEVEL_WITH_DISABLED_RULE.mutantName);
+    await player.open('free');
+    expect(player.view.scene?.lesson).not.toHaveProperty('mutantName');
+  });
+});
+
+describe('a shared link', () => {
+  test('reopens the same run of the scene "free"', () => expectLinkReopensRun('free'));
+});

@@ -1,0 +1,85 @@
+/** Prints the sheet and the essay in Chromium, and opens them as a student whose teacher withholds the answers. */
+import type { Browser, Page } from 'playwright-core';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { EXAM_QUESTIONS } from '../../../src/learn/lessons/exam.ts';
+import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { PageServer } from '../../../src/learn/web/server/page-server.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+
+const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
+
+/** Counts the pictures on the paper. A listener that is added now runs after those of the page. */
+const COUNT_PRINTED_PICTURES_SCRIPT = `addEventListener('beforeprint', () => {
+  window.printedCount = document.querySelectorAll('.figure .picture:has(svg)').length;
+})`;
+
+async function countPrintedPages(page: Page, format: string): Promise<number | undefined> {
+  const pdf = await page.pdf({ format });
+  return pdf.toString('latin1').match(/\/Type \/Page\b/g)?.length;
+}
+
+describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
+  let browser: Browser;
+  let page: Page;
+  beforeAll(async () => {
+    browser = await launchChromium();
+    page = await browser.newPage({ viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
+  });
+  afterAll(() => browser.close());
+
+  test('the essay leads to the sheet, which fits a phone, prints on two pages and links back', async () => {
+    await page.goto(`${PAGE.href}#tour-14`);
+    await page.getByRole('link', { name: 'Open for printing' }).press('Enter');
+    await page.getByRole('heading', { name: 'Raft on two pages' }).waitFor();
+    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
+    expect(await countPrintedPages(page, 'A4')).toBe(2);
+    expect(await countPrintedPages(page, 'Letter')).toBe(2);
+
+    await page.locator('p', { hasText: 'Election restriction.' }).getByRole('link', { name: 'Essay' }).press('Enter');
+    await page.locator('#tour-10 .figure[aria-busy=false]').waitFor();
+  });
+
+  test('printing draws every figure, from the same run that scrolling would have recorded', async () => {
+    const takeOverLink = page.locator('#tour-16 .transport a[href]');
+    await page.goto(`${PAGE.href}#tour-16`);
+    const sharedRun = await takeOverLink.getAttribute('href');
+
+    await page.goto(PAGE.href);
+    await page.locator('#tour-1 .figure[aria-busy=false]').waitFor();
+    expect(await page.locator('#tour-16 .figure').getAttribute('aria-busy')).toBe('true');
+    await page.evaluate(COUNT_PRINTED_PICTURES_SCRIPT);
+    await page.pdf({ pageRanges: '1' });
+    expect(await page.evaluate('printedCount')).toBe(SECTIONS.length);
+    expect(await takeOverLink.getAttribute('href')).toBe(sharedRun);
+  });
+
+  test('neither gives away what a teacher withholds', async () => {
+    const server = await PageServer.start({ host: '127.0.0.1', port: 0 });
+    onTestFinished(() => server.close());
+    const reveal = async (lessons: readonly { name: string }[]): Promise<void> => {
+      const query = [`token=${server.teacherToken}&student=${'a'.repeat(32)}`, ...lessons.map(({ name }) => name)];
+      const response = await fetch(`${server.urls[0]}class?${query.join('&reveal=')}`, { method: 'PUT' });
+      expect(response.status).toBe(200);
+    };
+    await reveal([]);
+    await page.emulateMedia({ media: 'print' });
+
+    await page.goto(`${server.urls[0]}#tour-14`);
+    await page.getByText('The rules appear here').waitFor();
+    expect(await page.locator('#tour-1 .outcome p').isVisible()).toBe(true);
+    expect(await page.locator('#tour-2 .outcome p').isVisible()).toBe(false);
+    expect(await page.locator('[data-printed-right=true]').count()).toBe(0);
+    await page.goto(`${server.urls[0]}#sheet`);
+    await page.locator('.sheet').getByText('The rules appear here').waitFor();
+    expect(await page.locator('.sheet-columns').count()).toBe(0);
+
+    await reveal(SECTIONS);
+    await page.getByText('Election restriction.').waitFor();
+    const answers = page.getByRole('region', { name: 'Answers' }).getByRole('listitem');
+    expect(await answers.count()).toBe(0);
+
+    await reveal(LEVELS);
+    await answers.nth(EXAM_QUESTIONS.length - 1).waitFor();
+  });
+});

@@ -1,0 +1,102 @@
+/** Checks the pace of the essay's figures, and the runs in which a reader continues them. */
+import { afterEach, expect, onTestFinished, test } from 'vitest';
+import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { CrashRun, describeAvailability } from '../../../src/learn/web/essay/crash-run.ts';
+import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
+import type { Player } from '../../../src/learn/web/play/player.ts';
+import { createStillFragment, recordSection, STILL_MS } from '../../../src/learn/web/essay/recording.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
+import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import { closePlayers, openPlayer } from './players.ts';
+
+afterEach(closePlayers);
+
+function getFrame({ view }: Player): Frame {
+  return at(view.trace, findFrameIndex(view.trace, view.nowMs));
+}
+
+function pickState({ servers, pending, links }: Frame): unknown {
+  return { servers, pending, links };
+}
+
+test.each(SECTIONS)('nothing moves in "$title" but after a caption, and before a rest', async (section) => {
+  const { stills, steps } = await recordSection(section);
+  // The lines after the last caption would not be played.
+  expect(section.script.at(-1)).toContain(' => ');
+  expect(steps.map(({ caption }) => caption)).toEqual(section.script.flatMap((line) => line.split(' => ').slice(1)));
+
+  const countMoments = (fromIndex: number, toIndex: number): number =>
+    new Set(stills.slice(fromIndex, toIndex).map((still) => JSON.stringify({ ...still, caption: '' }))).size;
+  for (const [i, { caption, firstIndex, motionIndex, restIndex }] of steps.entries()) {
+    const endIndex = steps[i + 1]?.firstIndex ?? stills.length;
+    expect(new Set(stills.slice(firstIndex, endIndex).map((still) => still.caption))).toEqual(new Set([caption]));
+
+    expect(countMoments(firstIndex - 1, motionIndex), caption).toBe(1);
+    expect((motionIndex - firstIndex) * STILL_MS, caption).toBeGreaterThanOrEqual(
+      1000 + 250 * caption.split(' ').length,
+    );
+    expect(countMoments(motionIndex - 1, restIndex + 1), caption).toBeGreaterThan(1);
+    expect(countMoments(restIndex, endIndex), caption).toBe(1);
+    // The last rest has no end.
+    const restMs = i === steps.length - 1 ? Infinity : (endIndex - restIndex) * STILL_MS;
+    expect(restMs, caption).toBeGreaterThan(1000);
+  }
+});
+
+test.each(SECTIONS)('free play opens in the state of a caption of "$title"', async (section) => {
+  const recording = await recordSection(section);
+  const { stills, trace } = recording;
+  const captionStills = stills.filter(({ caption }, i) => caption !== stills[i - 1]?.caption);
+  const still = at(captionStills, Math.floor(captionStills.length / 2));
+  const player = await openPlayer(defined(createStillFragment(recording, still), 'fragment'));
+  expect(player.view).toMatchObject({ notice: '', isPlaying: false, scene: { kind: 'free' } });
+  expect(pickState(getFrame(player))).toEqual(pickState(at(trace, still.frameIndex)));
+
+  await player.runCommand('crash n3');
+  expect(at(getFrame(player).servers, 2).status).toBe('crashed');
+});
+
+test.each(SECTIONS)('no still of "$title" links to a moment at which the next event has happened', async (section) => {
+  const { stills, trace } = await recordSection(section);
+  const lateStills = stills.filter(({ frameIndex, nowMs }) => {
+    const next = trace[frameIndex + 1];
+    // A link counts commands, so it can end before one. It cannot separate other events that share their time.
+    if (next === undefined || next.events.some(({ kind }) => kind === 'command')) return false;
+    return next.atMs > at(trace, frameIndex).atMs && nowMs >= next.atMs;
+  });
+  expect(lateStills).toEqual([]);
+});
+
+test('a run that was taken over can be shared', async () => {
+  const recording = await recordSection(
+    defined(
+      SECTIONS.find(({ name }) => name === 'tour-9'),
+      'section',
+    ),
+  );
+  const player = await openPlayer(defined(createStillFragment(recording, at(recording.stills, 20)), 'fragment'));
+  await player.runCommand('crash n3');
+  const copy = await openPlayer(defined(await player.share(), 'link'));
+  expect(pickState(getFrame(copy))).toEqual(pickState(getFrame(player)));
+});
+
+test.each(['x', '1-NaN', '1-99999999', '99-400', '1-0'])('a link with the moment "%s" is refused', async (moment) => {
+  const { fragment } = await recordSection(at(SECTIONS, 0));
+  const { view } = await openPlayer(`${fragment}&${moment}`);
+  expect(view.notice).toBe(`This run has no moment "${moment}"`);
+});
+
+test('the cluster of the first figure works exactly while a majority runs', async () => {
+  const recording = await recordSection(at(SECTIONS, 0));
+  const run = new CrashRun(defined(createStillFragment(recording, at(recording.stills, 0)), 'fragment'));
+  onTestFinished(() => run.close());
+  const crashedIds = new Set<number>();
+  for (const id of [5, 4, 3, 3, 1, 2, 3, 1, 5, 4, 2, 3, 1, 2, 1, 2, 3, 4, 5, 5]) {
+    if (crashedIds.has(id)) crashedIds.delete(id);
+    else crashedIds.add(id);
+    await run.toggle(id);
+    const caption = describeAvailability(await run.settle());
+    expect(caption).toContain(`${5 - crashedIds.size} of 5`);
+    expect(caption).toContain(crashedIds.size < 3 ? 'the cluster works' : 'The cluster has stopped');
+  }
+});
