@@ -15,7 +15,7 @@ import { requirePrograms, skipBecause } from './support/requirements.ts';
  */
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
-  sim/linearizability sim/engine sim/time-travel sim/mutants sim/fuzz sim/script
+  sim/linearizability sim/engine sim/trace sim/virtual sim/mutants sim/fuzz sim/script
   simulate simulate.ts dashboard lab learn/lessons learn/web cli`
   .trim()
   .split(/\s+/);

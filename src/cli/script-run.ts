@@ -2,7 +2,7 @@
  * Implements `oxide-kv demo --script FILE`, which runs a script without the dashboard and prints its lines and events.
  */
 import { createReadStream } from 'node:fs';
-import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../cluster/view.ts';
 import { getErrorMessage } from '../lib/errors.ts';

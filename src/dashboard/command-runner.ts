@@ -5,7 +5,7 @@ import { hadNoEffect, getErrorMessage } from '../lib/errors.ts';
 import { type Action, resolveLeader } from '../sim/script/action.ts';
 import { parseCommand } from '../sim/script/commands.ts';
 import { Executor } from '../sim/script/executor.ts';
-import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { explainNoEffect, isPristine } from './no-effect.ts';
 import { describeReadWait, listWaitingReads } from './queries.ts';
 import { Tour } from './tour.ts';

@@ -1,5 +1,5 @@
 /** Prints events as lines, for pipes, scripts and terminals that cannot position the cursor. */
-import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { shouldPrintEvent } from '../cluster/event-stream.ts';
 import { formatEvent, type ClusterEvent } from '../cluster/view.ts';
 import { sanitize } from '../lib/text.ts';

@@ -8,7 +8,7 @@ import { LineSplitter } from '../lib/line-splitter.ts';
 import { formatAction } from '../sim/script/action.ts';
 import { COMMANDS } from '../sim/script/commands.ts';
 import type { Executor } from '../sim/script/executor.ts';
-import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { describeEvent } from './event-text.ts';
 import { CommandRunner } from './command-runner.ts';
 import { Outcomes } from './outcomes.ts';

@@ -1,5 +1,5 @@
 /** What the dashboard needs from the cluster that it shows, and the implementation for a cluster of the store. */
-import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { STORE_CONTROLS } from './actions.ts';
 import { CommandRunner } from './command-runner.ts';
 import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './dashboard-state.ts';

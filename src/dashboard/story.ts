@@ -6,7 +6,7 @@
 import { sleepFor, waitAtMost } from '../client/clock.ts';
 import type { ClusterEvent } from '../cluster/view.ts';
 import { FIRST_CLIENT_EVENT } from '../node/events.ts';
-import type { InteractiveCluster } from '../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { CommandRunner } from './command-runner.ts';
 import { describeEvent } from './event-text.ts';
 import { type Outcome, Outcomes } from './outcomes.ts';

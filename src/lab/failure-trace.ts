@@ -3,7 +3,7 @@
  * nodes' state that the lab can observe.
  */
 import { isObject, parseJson } from '../lib/validate.ts';
-import type { Frame, Message, PendingMessage, ServerState, Trace } from '../sim/time-travel/trace.ts';
+import type { Frame, Message, PendingMessage, ServerState, Trace } from '../sim/trace/trace.ts';
 import type { EmbeddedFailure, NodeState, SentMessage } from './protocol.ts';
 import { formatValue } from './report-text.ts';
 

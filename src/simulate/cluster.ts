@@ -7,7 +7,7 @@ import type { MemberChangeOptions, ClusterHandle, ClusterOptions } from '../clus
 import { awaitLeader } from '../cluster/shared-methods.ts';
 import { checkArgument, checkOptions } from '../lib/options.ts';
 import { expectNatural, expectNumber, expectEnum } from '../lib/validate.ts';
-import { VirtualCluster } from '../sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../sim/virtual/virtual-cluster.ts';
 
 /** The same `seed` gives the same run. The default seed is 1. */
 export type SimulatedClusterOptions = Pick<ClusterOptions, 'nodes' | 'seed' | 'engine'>;

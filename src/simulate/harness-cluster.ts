@@ -8,11 +8,11 @@ import { InProcessHost } from '../sim/engine/in-process-host.ts';
 import type { Scheduler } from '../sim/engine/scheduler.ts';
 import { ExpiryObserver } from './expiries.ts';
 import { HarnessNode } from './harness-node.ts';
-import { VirtualClients } from '../sim/time-travel/virtual-clients.ts';
-import { VirtualRun } from '../sim/time-travel/virtual-run.ts';
-import type { VirtualAction } from '../sim/time-travel/api.ts';
-import { VirtualTime } from '../sim/time-travel/virtual-time.ts';
-import { deriveRunSeed } from '../sim/time-travel/run-settings.ts';
+import { VirtualClients } from '../sim/virtual/virtual-clients.ts';
+import { VirtualRun } from '../sim/virtual/virtual-run.ts';
+import type { VirtualAction } from '../sim/virtual/api.ts';
+import { VirtualTime } from '../sim/virtual/virtual-time.ts';
+import { deriveRunSeed } from '../sim/virtual/run-settings.ts';
 
 /**
  * Idle nodes quiesce at once, because simulating their heartbeats would take up most of a run, and the program under

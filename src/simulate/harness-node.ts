@@ -1,6 +1,6 @@
 /** A node of a `HarnessCluster`, with the methods by which tests and the fault injector control it. */
-import type { VirtualAction } from '../sim/time-travel/api.ts';
-import { BOOT_MS } from '../sim/time-travel/virtual-node.ts';
+import type { VirtualAction } from '../sim/virtual/api.ts';
+import { BOOT_MS } from '../sim/virtual/virtual-node.ts';
 import type { SimulatedNode } from './api.ts';
 import type { FaultTarget } from './target.ts';
 

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
 import { LIMITS } from '../../src/net/protocol.ts';
 import { listTransportsWithProxy } from '../support/transports.ts';

@@ -1,7 +1,7 @@
 /** Tests locks across a long outage, and on a sharded store. */
 import { expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
 import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
 

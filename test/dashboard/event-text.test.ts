@@ -1,7 +1,7 @@
 /** Tests the lines that the dashboard shows for the events of a simulated cluster. */
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { formatLines } from './support.ts';
 
 test('describes a partition, an election and the repair of a log', async () => {

@@ -1,6 +1,6 @@
 /** Reads the visible window of the keyspace panel, and formats its rows for comparison. */
 import { KeyspaceWindowReader, type KeyspaceView, type KeyspaceWindow } from '../../src/dashboard/keyspace.ts';
-import type { InteractiveCluster } from '../../src/sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../src/sim/virtual/api.ts';
 
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 

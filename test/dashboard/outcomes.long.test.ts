@@ -6,7 +6,7 @@ import { type Outcome, Outcomes } from '../../src/dashboard/outcomes.ts';
 import { wrap } from '../../src/dashboard/text.ts';
 import { compactHistory } from '../../src/cluster/shared-methods.ts';
 import { mutantRegistry } from '../../src/sim/mutants/index.ts';
-import { VirtualCluster, type VirtualClusterOptions } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../src/sim/virtual/virtual-cluster.ts';
 import { openSession, SMALL_TERMINAL } from './support.ts';
 
 /** Starts a cluster that n1 leads, and in which three writes to the same key have been acknowledged. */

@@ -4,7 +4,7 @@
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
 import { runScreenReader } from '../../src/dashboard/screen-reader.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 interface ScreenReaderFixture {
   readonly input: PassThrough;

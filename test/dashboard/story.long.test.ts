@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Story } from '../../src/dashboard/story.ts';
 import { FIRST_CLIENT_EVENT } from '../../src/node/events.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 const LAST_LINE = /^The cluster keeps running/m;
 

@@ -5,7 +5,7 @@ import { Tour, type TourPage } from '../../src/dashboard/tour.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { parseCommand } from '../../src/sim/script/commands.ts';
 import { Executor } from '../../src/sim/script/executor.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 const ITERATIONS_MAX = 600;
 

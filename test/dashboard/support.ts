@@ -12,7 +12,7 @@ import type { Size } from '../../src/dashboard/layout.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
 import { FILLER } from '../../src/dashboard/text.ts';
-import { VirtualCluster } from '../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 export const SMALL_TERMINAL: Size = { width: 80, height: 24 };
 export const LARGE_TERMINAL: Size = { width: 120, height: 40 };

@@ -4,7 +4,7 @@
 import { Argument, type Command } from '@commander-js/extra-typings';
 import type { LevelCheckResult } from '../../learn/lessons/level-check.ts';
 import type { Level } from '../../learn/lessons/level.ts';
-import type { InteractiveCluster } from '../../sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { JSON_OPTION, type JsonFlags } from '../client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
@@ -94,7 +94,7 @@ async function runLevelCheck(level: Level, fragment: string, flags: JsonFlags, c
   const { checkAsStudent } = await import('../../learn/web/play/student-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
   const { Executor } = await import('../../sim/script/executor.ts');
-  const { VirtualCluster } = await import('../../sim/time-travel/virtual-cluster.ts');
+  const { VirtualCluster } = await import('../../sim/virtual/virtual-cluster.ts');
 
   const counts = { passed: 0, failed: 0 };
   const stopController = new AbortController();

@@ -6,8 +6,8 @@ import { unreachable } from '../../lib/assert.ts';
 import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';
 import { RULE_MUTANTS } from '../../sim/mutants/raft.ts';
-import { findTerm } from '../../sim/time-travel/safety.ts';
-import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/time-travel/trace.ts';
+import { findTerm } from '../../sim/trace/safety.ts';
+import type { Frame, Message, DeliveryPreview, ServerState } from '../../sim/trace/trace.ts';
 import { findLogEnd } from './run-history.ts';
 
 /** Ends the text of a check whose result the receiver disregards, because the level has switched that rule off. */

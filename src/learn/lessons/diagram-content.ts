@@ -2,7 +2,7 @@
  * Builds the content of the space-time diagram, which explains a run in at most four steps. Only the trace is read, so
  * the run may come from any implementation of Raft.
  */
-import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/time-travel/trace.ts';
+import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/trace/trace.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
 import {
   type Delivery,

@@ -2,7 +2,7 @@
  * The essay on the front page. A test checks its texts against the state of the servers. The reader sees the next
  * section while a question is open, so the beginning of a section must not give the previous answer away.
  */
-import type { Message } from '../../sim/time-travel/trace.ts';
+import type { Message } from '../../sim/trace/trace.ts';
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
 type RingPart = 'ring' | 'timers';

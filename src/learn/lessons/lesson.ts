@@ -2,7 +2,7 @@
  * The data types of lessons. A lesson is one section of the essay, or one level. Each lesson starts its own
  * deterministic run, so its text may name specific nodes, and tests can check what the text says.
  */
-import type { RunSetup } from '../../sim/time-travel/api.ts';
+import type { RunSetup } from '../../sim/virtual/api.ts';
 import { defined } from '../../lib/assert.ts';
 import { type Action, resolveLeader, performAction } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';

@@ -2,7 +2,7 @@
 import { type Level, LEVEL_CHARACTERS_MAX, parseLevel } from './level.ts';
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
-import { packBytes, unpackBytes } from '../../sim/time-travel/run-text.ts';
+import { packBytes, unpackBytes } from '../../sim/virtual/run-text.ts';
 
 const PREFIX = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */

@@ -9,7 +9,7 @@ import { sanitize } from '../../lib/text.ts';
 import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../sim/script/commands.ts';
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
-import { EXTENSIONS } from '../../sim/time-travel/api.ts';
+import { EXTENSIONS } from '../../sim/virtual/api.ts';
 import { type LessonSetup, type Question, CORRECT_ANSWER_SUFFIX, parseAction, createQuestion } from './lesson.ts';
 import { STOP_EVENTS } from './message-stops.ts';
 import { ScriptFailure } from '../../sim/script/script.ts';

@@ -1,7 +1,7 @@
 /** Finds the message that a lesson is about, so that playback can stop there and show the checks of its receiver. */
 import { at } from '../../lib/assert.ts';
-import { findTerm } from '../../sim/time-travel/safety.ts';
-import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import { findTerm } from '../../sim/trace/safety.ts';
+import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/trace/trace.ts';
 import { previewDelivery, type RaftVariant } from './delivery-preview.ts';
 
 /**

@@ -5,8 +5,8 @@
 import { at } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import type { Executor } from '../../sim/script/executor.ts';
-import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import type { ServerState } from '../../sim/time-travel/trace.ts';
+import type { TimedCommand } from '../../sim/virtual/api.ts';
+import type { ServerState } from '../../sim/trace/trace.ts';
 import { watchForDeadEnd } from './dead-end.ts';
 import { parseAction, parseGoals } from './lesson.ts';
 import { actsOnCluster, type Feedback, type Level } from './level.ts';

@@ -6,9 +6,9 @@
 import { majority } from '../../raft/quorum.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import { waitForNextLine } from '../../sim/script/script.ts';
-import type { TimedCommand } from '../../sim/time-travel/api.ts';
-import { findEntry, findTerm } from '../../sim/time-travel/safety.ts';
-import type { Frame, LogEntry, ServerState, Trace } from '../../sim/time-travel/trace.ts';
+import type { TimedCommand } from '../../sim/virtual/api.ts';
+import { findEntry, findTerm } from '../../sim/trace/safety.ts';
+import type { Frame, LogEntry, ServerState, Trace } from '../../sim/trace/trace.ts';
 import { parseAction, startLesson } from './lesson.ts';
 import type { Level } from './level.ts';
 import { findLeader } from './run-history.ts';

@@ -1,5 +1,5 @@
 /** The safety properties of Raft, and the rules that a level can switch off, in the words of the paper. */
-import type { SafetyProperty } from '../../sim/time-travel/trace.ts';
+import type { SafetyProperty } from '../../sim/trace/trace.ts';
 
 /**
  * A rule or a safety property. `section` refers to the Raft paper, unless it names Ongaro's thesis. `text` may contain

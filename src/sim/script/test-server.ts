@@ -8,7 +8,7 @@ import type { ScriptOutcome } from '../../net/protocol.ts';
 import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
 import type { Certificates } from '../../net/tls.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
-import { VirtualCluster } from '../time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../virtual/virtual-cluster.ts';
 import { parseScript, ScriptFailure, type ScriptLine } from './script.ts';
 import { TEST_SERVER_COMMANDS } from './commands.ts';
 import { TestExecutor } from './test-executor.ts';

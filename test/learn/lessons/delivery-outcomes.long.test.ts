@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 import { previewDelivery } from '../../../src/learn/lessons/delivery-preview.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { runCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
+import { runCommands, withExecutor } from '../../sim/trace/traced-executor.ts';
 import { expectVariedPredictions } from './predictions.ts';
 
 const LAGGING_LOG_SCRIPT =

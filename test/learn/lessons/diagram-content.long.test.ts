@@ -9,7 +9,7 @@ import { type DiagramContent, buildDiagramContent } from '../../../src/learn/les
 import { layOutDiagram, measureCommand } from '../../../src/learn/web/pictures/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
-import type { ServerState, Trace } from '../../../src/sim/time-travel/trace.ts';
+import type { ServerState, Trace } from '../../../src/sim/trace/trace.ts';
 import { startExecutor } from './start-executor.ts';
 
 function parseIds(text = ''): readonly number[] {

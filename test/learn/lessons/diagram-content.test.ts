@@ -4,8 +4,8 @@ import { describeRule } from '../../../src/learn/lessons/rules.ts';
 import { buildDiagramContent } from '../../../src/learn/lessons/diagram-content.ts';
 import { layOutDiagram } from '../../../src/learn/web/pictures/space-time-layout.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
-import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/time-travel/trace.ts';
-import { findViolation } from '../../sim/time-travel/find-violation.ts';
+import type { Frame, LogEntry, TraceEvent, ServerState, Trace, Violation } from '../../../src/sim/trace/trace.ts';
+import { findViolation } from '../../sim/trace/find-violation.ts';
 
 test('every Raft rule that can be disabled has a description', () => {
   expect(MUTANTS.filter(({ name }) => describeRule(name).text === describeRule('unknown').text)).toEqual([]);

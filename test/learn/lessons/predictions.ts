@@ -5,9 +5,9 @@
 import { expect } from 'vitest';
 import { previewDelivery } from '../../../src/learn/lessons/delivery-preview.ts';
 import { at } from '../../../src/lib/assert.ts';
-import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
-import type { Frame, Message, ServerState } from '../../../src/sim/time-travel/trace.ts';
-import { runRandomCommands, withExecutor } from '../../sim/time-travel/traced-executor.ts';
+import type { RunSetup } from '../../../src/sim/virtual/api.ts';
+import type { Frame, Message, ServerState } from '../../../src/sim/trace/trace.ts';
+import { runRandomCommands, withExecutor } from '../../sim/trace/traced-executor.ts';
 
 interface Delivery {
   readonly message: Message;

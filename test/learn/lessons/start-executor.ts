@@ -2,7 +2,7 @@
 import { onTestFinished } from 'vitest';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 /** Starts a cluster with in-memory disks. The returned executor can be reused for many lessons. */
 export async function startExecutor(): Promise<Executor> {

@@ -5,7 +5,7 @@ import { findCauses, findClientCall, listLinks } from '../../../src/learn/web/pi
 import { MESSAGE_WIDTH, placeFault, placeMessage } from '../../../src/learn/web/essay/log-figure-layout.ts';
 import { findStepStart, recordSection } from '../../../src/learn/web/essay/recording.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import type { ServerState } from '../../../src/sim/time-travel/trace.ts';
+import type { ServerState } from '../../../src/sim/trace/trace.ts';
 
 const LOG_SECTIONS = SECTIONS.filter(({ shows }) => shows.includes('logs'));
 

@@ -4,8 +4,8 @@ import { playLevel } from '../../../src/learn/lessons/level-play.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
-import { describeEntry } from '../../../src/sim/time-travel/trace-messages.ts';
-import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import { describeEntry } from '../../../src/sim/trace/trace-messages.ts';
+import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { startExecutor } from '../lessons/start-executor.ts';
 import { type DrawnLog, drawLogs } from './drawn-logs.ts';
 

@@ -2,7 +2,7 @@
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { Logs } from '../../../src/learn/web/pictures/logs.tsx';
-import type { LogEntry, Trace } from '../../../src/sim/time-travel/trace.ts';
+import type { LogEntry, Trace } from '../../../src/sim/trace/trace.ts';
 
 export interface DrawnLog {
   /**

@@ -8,7 +8,7 @@ import { parseLevel } from '../../../src/learn/lessons/level.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);

@@ -11,7 +11,7 @@ import type { Player } from '../../../src/learn/web/play/player.ts';
 import { formatText } from '../../../src/learn/web/common/prose.tsx';
 import { Votes } from '../../../src/learn/web/pictures/votes.tsx';
 import { at, defined } from '../../../src/lib/assert.ts';
-import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import type { Frame, ServerState } from '../../../src/sim/trace/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
 import { closePlayers, openPlayer } from './players.ts';
 

@@ -7,7 +7,7 @@ import { IDLE_MS } from '../../../src/learn/web/play/player.ts';
 import { COMMANDS_MAX, RUN_MS_MAX } from '../../../src/learn/web/play/scene.ts';
 import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { decodeRun, encodeRun, type SharedRun } from '../../../src/sim/time-travel/run-text.ts';
+import { decodeRun, encodeRun, type SharedRun } from '../../../src/sim/virtual/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);

@@ -12,7 +12,7 @@ import {
 import { findLeader } from '../../../src/learn/lessons/run-history.ts';
 import { Inspector } from '../../../src/learn/web/pictures/inspector.tsx';
 import { findSplitVote } from '../../../src/learn/web/pictures/votes.tsx';
-import type { Frame, PendingMessage, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import type { Frame, PendingMessage, ServerState } from '../../../src/sim/trace/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
 
 /** Creates a follower whose log has entries of these terms. */

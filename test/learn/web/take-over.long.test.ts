@@ -6,7 +6,7 @@ import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
 import { createStillFragment, recordSection, STILL_MS } from '../../../src/learn/web/essay/recording.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { closePlayers, openPlayer } from './players.ts';
 
 afterEach(closePlayers);

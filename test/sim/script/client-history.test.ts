@@ -8,7 +8,7 @@ import { describe, expect, test } from 'vitest';
 import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { Clock } from '../../../src/client/clock.ts';
 import { ClientHistory } from '../../../src/sim/linearizability/client-history.ts';
-import { type ClientRequestListener, createRequestListener } from '../../../src/sim/time-travel/request-recorder.ts';
+import { type ClientRequestListener, createRequestListener } from '../../../src/sim/trace/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {

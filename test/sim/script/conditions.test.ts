@@ -5,7 +5,7 @@ import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ClusterView } from '../../../src/cluster/view.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { LONG_TEXT, play } from './play-script.ts';
 
 function findMismatch(text: string, view: ClusterView, requestStatus?: 'ok' | 'waiting'): string | undefined {

@@ -1,6 +1,6 @@
 /** Tests that the executor performs commands on a cluster. */
 import { expect, onTestFinished, test } from 'vitest';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { startCluster } from '../../cluster/support.ts';
 import { openExecutor } from './open-executor.ts';
 

@@ -1,7 +1,7 @@
 /** Tests that the executor performs commands on a real cluster in real time, and under load. */
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
 import { openExecutor } from './open-executor.ts';
 

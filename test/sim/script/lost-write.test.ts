@@ -3,7 +3,7 @@
  */
 import { afterEach, expect, test } from 'vitest';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';

@@ -2,7 +2,7 @@
 import { onTestFinished } from 'vitest';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import type { InteractiveCluster } from '../../../src/sim/time-travel/api.ts';
+import type { InteractiveCluster } from '../../../src/sim/virtual/api.ts';
 
 export function openExecutor(cluster: InteractiveCluster): {
   executor: Executor;

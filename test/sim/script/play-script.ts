@@ -1,7 +1,7 @@
 /** Runs scripts whose conditions concern more than fits on a screen. */
 import { onTestFinished } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 export const LONG_TEXT = 'größe'.repeat(30);
 

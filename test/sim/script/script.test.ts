@@ -1,7 +1,7 @@
 /** Tests scripts that succeed, and the error messages for lines that fail. */
 import { readFileSync, readdirSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import { expectStatedClaim } from '../../support/golden-scripts.ts';
 

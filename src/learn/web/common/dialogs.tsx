@@ -1,6 +1,6 @@
 /** The dialogs of the page: the list of levels, the safety properties, the glossary and the link to a run. */
 import { type ReactNode, useEffect, useState } from 'react';
-import type { Frame } from '../../../sim/time-travel/trace.ts';
+import type { Frame } from '../../../sim/trace/trace.ts';
 import { GLOSSARY } from '../../lessons/glossary.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule, PROPERTIES } from '../../lessons/rules.ts';

@@ -1,6 +1,6 @@
 /** The header shows the navigation, how this cluster differs from the paper, and whether the safety properties hold. */
 import type { ReactNode } from 'react';
-import { EXTENSIONS } from '../../../sim/time-travel/api.ts';
+import { EXTENSIONS } from '../../../sim/virtual/api.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule } from '../../lessons/rules.ts';

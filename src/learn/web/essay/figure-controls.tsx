@@ -1,7 +1,7 @@
 /** The controls below a figure, with which the reader moves through its run or takes it over. */
 import { type KeyboardEvent, type ReactNode, useCallback, useEffect, useRef, useState } from 'react';
 import { getErrorMessage } from '../../../lib/errors.ts';
-import type { Frame } from '../../../sim/time-travel/trace.ts';
+import type { Frame } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { CrashRun, describeAvailability } from './crash-run.ts';
 import { Icon } from '../pictures/glyphs.tsx';

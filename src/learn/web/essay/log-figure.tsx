@@ -1,7 +1,7 @@
 /** The logs in a figure of the essay, with the links and their messages to the left, and the client to the right. */
 import type { ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
-import type { Message, ServerState } from '../../../sim/time-travel/trace.ts';
+import type { Message, ServerState } from '../../../sim/trace/trace.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { findLeader } from '../../lessons/run-history.ts';

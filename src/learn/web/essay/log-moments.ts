@@ -1,6 +1,6 @@
 /** Sets the pace of a figure of logs: slow while a message that it draws is on its way, and skipping all other time. */
 import { at } from '../../../lib/assert.ts';
-import type { Frame, Trace } from '../../../sim/time-travel/trace.ts';
+import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import { type Exchange, hasClientMessage, listFlights, type Moment } from '../pictures/causes.ts';
 
 /** The virtual time between two stills. A message thus takes about a second of real time. */

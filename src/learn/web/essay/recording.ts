@@ -4,7 +4,7 @@
  */
 import { at } from '../../../lib/assert.ts';
 import { waitForNextLine } from '../../../sim/script/script.ts';
-import type { Trace } from '../../../sim/time-travel/trace.ts';
+import type { Trace } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { type Exchange, listExchanges, type Moment } from '../pictures/causes.ts';

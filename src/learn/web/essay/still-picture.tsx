@@ -1,7 +1,7 @@
 /** The picture of one still of a section's run. */
 import type { MouseEventHandler, ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
-import type { ServerState, Trace } from '../../../sim/time-travel/trace.ts';
+import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { LogFigure } from './log-figure.tsx';

@@ -3,7 +3,7 @@
  * nothing can change it.
  */
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
-import type { Trace } from '../../../sim/time-travel/trace.ts';
+import type { Trace } from '../../../sim/trace/trace.ts';
 import type { EmbeddedFailure } from '../../../lab/protocol.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../../../lab/failure-trace.ts';
 import { findServer, readHistory } from '../../lessons/run-history.ts';

@@ -2,7 +2,7 @@
  * Finds in a trace why the logs of a figure change: the requests and replies, the entries they compare, and the client.
  */
 import { at } from '../../../lib/assert.ts';
-import type { Frame, Message, ServerState, Trace } from '../../../sim/time-travel/trace.ts';
+import type { Frame, Message, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
 import { findEntry, findLogEnd } from '../../lessons/run-history.ts';

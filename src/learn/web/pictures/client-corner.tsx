@@ -1,8 +1,8 @@
 /** The client in the corner of the cluster picture: its latest request, and the outcome of that request. */
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../../sim/script/executor.ts';
-import { isSentForClient } from '../../../sim/time-travel/trace-messages.ts';
-import type { Frame, Trace } from '../../../sim/time-travel/trace.ts';
+import { isSentForClient } from '../../../sim/trace/trace-messages.ts';
+import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import { PositionedGroup, Box } from './glyphs.tsx';
 
 /** Draws the request whose sending or response is the latest client event up to `frame`. */

@@ -1,6 +1,6 @@
 /** The picture of the cluster: servers, links, election timers, and the messages on their way. */
 import { type ReactNode, type SVGProps, useMemo } from 'react';
-import type { Frame, Message, ServerState, Trace } from '../../../sim/time-travel/trace.ts';
+import type { Frame, Message, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { Client } from './client-corner.tsx';
 import {
   type Area,

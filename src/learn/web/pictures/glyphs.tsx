@@ -3,7 +3,7 @@
  * the shapes inside that element paint with it.
  */
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
-import type { Message } from '../../../sim/time-travel/trace.ts';
+import type { Message } from '../../../sim/trace/trace.ts';
 
 /** The server or message that the student has selected. The inspector shows its details. */
 export type Selection = { readonly kind: 'server' | 'message'; readonly id: number } | undefined;

@@ -1,6 +1,6 @@
 /** The selected server or message, with its fields as Figure 2 of the paper names them. */
 import { type ReactNode, useState } from 'react';
-import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../../sim/time-travel/trace.ts';
+import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../../sim/trace/trace.ts';
 import { findLogEnd } from '../../lessons/run-history.ts';
 import { describeRole } from './cluster-picture.tsx';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';

@@ -1,6 +1,6 @@
 /** The logs of all servers, aligned by index as in Figures 6 to 8 of the paper. */
 import { type ReactNode, useMemo, useState } from 'react';
-import type { LogEntry, ServerState, Trace } from '../../../sim/time-travel/trace.ts';
+import type { LogEntry, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { findEntry, findLeader } from '../../lessons/run-history.ts';
 import type { ComparedCell } from './causes.ts';
 import { chooseBadge, describeRole } from './cluster-picture.tsx';

@@ -4,7 +4,7 @@
  * event gets the space that its label needs, regardless of how much time has passed. Lengths are in SVG units.
  */
 import { at } from '../../../lib/assert.ts';
-import type { Frame, LogEntry } from '../../../sim/time-travel/trace.ts';
+import type { Frame, LogEntry } from '../../../sim/trace/trace.ts';
 import { type Delivery, isLeading, listEvents } from '../../lessons/run-history.ts';
 import type { Step } from '../../lessons/diagram-steps.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';

@@ -3,7 +3,7 @@
  * vertical time axis.
  */
 import type { ReactNode, SVGProps } from 'react';
-import type { Message } from '../../../sim/time-travel/trace.ts';
+import type { Message } from '../../../sim/trace/trace.ts';
 import { findEntry, findServer } from '../../lessons/run-history.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';

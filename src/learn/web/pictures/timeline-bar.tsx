@@ -1,6 +1,6 @@
 /** The timeline of a run: its terms and events, and the playback controls. */
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
-import type { Trace, Violation } from '../../../sim/time-travel/trace.ts';
+import type { Trace, Violation } from '../../../sim/trace/trace.ts';
 import { Icon, type IconName, createTermStyle, useIsPhone } from './glyphs.tsx';
 
 interface TimelineProps {

@@ -8,7 +8,7 @@ import { getErrorMessage, OxideError } from '../../../lib/errors.ts';
 import { type Action, formatAction } from '../../../sim/script/action.ts';
 import type { Executor } from '../../../sim/script/executor.ts';
 import { describeOutcome } from '../../../sim/script/script.ts';
-import type { Trace, Violation } from '../../../sim/time-travel/trace.ts';
+import type { Trace, Violation } from '../../../sim/trace/trace.ts';
 import { parseAction, parseGoals } from '../../lessons/lesson.ts';
 import { isLevel, runsOnAfterViolation } from '../../lessons/level.ts';
 import { findMessageStop, type MessageStop } from '../../lessons/message-stops.ts';

@@ -11,9 +11,9 @@ import { type Action, isOmittedFromCommandLog, performAction } from '../../../si
 import { parseCommand } from '../../../sim/script/commands.ts';
 import { Executor } from '../../../sim/script/executor.ts';
 import { waitForNextLine } from '../../../sim/script/script.ts';
-import type { TimedCommand } from '../../../sim/time-travel/api.ts';
-import type { Trace } from '../../../sim/time-travel/trace.ts';
-import { VirtualCluster } from '../../../sim/time-travel/virtual-cluster.ts';
+import type { TimedCommand } from '../../../sim/virtual/api.ts';
+import type { Trace } from '../../../sim/trace/trace.ts';
+import { VirtualCluster } from '../../../sim/virtual/virtual-cluster.ts';
 import { startLesson } from '../../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';
 

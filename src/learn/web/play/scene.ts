@@ -1,7 +1,7 @@
 /** Resolves the fragment of the page's URL to the scene that it names. The fragment is untrusted input. */
 import { OxideError } from '../../../lib/errors.ts';
-import type { TimedCommand } from '../../../sim/time-travel/api.ts';
-import { decodeRun } from '../../../sim/time-travel/run-text.ts';
+import type { TimedCommand } from '../../../sim/virtual/api.ts';
+import { decodeRun } from '../../../sim/virtual/run-text.ts';
 import { NO_TASK, SECTIONS } from '../../lessons/essay.ts';
 import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../../lessons/lesson-names.ts';
 import type { LessonSetup } from '../../lessons/lesson.ts';

@@ -4,7 +4,7 @@
  * are then compared with the servers on the screen, without the conditions that chose the text.
  */
 import { Random } from '../../../lib/random.ts';
-import type { ServerState } from '../../../sim/time-travel/trace.ts';
+import type { ServerState } from '../../../sim/trace/trace.ts';
 import { parseAction, parseGoals } from '../../lessons/lesson.ts';
 import type { LevelCheckResult } from '../../lessons/level-check.ts';
 import type { Level } from '../../lessons/level.ts';

@@ -5,7 +5,7 @@
 import { at, defined } from '../../../lib/assert.ts';
 import { formatAction } from '../../../sim/script/action.ts';
 import { matchesCommand } from '../../../sim/script/commands.ts';
-import type { Frame, ServerState, Trace } from '../../../sim/time-travel/trace.ts';
+import type { Frame, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { isLevel } from '../../lessons/level.ts';
 import type { Scene } from './scene.ts';

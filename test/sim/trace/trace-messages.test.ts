@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { describeEnvelope } from '../../../src/sim/time-travel/trace-messages.ts';
+import { describeEnvelope } from '../../../src/sim/trace/trace-messages.ts';
 
 test('a reply without a round is a keep-alive if it goes to the leader, and otherwise a rejection', () => {
   const envelope = { kind: 'raft', message: { kind: 'heartbeatReply', from: 1, to: 2, term: 3, round: 0 } } as const;

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
-import { buildSchedulerOptions } from '../../../src/sim/time-travel/run-settings.ts';
+import { buildSchedulerOptions } from '../../../src/sim/virtual/run-settings.ts';
 
 const ignore = (): void => undefined;
 

@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 test('runFor() lets pending promises continue before any time passes', async () => {
   const cluster = await VirtualCluster.start({ nodes: 1, seed: 1 });

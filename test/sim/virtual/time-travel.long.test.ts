@@ -1,6 +1,6 @@
 /** Tests that a cluster in virtual time can end its run and begin another. */
 import { afterEach, describe, expect, test } from 'vitest';
-import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';

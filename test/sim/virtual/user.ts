@@ -3,7 +3,7 @@ import { onTestFinished, expect } from 'vitest';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseAction } from '../../../src/learn/lessons/lesson.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 export const NODES = [1, 2, 3, 4, 5];
 

@@ -5,8 +5,8 @@ import type { Request } from '../../net/protocol.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../../node/requests/keyspace-reader.ts';
 import type { NodeInspector } from '../../node/inspector.ts';
 import type { Selector } from '../engine/selectors.ts';
-import type { ClientRequestListener } from './request-recorder.ts';
-import type { SafetyProperty, Trace, Violation } from './trace.ts';
+import type { ClientRequestListener } from '../trace/request-recorder.ts';
+import type { SafetyProperty, Trace, Violation } from '../trace/trace.ts';
 import type { ClusterHandle } from '../../cluster/api.ts';
 import type { Hardware, LinkFaults } from '../../cluster/view.ts';
 

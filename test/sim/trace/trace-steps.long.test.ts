@@ -1,7 +1,7 @@
 /** Tests that the trace of a simulated cluster matches its run, and that tracing does not change the run. */
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
-import type { Frame } from '../../../src/sim/time-travel/trace.ts';
+import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { runCommands, withExecutor, readLastFrame } from './traced-executor.ts';
 
 /** Raft as in the paper, without extensions such as pre-vote. n1 times out first, and n2 second. */

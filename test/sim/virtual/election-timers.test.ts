@@ -4,7 +4,7 @@
  */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
-import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 async function startCluster(options: VirtualClusterOptions): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start(options);

@@ -29,7 +29,7 @@ import {
 import { CLIENT_SESSION_IDS_END, generateSessionId } from '../../net/session.ts';
 import { ProxySession } from '../../node/requests/proxy-session.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
-import type { ClientRequestListener } from './request-recorder.ts';
+import type { ClientRequestListener } from '../trace/request-recorder.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualTime } from './virtual-time.ts';
 

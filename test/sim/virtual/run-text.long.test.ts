@@ -5,8 +5,8 @@ import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseScript, runScript } from '../../../src/sim/script/script.ts';
-import { decodeRun, encodeRun, packBytes, type SharedRun, unpackBytes } from '../../../src/sim/time-travel/run-text.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { decodeRun, encodeRun, packBytes, type SharedRun, unpackBytes } from '../../../src/sim/virtual/run-text.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 const RUN: SharedRun = {
   hasMutant: true,

@@ -2,7 +2,7 @@
  * Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off.
  */
 import { describe, expect, test } from 'vitest';
-import type { Frame, ServerState } from '../../../src/sim/time-travel/trace.ts';
+import type { Frame, ServerState } from '../../../src/sim/trace/trace.ts';
 import { findViolation } from './find-violation.ts';
 import { ELECTION_SCRIPT, expectViolationInMutantOnly } from './mutant-scripts.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';

@@ -13,7 +13,7 @@ import { NetworkFaults, type LogAction } from '../../cluster/network-faults.ts';
 import { CLOCK_RATES } from '../../cluster/hardware.ts';
 import { HARDWARE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
 import type { LinkView } from '../../cluster/view.ts';
-import { TraceRecorder } from './trace-recorder.ts';
+import { TraceRecorder } from '../trace/trace-recorder.ts';
 import {
   DISK_STATES,
   ELECTION_MS,

@@ -6,9 +6,9 @@ import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
-import type { RunSetup } from '../../../src/sim/time-travel/api.ts';
-import type { Frame } from '../../../src/sim/time-travel/trace.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import type { RunSetup } from '../../../src/sim/virtual/api.ts';
+import type { Frame } from '../../../src/sim/trace/trace.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 /** Runs `use` on a new cluster, and stops the cluster afterwards. */
 export async function withExecutor<T>(

@@ -1,7 +1,7 @@
 /** Tests that the memory of a trace is bounded, and that a trace matches its run under random faults. */
 import { expect, test, describe } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { FRAMES_MAX } from '../../../src/sim/time-travel/trace-recorder.ts';
+import { FRAMES_MAX } from '../../../src/sim/trace/trace-recorder.ts';
 import { runCommands, withExecutor, readLastFrame, runRandomCommands } from './traced-executor.ts';
 
 test('a long trace drops its oldest frames, but keeps the frame in which a violation occurred', () =>

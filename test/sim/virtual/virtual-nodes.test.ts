@@ -1,7 +1,7 @@
 /** Tests which ids the new nodes of a simulated cluster get. */
 import { expect, onTestFinished, test } from 'vitest';
 import { LINK_NODE_ID_MAX } from '../../../src/net/faults.ts';
-import { VirtualCluster } from '../../../src/sim/time-travel/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 async function startCluster(): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ nodes: 1, seed: 5, autoAdvances: true });

@@ -3,7 +3,7 @@ import type { MutantRegistry, NodeHost } from '../engine/host.ts';
 import type { RunSetup, TimeAction, TimeControl, TimedCommand, VirtualAction } from './api.ts';
 import { pickSelectableSettings } from './run-settings.ts';
 import { encodeRun } from './run-text.ts';
-import type { SafetyProperty, Trace, Violation } from './trace.ts';
+import type { SafetyProperty, Trace, Violation } from '../trace/trace.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import type { VirtualNodes } from './virtual-nodes.ts';
 import type { VirtualRun } from './virtual-run.ts';
