@@ -63,7 +63,7 @@ const SLOW_PATHS = [
   'cluster/foreign-globals',
   'cluster/live-runs.long',
   'lab/corpus.long',
-  'lab/diagnose.long',
+  'lab/diagnose/diagnose.long',
   'learn/lessons/levels',
   'learn/lessons/random-games',
   'learn/web/student-check.long',

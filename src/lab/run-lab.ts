@@ -10,7 +10,7 @@ import type { Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { resolvePackageFile } from '../cluster/package-files.ts';
 import { unreachable } from '../lib/assert.ts';
-import { truncateAndSanitize } from './code-error.ts';
+import { truncateAndSanitize } from './load/code-error.ts';
 import type { CodeError, LabResult, Stage } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 

@@ -5,10 +5,10 @@
 import { writeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { getErrorCode } from '../lib/errors.ts';
-import type { Location } from './code-error.ts';
-import { loadProgram } from './load-program.ts';
+import type { Location } from './load/code-error.ts';
+import { loadProgram } from './load/load-program.ts';
 import type { CodeError, LabResult, Stage, StudentProgram } from './protocol.ts';
-import { type CheckOptions, checkProgram } from './search.ts';
+import { type CheckOptions, checkProgram } from './search/search.ts';
 
 const HEARTBEAT_INTERVAL_MS = 100;
 /**

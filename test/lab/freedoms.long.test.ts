@@ -3,10 +3,10 @@
  * true.
  */
 import { expect, test } from 'vitest';
-import { RULES } from '../../src/lab/figure2.ts';
-import { loadProgram } from '../../src/lab/load-program.ts';
-import { formatReport } from '../../src/lab/report.ts';
-import { checkProgram } from '../../src/lab/search.ts';
+import { RULES } from '../../src/lab/diagnose/figure2.ts';
+import { loadProgram } from '../../src/lab/load/load-program.ts';
+import { formatReport } from '../../src/lab/report/report.ts';
+import { checkProgram } from '../../src/lab/search/search.ts';
 import { BUGS } from './bugs.ts';
 import { withFixture } from './fixtures.ts';
 

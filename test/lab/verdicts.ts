@@ -2,9 +2,9 @@
  * Runs the lab on fixtures, and decides whether its verdicts are correct. Both the tests and `test/bench/lab.ts` use
  * these functions.
  */
-import { loadProgram } from '../../src/lab/load-program.ts';
+import { loadProgram } from '../../src/lab/load/load-program.ts';
 import type { CodeError, LabResult } from '../../src/lab/protocol.ts';
-import { checkProgram } from '../../src/lab/search.ts';
+import { checkProgram } from '../../src/lab/search/search.ts';
 import type { Bug, Deviation } from './bugs.ts';
 import { type Fixture, withFixture } from './fixtures.ts';
 

@@ -2,7 +2,7 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { RULES } from '../../src/lab/figure2.ts';
+import { RULES } from '../../src/lab/diagnose/figure2.ts';
 import { at } from '../../src/lib/assert.ts';
 import { ROOT, readPage } from '../support/readme.ts';
 

@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import { type MockInstance, afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { removeOnExit } from '../../src/cli/output-file.ts';
 import { LiveCluster } from '../../src/lab/live/cluster.ts';
-import { loadProgram } from '../../src/lab/load-program.ts';
+import { loadProgram } from '../../src/lab/load/load-program.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../../src/storage/fs.ts';
 import { createNodeSource, writeFiles } from '../lab/student-files.ts';
 

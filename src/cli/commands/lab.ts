@@ -2,10 +2,10 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Argument, type Command } from '@commander-js/extra-typings';
-import { deleteFailurePage, writeFailurePage } from '../../lab/failure-page.ts';
+import { deleteFailurePage, writeFailurePage } from '../../lab/report/failure-page.ts';
 import { LiveSource } from '../../lab/live/source.ts';
 import { type LabResult, type Stage, STAGES } from '../../lab/protocol.ts';
-import { formatReport, type ReportOptions, STAGE_NAMES } from '../../lab/report.ts';
+import { formatReport, type ReportOptions, STAGE_NAMES } from '../../lab/report/report.ts';
 import { runLab } from '../../lab/run-lab.ts';
 import { SKELETON } from '../../lab/skeleton.ts';
 import { createLinePrinter } from '../../dashboard/plain.ts';

@@ -5,7 +5,7 @@
 import type { LinkView } from '../../cluster/view.ts';
 import type { EventLine } from '../../dashboard/dashboard-state.ts';
 import type { CodeError, NodeState } from '../protocol.ts';
-import type { Property } from '../safety.ts';
+import type { Property } from '../search/safety.ts';
 
 export const NODE_IDS: readonly number[] = [1, 2, 3, 4, 5];
 

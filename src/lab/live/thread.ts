@@ -8,12 +8,12 @@ import { decodeUtf8Lossy, encodeUtf8 } from '../../lib/bytes.ts';
 import { Random } from '../../lib/random.ts';
 import { LinkFaultTable } from '../../net/faults.ts';
 import { type File, NodeFileSystem } from '../../storage/fs.ts';
-import type { Location } from '../code-error.ts';
-import { loadProgram } from '../load-program.ts';
+import type { Location } from '../load/code-error.ts';
+import { loadProgram } from '../load/load-program.ts';
 import type { CodeError, Effect, Entry, NodeEvent, NodeState, StudentProgram } from '../protocol.ts';
 import { HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
-import { countCommonEntries } from '../safety.ts';
-import type { SourceSnapshot } from '../sources.ts';
+import { countCommonEntries } from '../search/safety.ts';
+import type { SourceSnapshot } from '../load/sources.ts';
 import { NODE_IDS } from './protocol.ts';
 
 /**

@@ -4,10 +4,10 @@
  */
 import type { ReactNode } from 'react';
 import { unreachable } from '../../../lib/assert.ts';
-import { listChanges } from '../../../lab/diagram.ts';
+import { listChanges } from '../../../lab/report/diagram.ts';
 
 import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../../../lab/protocol.ts';
-import { describeCrash, formatMessage } from '../../../lab/report-text.ts';
+import { describeCrash, formatMessage } from '../../../lab/report/report-text.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
 
 import { formatText } from '../common/prose.tsx';

@@ -5,7 +5,7 @@
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../../sim/trace/trace.ts';
 import type { EmbeddedFailure } from '../../../lab/protocol.ts';
-import { createTrace, findLastPosition, STEP_MS } from '../../../lab/failure-trace.ts';
+import { createTrace, findLastPosition, STEP_MS } from '../../../lab/report/failure-trace.ts';
 import { findServer, readHistory } from '../../lessons/run-history.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import { useKeys } from '../play/app.tsx';

@@ -1,0 +1,225 @@
+/**
+ * Checks a program in four stages. For the first stage that fails, it reports the shortest failing run that was found.
+ */
+import { at } from '../../lib/assert.ts';
+import { omitUndefined } from '../../lib/options.ts';
+import { Random } from '../../lib/random.ts';
+import { Adversary } from './adversary.ts';
+import { diagnose } from '../diagnose/diagnose.ts';
+import { planFocusedRuns } from './focused-runs.ts';
+import { hideUnknownMatchIndex } from './match-index.ts';
+import { findNotes } from '../diagnose/notes.ts';
+import { PersistenceChecker } from './persistence.ts';
+import type { Failure, LabResult, StudentProgram, SentMessage, Stage, StageResult } from '../protocol.ts';
+import { PROPERTY_DEFINITIONS } from './safety.ts';
+import { type FailedRun, type RunSetup, playRun, replayWithAllChecks, replayWithPrints, shrink } from './shrink.ts';
+import type { Step } from './simulation.ts';
+import { NO_SITUATIONS, addSituations, explainShortfall } from './situations.ts';
+import { walkRandomly } from './walk.ts';
+
+/** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
+const FAILED_RUNS_MAX = 5;
+/** Every run whose number is a multiple of this interval ends with a fault-free phase. */
+const FAULT_FREE_RUN_INTERVAL = 5;
+/** Every run whose number is a multiple of this interval is a random walk. */
+const WALK_INTERVAL = 7;
+const LEADERSHIP_PERIODS_MAX = 6;
+/**
+ * Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this
+ * factor.
+ */
+const UNPERSISTED_RUNS_FACTOR = 2;
+
+const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
+
+/**
+ * The cluster sizes of each stage, and the number of runs for each size. Small clusters come first, because their
+ * failing runs are shorter.
+ */
+const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
+  { stage: 1, sizes: [3, 4, 5], runCounts: [280, 90, 80] },
+  { stage: 2, sizes: [3, 5], runCounts: [340, 110] },
+  { stage: 3, sizes: [3, 4, 5], runCounts: [570, 60, 520] },
+  { stage: 4, sizes: [3, 5], runCounts: [460, 90] },
+];
+
+export interface CheckOptions {
+  readonly seed: number;
+  /**
+   * Reports the first failing run as it is, without shrinking. The verdict is the same, but the report is hard to read.
+   */
+  readonly isVerdictOnly?: boolean;
+  /** This stage is checked before the others, which keep their order. */
+  readonly firstStage?: Stage | undefined;
+  /** This callback runs whenever a stage begins, and receives the stages that have ended so far. */
+  readonly onProgress?: (progress: { readonly stage: Stage } & Pick<LabResult, 'passed' | 'untested'>) => void;
+}
+
+/**
+ * Plays one randomly generated run. Run 0 has no faults, so that the simplest mistakes get the simplest report.
+ *
+ * @param onAttackEnd receives the steps that the adversary has chosen
+ */
+function playNumberedRun(
+  setup: RunSetup,
+  runNumber: number,
+  persistenceChecker: PersistenceChecker | undefined,
+  onAttackEnd: (steps: readonly Step[]) => void,
+): FailedRun | undefined {
+  return playRun(setup, (simulation) => {
+    const random = new Random(`${setup.seed}/adversary`);
+    if (runNumber === 0) return { seed: random.uint32(), downNodeIds: [] };
+
+    const adversary = new Adversary(simulation, random, persistenceChecker);
+    if (runNumber % WALK_INTERVAL === 0) {
+      // Walks do not count as situations, because they cannot make up for goals that the adversary fails to reach.
+      walkRandomly(simulation, random);
+      return random.chance(0.3) ? adversary.planFaultFreePhase() : undefined;
+    }
+
+    adversary.runLeadershipPeriods(1 + (runNumber % LEADERSHIP_PERIODS_MAX));
+    onAttackEnd(simulation.steps);
+    if (runNumber % FAULT_FREE_RUN_INTERVAL === 0) return adversary.planFaultFreePhase();
+    return adversary.planPhaseWithDivergedLogs();
+  });
+}
+
+/**
+ * Plays the random runs for one stage and cluster size and, if they all pass, the focused ones. It yields undefined for
+ * each run that passes. The seed of each run is derived from `setup.seed`.
+ */
+function* playRuns(
+  setup: RunSetup,
+  randomRunCount: number,
+  persistenceChecker: PersistenceChecker,
+  onAttackEnd: (steps: readonly Step[]) => void,
+): Generator<FailedRun | undefined> {
+  const { stage, clusterSize, seed } = setup;
+  const stageChecker = stage === 4 ? persistenceChecker : undefined;
+  const getRunCount = (): number => randomRunCount * (stageChecker?.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
+  let hasFailed = false;
+  for (let runNumber = 0; runNumber < getRunCount(); runNumber++) {
+    const run = playNumberedRun({ ...setup, seed: `${seed}/${runNumber}` }, runNumber, stageChecker, onAttackEnd);
+    hasFailed ||= run !== undefined;
+    yield run;
+  }
+  if (hasFailed) return;
+
+  for (const [runNumber, play] of planFocusedRuns(stage, clusterSize, persistenceChecker).entries()) {
+    yield play({ ...setup, seed: `${seed}/focused/${runNumber}` });
+  }
+}
+
+/**
+ * Returns a score by which failing runs are compared, where lower is better. It is the number of actions plus a penalty
+ * for a liveness failure, because a safety failure locates the mistake more precisely.
+ */
+function scoreRun({ actions, faultFreePlan }: FailedRun): number {
+  return actions.length + (faultFreePlan !== undefined && actions.length > 0 ? 10 : 0);
+}
+
+function findShortest(runs: readonly FailedRun[]): FailedRun {
+  return at(
+    runs.map((run) => shrink(replayWithAllChecks(run))).toSorted((a, b) => scoreRun(a) - scoreRun(b)),
+    0,
+  );
+}
+
+function listSentMessages({ sent }: Step): readonly SentMessage[] {
+  return sent.map(({ id, from, to, type, json }) => ({ id, from, to, type, json }));
+}
+
+function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): Failure {
+  const nowMs = simulation.steps.at(-1)?.atMs;
+  return {
+    stage: simulation.stage,
+    property: violation.property,
+    definition: PROPERTY_DEFINITIONS[violation.property],
+    text: violation.message,
+    nodes: violation.nodes,
+    ...violation.details,
+    start: simulation.startSteps.map((step) => ({
+      node: step.node,
+      state: step.state,
+      sent: listSentMessages(step),
+      printed: step.printed,
+    })),
+    steps: simulation.steps.map((step) => {
+      const { node, input, state, applied, printed, atMs } = step;
+      return { node, input, state, sent: listSentMessages(step), applied, printed, ...omitUndefined({ atMs }) };
+    }),
+    end: simulation.nodes.map(({ id, state, timers, clockMs }) => ({
+      node: id,
+      state,
+      isDown: faultFreePlan?.downNodeIds.includes(id) ?? false,
+      timers: Array.from(timers, ([name, dueMs]) => ({
+        name,
+        remainingMs: Math.max(0, Math.round(dueMs - (nowMs ?? clockMs))),
+      })),
+    })),
+    ...diagnose(simulation, violation),
+  };
+}
+
+/**
+ * Checks a program stage by stage, until one fails. The same program and seed give the same result.
+ *
+ * @example
+ *   const { outcome } = checkProgram(loadedProgram, { seed: 1 });
+ *   if (outcome.kind === 'failed') console.log(outcome.failure.text);
+ */
+export function checkProgram(loadedProgram: StudentProgram, options: CheckOptions): LabResult {
+  const { seed, firstStage, isVerdictOnly, onProgress } = options;
+  const passed: StageResult[] = [];
+  const untested: LabResult['untested'][number][] = [];
+  const persistenceChecker = new PersistenceChecker();
+  loadedProgram.setMuted?.(true);
+  const program = hideUnknownMatchIndex(loadedProgram);
+
+  const plans = STAGE_PLANS.toSorted((a, b) => Number(b.stage === firstStage) - Number(a.stage === firstStage));
+  for (const { stage, sizes, runCounts } of plans) {
+    onProgress?.({ stage, passed: [...passed], untested: [...untested] });
+    let runCount = 0;
+    let situations = NO_SITUATIONS;
+    const countSituations = (steps: readonly Step[]): void => {
+      situations = addSituations(situations, steps);
+    };
+
+    for (const [position, clusterSize] of sizes.entries()) {
+      const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}` };
+      const failedRuns: FailedRun[] = [];
+      for (const run of playRuns(setup, at(runCounts, position), persistenceChecker, countSituations)) {
+        runCount += 1;
+        if (run === undefined) continue;
+        failedRuns.push(run);
+        if (isVerdictOnly || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX) break;
+      }
+      if (failedRuns.length === 0) continue;
+
+      const failure = describeFailure(
+        isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(shrink(findShortest(failedRuns))),
+      );
+      // If a constructor fails at its first call, there are no steps to report.
+      if (failure.error !== undefined && failure.steps.length === 0) {
+        return { seed, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
+      }
+
+      // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed,
+      // and if the failure does not concern the same rule.
+      const notes = (passed.some((each) => each.stage === 1) ? findNotes(program) : []).filter(
+        ({ reread }) => !failure.reread.includes(reread),
+      );
+      return { seed, passed, untested, notes, outcome: { kind: 'failed', failure } };
+    }
+
+    const faults = stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS;
+    const result = { stage, runs: runCount, faults, situations };
+    const reason = explainShortfall(stage, situations);
+    // The search goes on after a stage that was not tested, because a later stage may still find a violation.
+    if (reason === undefined) passed.push(result);
+    else untested.push({ ...result, reason });
+  }
+
+  const notes = [...findNotes(program), ...(persistenceChecker.note === undefined ? [] : [persistenceChecker.note])];
+  return { seed, passed, untested, notes, outcome: { kind: untested.length === 0 ? 'passed' : 'untested' } };
+}

@@ -1,0 +1,92 @@
+/** Tests `oxide-kv lab run` in a real terminal. */
+import { expect, onTestFinished, test } from 'vitest';
+import { BIN } from '../../cli/processes.ts';
+import { openPty, pollScreen } from '../../support/pty.ts';
+import { requirePrograms } from '../../support/requirements.ts';
+import { type Edit, readSource } from '../fixtures.ts';
+import { writeFiles } from '../student-files.ts';
+
+const OPTIONS = requirePrograms('tmux');
+const RESTORED = { isAlternateScreen: false, isCursorShown: true, isWrapping: true };
+
+/** Types the command for the reference solution with these edits, without pressing Enter. */
+function openLab(edits: readonly Edit[], pipe = '') {
+  const pty = openPty();
+  onTestFinished(() => pty.close());
+  pty.sendKeys(`node ${BIN} lab run '${writeFiles(readSource({ name: 'live', edits }))}' ${pipe}; echo "exit $?"`);
+  const pressAndExpect = async (keys: string, effect: RegExp): Promise<void> => {
+    pty.sendKeys(keys);
+    await pollScreen(pty, `${effect} after ${keys}`, (screen) => effect.test(screen));
+  };
+  return { pty, pressAndExpect };
+}
+
+test('the hotkeys act on the nodes, and each column shows only what its node has applied', OPTIONS, async () => {
+  const { pty, pressAndExpect } = openLab([]);
+  await pressAndExpect('Enter', /HEALTHY.*your raft\.ts.*\n.*no violation seen.*oxide-kv lab/);
+  expect(pty.screen()).not.toMatch(/menu|tour|details|matchIndex|nextIndex/);
+  await pressAndExpect('2c', /DEGRADED +leader n[^2][^]*n2 ━+ crashed/);
+  await pressAndExpect(':set greeting hello\r', /greeting +hello += +– += += +=/);
+  await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
+  await pressAndExpect(':thaw n1\r', /n1 is not frozen/);
+  await pressAndExpect(':get greeting\r', /the lab has no such command/);
+  await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
+  expect(pty.flags()).toEqual(RESTORED);
+});
+
+test(
+  'a node whose onCommand throws holds elections, and ends with its line once it gets a command',
+  OPTIONS,
+  async () => {
+    const { pty, pressAndExpect } = openLab([
+      ['onCommand(command: string) {', "onCommand() { throw Error('not yet');"],
+    ]);
+    await pressAndExpect('Enter', /HEALTHY/);
+    await pressAndExpect('c', /DEGRADED +leader (n\d)[^]*Leader n\d crashed\. \1 took over in .*\d s\./);
+    await pressAndExpect('w', /threw an exception[^]*not yet[^]*raft\.ts:\d+[^]*exit 1/);
+    expect(pty.flags()).toEqual(RESTORED);
+  },
+);
+
+test('a node that ignores commands and does not persist is told which stages it lacks', OPTIONS, async () => {
+  const { pressAndExpect } = openLab([
+    ['onCommand(command: string) {', 'onCommand(command: string) { return;'],
+    ['Object.assign(this, saved);', ''],
+  ]);
+  await pressAndExpect('Enter', /HEALTHY/);
+  await pressAndExpect('w', /n\d got a command, but its log[^]*stage 2/);
+  await pressAndExpect(':crash all\r', /r restart all/);
+  await pressAndExpect('r', /n\d forgot term \d+[^]*stage 4/);
+});
+
+test('a cluster in term 0 is not sent to stage 1 while a timer is running', OPTIONS, async () => {
+  const slow = openLab([['150 + 150 * this.io.random()', '1e9']]);
+  await slow.pressAndExpect('Enter', /NO LEADER/);
+  // The event shows that several seconds have passed.
+  await expect
+    .poll(() => (slow.pty.sendKeys('h'), slow.pty.screen()), { interval: 500, timeout: 60_000 })
+    .toMatch(/\b([4-9]|\d\d)\.\d › +every link/);
+  expect(slow.pty.screen()).not.toMatch(/stage 1/);
+});
+
+test('a cluster without timers is sent to stage 1', OPTIONS, async () => {
+  const idle = openLab([["this.io.setTimer('election', 150 + 150 * this.io.random());", '']]);
+  await idle.pressAndExpect('Enter', /No node has a running timer.*stage 1/);
+});
+
+const WINS_ALONE: Edit = [
+  'const lastLogIndex = this.lastIndex;',
+  "this.role = 'leader'; return; const lastLogIndex = 0;",
+];
+
+test('the header names the first violation, which is printed again after Ctrl-C', OPTIONS, async () => {
+  const { pty, pressAndExpect } = openLab([WINS_ALONE]);
+  await pressAndExpect('Enter', /× violates "Election Safety"/);
+  await pressAndExpect('C-c', /violated "Election Safety"[^]*exit 1/);
+  expect(pty.flags()).toEqual(RESTORED);
+});
+
+test('events are printed as lines into a pipe', OPTIONS, async () => {
+  const { pressAndExpect } = openLab([WINS_ALONE], '| head -1');
+  await pressAndExpect('Enter', /^\d+\.\d{3} n\d wins term 1$/m);
+});

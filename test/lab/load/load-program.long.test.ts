@@ -1,0 +1,257 @@
+/**
+ * Tests that a student's code either loads and runs, or produces an error that shows the source line and suggests a
+ * fix.
+ */
+import { describe, expect, test } from 'vitest';
+import { loadProgram } from '../../../src/lab/load/load-program.ts';
+import type { CodeError, NodeEvent, NodeState, EventResult } from '../../../src/lab/protocol.ts';
+import { createNodeSource, writeFiles } from '../student-files.ts';
+
+type Source = Parameters<typeof writeFiles>[0];
+
+const START: NodeEvent = { kind: 'start', peers: [2, 3], savedState: undefined };
+const TIMER: NodeEvent = { kind: 'timer', name: 'election' };
+
+/** Starts node 1, and returns its reaction to `event`. If the start fails, returns that error reaction instead. */
+function runEvent(source: Source, event = TIMER): EventResult {
+  const program = loadProgram(writeFiles(source));
+  const startReaction = program.handle(1, START, 0.5);
+  return startReaction.kind === 'error' ? startReaction : program.handle(1, event, 0.25);
+}
+
+function readState(source: Source): NodeState {
+  const reaction = runEvent(source);
+  if (reaction.kind === 'error') throw new Error(JSON.stringify(reaction.error));
+  return reaction.state;
+}
+
+function readError(source: Source, event?: NodeEvent): CodeError {
+  const reaction = runEvent(source, event);
+  if (reaction.kind === 'ok') throw new Error('The node has no error');
+  return reaction.error;
+}
+
+const readPrintedLines = ({ effects }: EventResult): readonly string[] =>
+  effects.flatMap((effect) => (effect.kind === 'print' ? [effect.text] : []));
+
+describe('loading', () => {
+  test.each([
+    ['./a', 'a.ts'],
+    ['./a.ts', 'a.ts'],
+    ['./a.js', 'a.ts'],
+    ['./a.js', 'a.js'],
+    ['./a.mjs', 'a.mts'],
+    ['./a', 'a/index.ts'],
+  ])('an import of %s finds %s', (specifier, file) => {
+    const raft = createNodeSource('this.currentTerm = term;', {
+      top: `import { term } from '${specifier}';`,
+    });
+    expect(readState({ 'raft.ts': raft, [file]: 'export const term = 7;' }).currentTerm).toBe(7);
+  });
+
+  test.each([
+    ['type imports from missing files', "import type { A } from './no'; import { B } from 'oxide-kv'; let b: B;", '7'],
+    ['enums', 'const enum Term { Six = 6, Seven }', 'Term.Seven'],
+    ['a shebang and a byte order mark', '\ufeff#!/usr/bin/env node', '7'],
+    ['variables named like globals', 'const process = 3, Date = 4;', 'process + Date'],
+    ['instanceof checks for Date', '', '({}) instanceof Date ? 0 : 7'],
+    ['debug switches in environment variables', 'const isDebug = process.env.DEBUG;', 'isDebug ? 0 : 7'],
+    [
+      'keywords in literals and property names',
+      'const a = { for: () => 7, async: 1, await: 2 }; /while (a)/; `${1}(${2}for (;;)`;',
+      'a.for() // await x',
+    ],
+    [
+      'arrow functions',
+      'type F = (a: number) => number; const f = <T,>(a?: T) => (): { b: T } => ({ b: a ?? 7 });',
+      'true ? ((n: number) => n)(f()().b) : 0',
+    ],
+    [
+      'loops of every form',
+      'let n = 0; a: for (const i of [1, 2]) for (;;) { n++; continue a; } do n++; while (n < 5); if (n < 0) for (const k in {}) n = 0; else n += 2;',
+      'n',
+    ],
+  ])('supports %s', (_, top, term) => {
+    expect(readState(createNodeSource(`this.currentTerm = ${term}`, { top })).currentTerm).toBe(7);
+  });
+
+  test('a field initializer can use the parameter property io', () => {
+    const members = '#size = this.io.peers.length + 1;';
+    expect(readState(createNodeSource('this.currentTerm = this.#size;', { members })).currentTerm).toBe(3);
+  });
+
+  test('a CommonJS file works', () => {
+    const source = createNodeSource('this.currentTerm = 7;').replace('export default', 'module.exports =');
+    expect(readState({ 'raft.js': source.replace('readonly io: any', 'io').replace(': string', '') }).currentTerm).toBe(
+      7,
+    );
+  });
+
+  test('nodes share no variables, and no variable survives a restart', () => {
+    const body = 'globalThis.c ??= 0; console.log(++a, ++Raft.b, ++globalThis.c);';
+    const program = loadProgram(writeFiles(createNodeSource(body, { top: 'let a = 0;', members: 'static b = 0;' })));
+    for (const slot of [1, 2, 1]) {
+      program.handle(1, START, 0, slot);
+      expect(readPrintedLines(program.handle(1, TIMER, 0, slot))).toEqual(['1 1 1']);
+    }
+  });
+
+  test.for([
+    ['++a', { top: 'let a = 0;' }],
+    ['(a = (a ?? 0) + 1)', { top: 'export let a' }],
+    ['a.push(0)', { top: 'const b = 1, a: number[] = [];' }],
+    ['a.add({}).size', { top: 'const a = new Set();' }],
+    ['++Raft.a', { members: 'static a = 0;' }],
+    ['(globalThis.a = (globalThis.a ?? 0) + 1)', {}],
+    ['a()', { top: 'const a = ((n) => () => ++n)(0);' }],
+    ['this.io.id === this.id ? 1 : 0', { top: 'const A = 1;', members: 'id = this.io.id;' }],
+  ] as const)('nodes do not share the state behind the expression %s', ([expression, parts]) => {
+    const program = loadProgram(writeFiles(createNodeSource(`console.log(${expression});`, parts)));
+    for (const id of [1, 4]) program.handle(id, START, 0);
+    for (const id of [1, 4]) expect(readPrintedLines(program.handle(id, TIMER, 0))).toEqual(['1']);
+  });
+
+  test('random numbers differ from each other, and are the same whenever the event is replayed', () => {
+    const source = createNodeSource(
+      'for (let i = 0; i < 10; i++) console.log(Math.random() + "", this.io.random() + "");',
+    );
+    const numbers = readPrintedLines(runEvent(source)).flatMap((line) => line.split(' '));
+    expect(new Set(numbers.filter((n) => Number(n) >= 0 && Number(n) < 1)).size).toBe(20);
+    expect(readPrintedLines(runEvent(source)).join(' ')).toBe(numbers.join(' '));
+  });
+
+  test('printed text is bounded and cannot control a terminal', () => {
+    const lines = readPrintedLines(
+      runEvent(createNodeSource('for (let i = 0; i < 5000; i++) console.error("\\x1b[2J".repeat(999));')),
+    );
+    // The limits are 20 lines plus a truncation notice, and 300 characters per line plus an ellipsis.
+    expect(lines).toHaveLength(21);
+    expect(lines.filter((line) => line.length > 301 || line.includes('\x1b'))).toEqual([]);
+  });
+});
+
+describe('the state of a node', () => {
+  const entry = { term: 1, command: 'a' };
+
+  test.each([
+    ['a placeholder entry at index 0', '', 1],
+    ['a null placeholder', 'log = [null];', 1],
+    ['a placeholder and an initial commitIndex of -1', 'commitIndex = -1;', 1],
+    ['an unused index 0', 'log = [];', 1],
+    ['a first entry at index 0', 'log = []; commitIndex = -1;', 0],
+  ])('counts entries in a log with %s', (_, members, index) => {
+    const body = `this.log[${index}] = ${JSON.stringify(entry)}; this.commitIndex = ${index};
+      this.matchIndex = new Map([[2, ${index}], [3, ${index - 1}]]);`;
+    expect(readState(createNodeSource(body, { members }))).toMatchObject({
+      log: [entry],
+      commitIndex: 1,
+      matchIndex: { 2: 1, 3: 0 },
+    });
+  });
+
+  test.each([
+    ['[0, 0, 1, 2]', { 2: 1, 3: 2 }],
+    ['{ 2: 1, 3: 2 }', { 2: 1, 3: 2 }],
+    ['[0, 1, 2]', undefined],
+    ['[1, 2]', undefined],
+  ])('includes the matchIndex %s only if it is indexed by node id', (value, expected) => {
+    expect(readState(createNodeSource(`this.matchIndex = ${value};`)).matchIndex).toEqual(expected);
+  });
+
+  test.each([
+    ["this.role = 'LEADER';", { role: 'leader' }],
+    ["this.role = 'pre-candidate';", { role: 'follower' }],
+    ['this.votedFor = -1;', { votedFor: null }],
+    [
+      "this.log.push({ term: 1 }, { term: 1, command: 'NO-OP' });",
+      { log: [1, 1].map((term) => ({ term, command: null })) },
+    ],
+  ])('is read correctly after the node executes %s', (body, expected) => {
+    expect(readState(createNodeSource(body))).toMatchObject(expected);
+  });
+});
+
+describe('error reporting', () => {
+  test.each([
+    ["this.role = 'leeder';", /spelled 'leeder'/],
+    ["if (this.role === 'Follower') return;", /spelled 'Follower'/],
+    ["this.role = 'master';", /role is 'master'/],
+    ['await 1;', /async/],
+    ['[].forEach(async (x) => x);', /async/],
+    ['new Promise(() => {});', /Promise/],
+    ['setTimeout(() => {}, 1);', /setTimeout/],
+    ['globalThis.setInterval(() => {}, 1);', /setInterval/],
+    ['try { Date.now(); } catch {}', /Date\.now/],
+    ['new Date();', /Date/],
+    ['process.exit(0);', /process\.exit/],
+    ["require('node:fs');", /node:fs/],
+    ['this.io.send(1, {});', /itself/],
+    ['this.io.send(0, {});', /sends to 0/],
+    ["this.io.send('2', {});", /sends to '2'/],
+    ['this.io.send(2);', /message is undefined/],
+    ['this.io.send(2, { a: { votes: new Set() } });', /votes is Set/],
+    ['this.io.send(2, { reply() {} });', /reply is \[Function/],
+    ['const a = {}; a.a = a; this.io.persist(a);', /contains itself/],
+    ["this.io.persist('x'.repeat(1e6));", /larger/],
+    ["this.io.setTimer('a', NaN);", /NaN/],
+    ['this.io.apply(this.log[0]);', /io\.apply/],
+    ['while (true) try { for (;;); } catch { break; }', /loop does not end/],
+    ['do {} while (true);', /loop does not end/],
+    ['for (const entry of this.log) this.log.push(entry);', /loop does not end/],
+    ['for (let i = 0; i < 1; ) {\n for (const peer of this.io.peers) console.log(peer); }', /loop does not end/],
+    ['const s = new Set([0]); s.forEach((n) => s.add(n + 1));', /again and again/],
+    ['this.onTimer();', /calls itself/],
+    ['for (;;) this.io.send(2, {});', /more than 2000/],
+  ])('points to the line of the statement %s', (body, message) => {
+    const error = readError(createNodeSource(body));
+    expect(error).toMatchObject({ message: expect.stringMatching(message), remedy: expect.any(String) });
+    expect(error.location).toEqual({ file: 'raft.ts', line: 7, source: body.split('\n')[0] });
+  });
+
+  test.each([
+    ['a syntax error', createNodeSource('let a = ;'), 'syntax', 7],
+    ['a syntax error that only V8 finds', createNodeSource('let a; let a;'), 'syntax', 7],
+    ['an endless loop at import time', createNodeSource('', { top: 'for (;;);' }), 'limit', 1],
+    ['an exception in the constructor', createNodeSource('', { members: 'a = this.b.c;' }), 'exception', 5],
+    ['an async method', createNodeSource('', { members: 'async run() {}' }), 'convention', 5],
+    ['a package', createNodeSource('a();', { top: "import a from 'lodash';" }), 'convention', 1],
+    ['a missing file', createNodeSource('', { top: "import './b';" }), 'convention', 1],
+    ['a missing default export', createNodeSource('').replace('default', ''), 'convention', 2],
+    ['a missing method', createNodeSource('').replace('onTimer', 'onTimeout'), 'convention', 2],
+    ['a missing field', createNodeSource('').replace('currentTerm', 'term'), 'convention', 2],
+    ['a private field', createNodeSource('').replace('role', '#role'), 'convention', 3],
+    ['a numeric role', createNodeSource('this.role = Role.Leader;', { top: 'enum Role { Leader }' }), 'convention', 1],
+  ])('points to the line that has %s', (_, source, kind, line) => {
+    expect(readError(source)).toMatchObject({ kind, location: { line } });
+  });
+
+  test.each([
+    ['this.currentTerm = NaN;', 'currentTerm is NaN.'],
+    ['this.log[2] = { term: 1 };', 'log[1] is undefined.'],
+    ['this.log = [];', 'log is [].'],
+    ['this.log[0] = { term: 1 };', 'log is [ { term: 1 } ].'],
+    ["throw 'up';", "The node throws 'up'."],
+  ])('shows the offending value after %s', (body, message) => {
+    expect(readError(createNodeSource(body)).message).toBe(message);
+  });
+
+  test('suggests the field name `command` if an entry stores its command under another name', () => {
+    const source = createNodeSource('').replace('term: 1, command', 'term: 1, value: command');
+    expect(readError(source, { kind: 'command', command: 'a' }).remedy).toContain('{ term, command }');
+  });
+
+  test('for an error in an imported file, shows that file, the line and the fields of the node', () => {
+    const raft = createNodeSource('read();', { top: "import { read } from './lib/b';" });
+    expect(
+      readError({ 'raft.ts': raft, 'lib/b.ts': 'type A = 1;\r\nexport const read = (a: A) => a.term;\r\n' }),
+    ).toMatchObject({
+      kind: 'exception',
+      location: {
+        file: expect.stringMatching(/^lib.b\.ts$/),
+        line: 2,
+        source: 'export const read = (a: A) => a.term;',
+      },
+      fields: { role: "'follower'", currentTerm: '0' },
+    });
+  });
+});
