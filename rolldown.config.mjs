@@ -62,7 +62,7 @@ chmodSync('dist/bin/oxide-etcd.js', 0o755);
 const dashboard = await bundleOnlyLibraries('src/dashboard/dashboard.tsx');
 
 // As a dependency, msgpackr would bring a native helper with an install script, which pnpm refuses.
-const msgpack = await bundleOnlyLibraries('src/net/msgpack.ts');
+const msgpack = await bundleOnlyLibraries('src/net/peers/msgpack.ts');
 
 const page = await bundlePage();
 

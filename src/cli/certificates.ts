@@ -2,9 +2,9 @@
 import { readFileSync, statSync } from 'node:fs';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
-import { describeCertExpiry } from '../net/cert-expiry.ts';
-import { RenewableCertificates } from '../net/renewable-certificates.ts';
-import { type Certificates, checkCertificates } from '../net/tls.ts';
+import { describeCertExpiry } from '../net/tls/cert-expiry.ts';
+import { RenewableCertificates } from '../net/tls/renewable-certificates.ts';
+import { type Certificates, checkCertificates } from '../net/tls/tls.ts';
 import { isEvidentPath, rejectDirectory } from './input-file.ts';
 import type { CliOutput } from './output.ts';
 import { UsageError } from './failure.ts';

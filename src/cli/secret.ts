@@ -1,7 +1,7 @@
 /** Reads the shared secret of a cluster's nodes from a file. */
 import { createReadStream } from 'node:fs';
 import { getErrorMessage } from '../lib/errors.ts';
-import { SECRET_BYTES_MIN } from '../net/secret.ts';
+import { SECRET_BYTES_MIN } from '../net/tls/secret.ts';
 import { readAll } from './context.ts';
 import { UsageError } from './failure.ts';
 import { isEvidentPath } from './input-file.ts';

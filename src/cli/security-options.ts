@@ -3,7 +3,7 @@
  * `oxide-etcd` uses that code without loading commander.
  */
 import { Option } from '@commander-js/extra-typings';
-import { SECRET_BYTES_MIN } from '../net/secret.ts';
+import { SECRET_BYTES_MIN } from '../net/tls/secret.ts';
 import { type FlagsOf, HEADINGS, parseFilePath } from './options.ts';
 
 function createFileOption<Usage extends `--${string} <FILE>`>(

@@ -1,5 +1,6 @@
 /**
- * One connection to an Oxide-KV node. A single gRPC stream carries all requests and watches (see net/client-stream.ts).
+ * One connection to an Oxide-KV node. A single gRPC stream carries all requests and watches (see
+ * net/grpc/client-stream.ts).
  */
 import { decodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, getErrorCode, isErrorCode } from '../lib/errors.ts';
@@ -11,9 +12,9 @@ import {
   decodeNodeItems,
   encodeClientItems,
   parseRejection,
-} from '../net/client-stream.ts';
+} from '../net/grpc/client-stream.ts';
 import type { ClientItem } from '../net/client-messages.ts';
-import { MessageSplitter, parseGrpcStatus } from '../net/grpc-frames.ts';
+import { MessageSplitter, parseGrpcStatus } from '../net/grpc/grpc-frames.ts';
 import type { Http2Stream } from '../net/http2/connection.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { isRetryable } from '../net/request-kinds.ts';

@@ -7,9 +7,9 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { decodeUtf8Lossy } from '../lib/bytes.ts';
 import { getErrorCode } from '../lib/errors.ts';
 import { describeValue } from '../lib/validate.ts';
-import { findValidityProblem } from '../net/cert-expiry.ts';
+import { findValidityProblem } from '../net/tls/cert-expiry.ts';
 import { Http2Connection } from '../net/http2/connection.ts';
-import { type Certificates, TlsError, dial, CertificateAlertError } from '../net/tls.ts';
+import { type Certificates, TlsError, dial, CertificateAlertError } from '../net/tls/tls.ts';
 import {
   CertificateRejectedError,
   type ConnectionOptions,

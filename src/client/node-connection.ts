@@ -2,7 +2,7 @@
 import { PermanentError } from '../lib/errors.ts';
 import type { Address } from '../net/address.ts';
 import type { ErrorReply, WatchEvent, WatchRequest } from '../net/protocol.ts';
-import type { Certificates } from '../net/tls.ts';
+import type { Certificates } from '../net/tls/tls.ts';
 import type { Attempt, AttemptOutcome, TransportWatch } from './transport.ts';
 
 /** A connection starts connecting when it is created, and closes for good at the first failure. It never retries. */

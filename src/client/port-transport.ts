@@ -4,7 +4,7 @@
  */
 import { OxideError } from '../lib/errors.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../net/codec.ts';
-import { type FramePort, postFrame } from '../net/frame-port.ts';
+import { type FramePort, postFrame } from '../net/peers/frame-port.ts';
 import { ENDED_WATCH, type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { isRetryable } from '../net/request-kinds.ts';
 import type { NodeId } from '../raft/entry.ts';

@@ -10,7 +10,7 @@ import { getValueAtPath } from '../lib/validate.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../net/address.ts';
 import { ENDED_WATCH, type WatchEvent, type WatchRequest, createErrorReply } from '../net/protocol.ts';
 import { SYSTEM_CLOCK, sleepFor } from './clock.ts';
-import { type Certificates, TlsError } from '../net/tls.ts';
+import { type Certificates, TlsError } from '../net/tls/tls.ts';
 import type {
   NodeResponse,
   Attempt,

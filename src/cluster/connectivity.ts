@@ -1,5 +1,5 @@
 /** Reports when a peer becomes unreachable or reachable again, and explains why a node cannot reach a majority. */
-import type { PeerReachability } from '../net/socket.ts';
+import type { PeerReachability } from '../net/peers/socket.ts';
 
 /** A peer is reported only after it has been unreachable for this long. */
 const REPORT_AFTER_MS = 1000;

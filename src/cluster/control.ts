@@ -4,9 +4,9 @@
  */
 import type { MessagePort } from 'node:worker_threads';
 import type { Address } from '../net/address.ts';
-import type { SocketPeer } from '../net/socket.ts';
-import type { Certificates } from '../net/tls.ts';
-import type { WatchFault } from '../net/watch-faults.ts';
+import type { SocketPeer } from '../net/peers/socket.ts';
+import type { Certificates } from '../net/tls/tls.ts';
+import type { WatchFault } from '../net/faults/watch-faults.ts';
 import type { NodeOptions } from '../node/env.ts';
 import type { EventLevelName } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';

@@ -3,7 +3,7 @@ import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { ListenError, tryParseAddress, formatAddress } from '../net/address.ts';
 import { type PortReservation, canListenOn, reservePort } from '../net/listen.ts';
-import type { Certificates } from '../net/tls.ts';
+import type { Certificates } from '../net/tls/tls.ts';
 import type { ClientPortOptions } from './api.ts';
 import type { ClientPortSettings } from './control.ts';
 

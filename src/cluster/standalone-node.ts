@@ -7,7 +7,7 @@ import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
 import { type Address, tryParseAddress } from '../net/address.ts';
-import type { Certificates } from '../net/tls.ts';
+import type { Certificates } from '../net/tls/tls.ts';
 import type { EventLevelName } from '../node/events.ts';
 import { deriveClusterName } from '../storage/cluster-name.ts';
 import { readIdentity } from '../storage/data-directory.ts';

@@ -2,7 +2,7 @@
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { type Server, type TLSSocket, createServer } from 'node:tls';
-import { type Certificates, checkCertificates } from '../net/tls.ts';
+import { type Certificates, checkCertificates } from '../net/tls/tls.ts';
 
 /**
  * A resumed session skips the check of the certificates, which may have expired since. Node.js has no cache of

@@ -3,7 +3,7 @@
  * `status`. Metrics that also exist in etcd have etcd's names, so that its dashboards and alerts work.
  */
 import { BUCKET_BOUNDS_SECONDS, Histogram } from '../lib/histogram.ts';
-import { type TrafficCounters, NO_TRAFFIC } from '../net/peer-traffic.ts';
+import { type TrafficCounters, NO_TRAFFIC } from '../net/peers/peer-traffic.ts';
 import { type NodeMetrics, type NodeService, type NodeStatus, isLearner } from '../net/protocol.ts';
 import type { CallOutcome } from './etcd/errors.ts';
 import { ETCD_VERSION } from '../lib/version.ts';

@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Address, ListenError } from '../net/address.ts';
 import { listenOn } from '../net/listen.ts';
 import { type ErrorReply, type NodeService, createErrorReply } from '../net/protocol.ts';
-import type { Certificates } from '../net/tls.ts';
+import type { Certificates } from '../net/tls/tls.ts';
 import { MuxConnection } from './mux.ts';
 import { type Connection, type ConnectionHost, SERVER_LIMITS, type ServerLimits } from './connection.ts';
 import { ServerMetrics } from './counters.ts';

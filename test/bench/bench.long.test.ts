@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PutRequest, TxnRequest } from '../../src/net/etcd-messages.ts';
+import { PutRequest, TxnRequest } from '../../src/net/grpc/etcd-messages.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { createRequest } from './grpc.ts';

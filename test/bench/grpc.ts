@@ -5,7 +5,7 @@
 import { type ClientHttp2Session, type IncomingHttpHeaders, connect } from 'node:http2';
 import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import type { DeepPartial } from '../../src/lib/codec/schema.ts';
-import { MessageSplitter, PREFIX_BYTES, writePrefix } from '../../src/net/grpc-frames.ts';
+import { MessageSplitter, PREFIX_BYTES, writePrefix } from '../../src/net/grpc/grpc-frames.ts';
 
 export interface GrpcRequest {
   readonly path: string;

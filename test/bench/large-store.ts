@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TXN_OPERATIONS_MAX } from '../../src/kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../src/lib/codec/schema.ts';
-import { ETCD_ERROR_BY_REASON } from '../../src/net/etcd-errors.ts';
+import { ETCD_ERROR_BY_REASON } from '../../src/net/grpc/etcd-errors.ts';
 import {
   HashKVRequest,
   RangeRequest,
@@ -10,7 +10,7 @@ import {
   TxnRequest,
   WatchRequest,
   WatchResponse,
-} from '../../src/net/etcd-messages.ts';
+} from '../../src/net/grpc/etcd-messages.ts';
 import { computePercentiles } from '../live/report.ts';
 import { type Connection, type GrpcRequest, createRequest } from './grpc.ts';
 import { VALUE, put } from './requests.ts';

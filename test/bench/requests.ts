@@ -1,5 +1,5 @@
 /** Measures small requests to an almost empty store. */
-import { PutRequest, PutResponse, RangeRequest, TxnRequest } from '../../src/net/etcd-messages.ts';
+import { PutRequest, PutResponse, RangeRequest, TxnRequest } from '../../src/net/grpc/etcd-messages.ts';
 import { type Connection, type GrpcRequest, createRequest } from './grpc.ts';
 import { LoadConnection } from './load-connection.ts';
 import { NODE_IDS, type StoreCluster } from './store-cluster.ts';

@@ -5,7 +5,7 @@ import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { at } from '../../src/lib/assert.ts';
-import { Empty, RangeRequest, StatusResponse } from '../../src/net/etcd-messages.ts';
+import { Empty, RangeRequest, StatusResponse } from '../../src/net/grpc/etcd-messages.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
 import { Connection, type GrpcRequest, createRequest } from './grpc.ts';
 

@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers';
 import { type TLSSocket, connect } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import type { Certificates } from '../../src/net/tls.ts';
+import type { Certificates } from '../../src/net/tls/tls.ts';
 import { temporaryDirectory } from '../cluster/support.ts';
 import { CA_CERT, EXPIRED_CERT, NODE_CERT, UNTRUSTED_CERT } from '../support/certificates.ts';
 import { findFreePorts } from '../support/ports.ts';

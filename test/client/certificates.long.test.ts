@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
-import type { Certificates } from '../../src/net/tls.ts';
+import type { Certificates } from '../../src/net/tls/tls.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { BIN, CliProcess } from '../cli/processes.ts';
 import { temporaryDirectory } from '../cluster/support.ts';

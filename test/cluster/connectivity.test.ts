@@ -1,7 +1,7 @@
 /** Tests the messages that a node logs about unreachable peers. */
 import { expect, test } from 'vitest';
 import { ReachabilityMonitor } from '../../src/cluster/connectivity.ts';
-import type { PeerReachability } from '../../src/net/socket.ts';
+import type { PeerReachability } from '../../src/net/peers/socket.ts';
 
 function peer(id: number, failureReason = ''): PeerReachability {
   return { id, address: `h${id}:1`, failureReason };

@@ -2,7 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { NetworkFaults } from '../../src/cluster/network-faults.ts';
 import { Random } from '../../src/lib/random.ts';
-import { LinkFaultTable } from '../../src/net/faults.ts';
+import { LinkFaultTable } from '../../src/net/faults/faults.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
 import {

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { SocketTransport } from '../../src/net/socket.ts';
+import { SocketTransport } from '../../src/net/peers/socket.ts';
 import { HELLO } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
 

@@ -11,7 +11,7 @@ import { StateMachine } from '../../src/kv/state-machine.ts';
 import { AssertionError, at, defined } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
-import { type TxnRequestMessage, TxnRequest } from '../../src/net/etcd-messages.ts';
+import { type TxnRequestMessage, TxnRequest } from '../../src/net/grpc/etcd-messages.ts';
 import { toTxn } from '../../src/server/etcd/operations.ts';
 import type { DeepPartial } from '../../src/lib/codec/schema.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';

@@ -5,7 +5,7 @@
 import { Socket } from 'node:net';
 import { expect, vi } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
-import { type SocketPeer, SocketTransport } from '../../src/net/socket.ts';
+import { type SocketPeer, SocketTransport } from '../../src/net/peers/socket.ts';
 import {
   HELLO,
   type TransportFixture,

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
-import { CLIENT_STREAM_PATH } from '../../src/net/client-stream.ts';
+import { CLIENT_STREAM_PATH } from '../../src/net/grpc/client-stream.ts';
 import { HOST, startServer } from './turns-fixture.ts';
 
 const STREAM_COUNT = 400;

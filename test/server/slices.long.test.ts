@@ -10,7 +10,7 @@ import { stringifyInPieces } from '../../src/lib/codec/json.ts';
 import { encodeInSlices } from '../../src/lib/codec/protobuf.ts';
 import { ProtobufWriter } from '../../src/lib/codec/protobuf-writer.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
-import { TxnResponse } from '../../src/net/etcd-messages.ts';
+import { TxnResponse } from '../../src/net/grpc/etcd-messages.ts';
 import { ConnectionAdmission } from '../../src/server/admission.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';

@@ -1,6 +1,6 @@
 /** Starts servers and clients for the tests of TLS. */
 import { type ConnectOptions, connect } from '../../src/client/connect.ts';
-import type { Certificates } from '../../src/net/tls.ts';
+import type { Certificates } from '../../src/net/tls/tls.ts';
 import type { NodeService } from '../../src/net/protocol.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';

@@ -2,7 +2,7 @@
 import { connect } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { encodeCallHeaders, encodeClientItems } from '../../src/net/client-stream.ts';
+import { encodeCallHeaders, encodeClientItems } from '../../src/net/grpc/client-stream.ts';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
 import { FakeService } from './fake-service.ts';
 import {

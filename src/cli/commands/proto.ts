@@ -1,7 +1,7 @@
 /** `oxide-kv proto`: prints the messages between nodes as a .proto file. */
 import type { Command } from '@commander-js/extra-typings';
 import { generateProtoFile } from '../../lib/codec/protobuf-text.ts';
-import { batch } from '../../net/peer-messages.ts';
+import { batch } from '../../net/peers/peer-messages.ts';
 import type { CommandContext } from '../command.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
 

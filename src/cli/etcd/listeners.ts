@@ -3,7 +3,7 @@ import { hostname, networkInterfaces } from 'node:os';
 import { resolve } from 'node:path';
 import { omitUndefined } from '../../lib/options.ts';
 import { type Address, tryParseAddress, formatAddress, hideCredentials, isWildcardHost } from '../../net/address.ts';
-import type { Certificates } from '../../net/tls.ts';
+import type { Certificates } from '../../net/tls/tls.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
 import { readCertificates } from '../certificates.ts';
 import { UsageError } from '../failure.ts';

@@ -4,7 +4,7 @@ import 'reflect-metadata';
 import { KeyObject, webcrypto } from 'node:crypto';
 import { isIP } from 'node:net';
 import { SubjectAlternativeNameExtension, X509CertificateGenerator } from '@peculiar/x509';
-import type { Certificates } from '../../net/tls.ts';
+import type { Certificates } from '../../net/tls/tls.ts';
 
 const SIGNING_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' };
 /** The period is long, so that the certificate is also valid for a client whose clock is wrong or faked. */

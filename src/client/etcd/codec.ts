@@ -26,7 +26,7 @@ import { OxideError } from '../../lib/errors.ts';
 import { type KeyRange, createSingleKeyRange, getSingleKey } from '../../lib/key-range.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { ProtobufCodec } from '../../lib/codec/protobuf.ts';
-import * as m from '../../net/etcd-messages.ts';
+import * as m from '../../net/grpc/etcd-messages.ts';
 import type { ReadRequest, WriteRequest } from '../../net/protocol.ts';
 import type { NodeResponse } from '../transport.ts';
 

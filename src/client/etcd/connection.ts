@@ -1,8 +1,8 @@
 /** One connection to an etcd member, which makes a gRPC call for each request. It never retries. */
 import { OxideError } from '../../lib/errors.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
-import { STATUS_CODES } from '../../net/etcd-errors.ts';
-import type { CallFailure } from '../../net/grpc-call.ts';
+import { STATUS_CODES } from '../../net/grpc/etcd-errors.ts';
+import type { CallFailure } from '../../net/grpc/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
 import { EtcdCalls, type Credentials } from './calls.ts';
 import { isLoginRejected } from './failures.ts';

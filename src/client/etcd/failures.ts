@@ -1,8 +1,8 @@
 /** Maps etcd's errors to the state machine's rejection reasons, or to this package's error codes with a remedy. */
 import { type RejectionReason, REJECTION_REASONS } from '../../kv/operation.ts';
 import type { ErrorCode } from '../../lib/errors.ts';
-import { STATUS_CODES, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
-import type { CallFailure } from '../../net/grpc-call.ts';
+import { STATUS_CODES, ETCD_ERROR_BY_REASON } from '../../net/grpc/etcd-errors.ts';
+import type { CallFailure } from '../../net/grpc/grpc-call.ts';
 import { type ErrorReply, createErrorReply } from '../../net/protocol.ts';
 import { DISPUTE_TEXT } from '../../net/request-kinds.ts';
 

@@ -1,7 +1,7 @@
 /** Converts the status of an etcd member to Oxide-KV's status format. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
-import type { MembersResponse, StatusResponse } from '../../net/etcd-messages.ts';
+import type { MembersResponse, StatusResponse } from '../../net/grpc/etcd-messages.ts';
 import { type StatusDocument, parseStatusMembers } from '../status-document.ts';
 
 /**

@@ -7,10 +7,10 @@ import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval,
 import type { MessagePort } from 'node:worker_threads';
 import type { NodeClock } from '../../lib/node-clock.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../net/codec.ts';
-import { postFrame } from '../../net/frame-port.ts';
+import { postFrame } from '../../net/peers/frame-port.ts';
 import { flushPendingWrites } from '../../net/pending-writes.ts';
 import type { NodeService, NodeStatus } from '../../net/protocol.ts';
-import type { PeerReachability } from '../../net/socket.ts';
+import type { PeerReachability } from '../../net/peers/socket.ts';
 import type { Node } from '../../node/node.ts';
 import { EVENT_LEVELS, FIRST_CLIENT_EVENT, NOTICE, type EventLevelName, type NodeEvent } from '../../node/events.ts';
 import { NativeHandler } from '../../server/native/handler.ts';

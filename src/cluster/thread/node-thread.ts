@@ -10,8 +10,8 @@ import { NodeClock } from '../../lib/node-clock.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { Random } from '../../lib/random.ts';
 import { formatAddress } from '../../net/address.ts';
-import type { Certificates } from '../../net/tls.ts';
-import { WatchFaults } from '../../net/watch-faults.ts';
+import type { Certificates } from '../../net/tls/tls.ts';
+import { WatchFaults } from '../../net/faults/watch-faults.ts';
 import { BLOCK_REASON_TEXTS } from '../../node/log/disk-guard.ts';
 import type { NodeOptions } from '../../node/env.ts';
 import { computeClientBytes, computeHeadroomBytes } from '../../node/space/heap-shares.ts';
@@ -196,7 +196,7 @@ function transferLeadership(node: Node): Promise<void> {
  */
 async function createCertExpiryCheck(getCertificates: () => Certificates): Promise<() => readonly string[]> {
   if (getCertificates().cert === undefined) return () => [];
-  const { describeCertExpiry } = await import('../../net/cert-expiry.ts');
+  const { describeCertExpiry } = await import('../../net/tls/cert-expiry.ts');
   return () => {
     const problem = describeCertExpiry(getCertificates(), Date.now());
     return problem === undefined ? [] : [problem];

@@ -6,11 +6,11 @@ import { setTimeout } from 'node:timers';
 import type { MessagePort } from 'node:worker_threads';
 import { Random } from '../../lib/random.ts';
 import { type Address, tryParseAddress } from '../../net/address.ts';
-import { ChannelTransport } from '../../net/channel.ts';
-import { LinkFaultTable } from '../../net/faults.ts';
-import { FaultyTransport } from '../../net/faulty-transport.ts';
+import { ChannelTransport } from '../../net/peers/channel.ts';
+import { LinkFaultTable } from '../../net/faults/faults.ts';
+import { FaultyTransport } from '../../net/faults/faulty-transport.ts';
 import type { Envelope, Transport } from '../../net/protocol.ts';
-import type { PeerReachability, SocketPeer, SocketTransport } from '../../net/socket.ts';
+import type { PeerReachability, SocketPeer, SocketTransport } from '../../net/peers/socket.ts';
 import type { PeerEndpoint } from '../../node/env.ts';
 import type { Node } from '../../node/node.ts';
 import type { WorkerConfig } from '../control.ts';
@@ -67,7 +67,7 @@ export class PeerNetwork {
       return undefined;
     }
 
-    const { SocketTransport: SocketTransportClass } = await import('../../net/socket.ts');
+    const { SocketTransport: SocketTransportClass } = await import('../../net/peers/socket.ts');
     this.#sockets = await SocketTransportClass.listen({
       self: id,
       runId: node.runId,

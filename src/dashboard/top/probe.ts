@@ -7,7 +7,7 @@ import type { PageQuery, PageResult } from '../../kv/operation.ts';
 import { CorruptionError, getErrorMessage, PermanentError } from '../../lib/errors.ts';
 import { type Address, describeConnectFailure } from '../../net/address.ts';
 import type { Request } from '../../net/protocol.ts';
-import type { Certificates } from '../../net/tls.ts';
+import type { Certificates } from '../../net/tls/tls.ts';
 import { parseStatus, type RemoteStatus } from './status.ts';
 
 const POLL_MS = 250;

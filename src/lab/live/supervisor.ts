@@ -10,7 +10,7 @@ import { NODE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
-import { LinkFaultTable } from '../../net/faults.ts';
+import { LinkFaultTable } from '../../net/faults/faults.ts';
 import { discardPath } from '../../storage/fs.ts';
 import type { Location } from '../load/code-error.ts';
 import { LATENCY_MS } from '../search/liveness.ts';

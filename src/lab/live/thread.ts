@@ -6,7 +6,7 @@ import { getHeapStatistics } from 'node:v8';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { decodeUtf8Lossy, encodeUtf8 } from '../../lib/bytes.ts';
 import { Random } from '../../lib/random.ts';
-import { LinkFaultTable } from '../../net/faults.ts';
+import { LinkFaultTable } from '../../net/faults/faults.ts';
 import { type File, NodeFileSystem } from '../../storage/fs.ts';
 import type { Location } from '../load/code-error.ts';
 import { loadProgram } from '../load/load-program.ts';

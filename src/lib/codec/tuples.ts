@@ -1,5 +1,5 @@
 /**
- * Compiles schemas (schema.ts) to functions that convert values to and from plain arrays (tuples). net/msgpack.ts
+ * Compiles schemas (schema.ts) to functions that convert values to and from plain arrays (tuples). net/peers/msgpack.ts
  * serializes these arrays as MessagePack.
  *
  * A struct becomes the array of its fields, with `null` for a missing one. A variant has its code as the first item. An

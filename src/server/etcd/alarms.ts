@@ -3,8 +3,8 @@
  * itself. The test server (`oxide-etcd`) also lets clients raise `NOSPACE`, so that they can test how they handle a
  * full store.
  */
-import { EtcdError } from '../../net/etcd-errors.ts';
-import * as m from '../../net/etcd-messages.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
+import * as m from '../../net/grpc/etcd-messages.ts';
 import type { NodeService, NodeStatus } from '../../net/protocol.ts';
 import { respond, unary } from './context.ts';
 import { TOO_MANY_REQUESTS } from './errors.ts';

@@ -5,7 +5,7 @@
 import { Deque } from '../../lib/deque.ts';
 import { type ConnectionAdmission, Permit } from '../admission.ts';
 import { type Context, type Input, type Method, type Output, isLongLived } from './context.ts';
-import { EtcdError } from '../../net/etcd-errors.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { type CallOutcome, MEMORY_BUDGET_FULL, STOPPED, TOO_MANY_REQUESTS, toClientError } from './errors.ts';
 
 /**

@@ -12,9 +12,9 @@ import type { NodeService, Reply, Request, SubmitOptions } from '../../net/proto
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import { ServerMetrics } from '../counters.ts';
 import type { AdmissionController } from '../admission.ts';
-import { type EtcdError, ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
+import { type EtcdError, ETCD_ERROR_BY_REASON } from '../../net/grpc/etcd-errors.ts';
 import { UNEXPECTED_REPLY, toEtcdError } from './errors.ts';
-import type { Header } from '../../net/etcd-messages.ts';
+import type { Header } from '../../net/grpc/etcd-messages.ts';
 
 /** Encodes and decodes a message of etcd's API in Protobuf and JSON. */
 export type Codec<T> = SchemaNode & ProtobufCodec<T> & JsonCodec<T>;

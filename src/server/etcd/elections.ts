@@ -5,9 +5,9 @@
 import { createDelete, createLockTokenCompare, createPut, createTxn } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
-import { EtcdError } from '../../net/etcd-errors.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { NO_KEY, toLockServiceError } from './errors.ts';
-import * as m from '../../net/etcd-messages.ts';
+import * as m from '../../net/grpc/etcd-messages.ts';
 import { Observer, createLeaderQuery } from './observer.ts';
 import { toEtcdKeyValue } from './operations.ts';
 import { type QueueEntry, QueueWaiter, wrapLockCaller } from './queue.ts';

@@ -1,7 +1,7 @@
 /** The errors of etcd's API. Clients compare both the gRPC code and the text, so both must match etcd's. */
 import { unreachable } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { STATUS_CODES, EtcdError } from '../../net/etcd-errors.ts';
+import { STATUS_CODES, EtcdError } from '../../net/grpc/etcd-errors.ts';
 import type { ErrorReply } from '../../net/protocol.ts';
 
 /** How a call ended. `canceled` means that the client disconnected. */

@@ -2,8 +2,8 @@
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import type { NodeService, Reply, Request as NodeRequest } from '../../net/protocol.ts';
 import { type Context, type Input, type Output, respond, unary } from './context.ts';
-import { EtcdError } from '../../net/etcd-errors.ts';
-import { HealthCheckRequest, HealthCheckResponse } from '../../net/etcd-messages.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
+import { HealthCheckRequest, HealthCheckResponse } from '../../net/grpc/etcd-messages.ts';
 
 type Response = TypeOf<typeof HealthCheckResponse>;
 type ProbeKind = Extract<NodeRequest['kind'], 'ready' | 'status'>;

@@ -10,9 +10,9 @@ import {
   isLearner,
 } from '../../net/protocol.ts';
 import { type Caller, type Context, type Output, respond, unary } from './context.ts';
-import { EtcdError } from '../../net/etcd-errors.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { UNEXPECTED_REPLY, toEtcdError } from './errors.ts';
-import * as m from '../../net/etcd-messages.ts';
+import * as m from '../../net/grpc/etcd-messages.ts';
 
 const BAD_URLS = new EtcdError('invalidArgument', 'etcdserver: given member URLs are invalid');
 const URL_TAKEN = new EtcdError('failedPrecondition', 'etcdserver: Peer URLs already exists');

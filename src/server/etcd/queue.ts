@@ -14,7 +14,7 @@ import {
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
-import { EtcdError } from '../../net/etcd-errors.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /**

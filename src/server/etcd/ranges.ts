@@ -6,8 +6,8 @@
 import { PAGE_KEYS_MAX, type RangeQuery, hasFilter } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
 import type { Caller, Context, Output } from './context.ts';
-import { ETCD_ERROR_BY_REASON } from '../../net/etcd-errors.ts';
-import type { RangeResponse } from '../../net/etcd-messages.ts';
+import { ETCD_ERROR_BY_REASON } from '../../net/grpc/etcd-errors.ts';
+import type { RangeResponse } from '../../net/grpc/etcd-messages.ts';
 import { toEtcdKeyValue } from './operations.ts';
 
 type Response = TypeOf<typeof RangeResponse>;

@@ -6,7 +6,7 @@ import { getErrorMessage } from '../../lib/errors.ts';
 import { formatAddress } from '../../net/address.ts';
 import type { ScriptOutcome } from '../../net/protocol.ts';
 import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
-import type { Certificates } from '../../net/tls.ts';
+import type { Certificates } from '../../net/tls/tls.ts';
 import { NodeServer, type ServerSettings } from '../../server/node-server.ts';
 import { VirtualCluster } from '../virtual/virtual-cluster.ts';
 import { parseScript, ScriptFailure, type ScriptLine } from './script.ts';

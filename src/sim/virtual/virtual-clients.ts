@@ -2,7 +2,7 @@
 import { PortTransport } from '../../client/port-transport.ts';
 import { StoreClient } from '../../client/store-client.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../net/codec.ts';
-import type { FramePort } from '../../net/frame-port.ts';
+import type { FramePort } from '../../net/peers/frame-port.ts';
 import { validateRequest } from '../../net/limits.ts';
 import {
   ENDED_WATCH,

@@ -3,7 +3,7 @@ import { MembershipManager } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { LINK_NODE_ID_MAX } from '../../net/faults.ts';
+import { LINK_NODE_ID_MAX } from '../../net/faults/faults.ts';
 import type { VirtualAction } from './api.ts';
 import type { VirtualClients } from './virtual-clients.ts';
 import { type NodeContext, VirtualNode } from './virtual-node.ts';

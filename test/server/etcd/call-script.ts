@@ -18,7 +18,7 @@
  * revision first. `"x*1000"` stands for a thousand x's.
  */
 import { assert, at, defined } from '../../../src/lib/assert.ts';
-import { STATUS_CODES } from '../../../src/net/etcd-errors.ts';
+import { STATUS_CODES } from '../../../src/net/grpc/etcd-errors.ts';
 import { testScripts } from '../../support/golden-scripts.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { type Call, GrpcClient, type Outcome } from './grpc-client.ts';

@@ -6,7 +6,7 @@ import { type Socket, connect } from 'node:net';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { isObject } from '../../../src/lib/validate.ts';
-import { MessageSplitter, PREFIX_BYTES, writePrefix } from '../../../src/net/grpc-frames.ts';
+import { MessageSplitter, PREFIX_BYTES, writePrefix } from '../../../src/net/grpc/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 

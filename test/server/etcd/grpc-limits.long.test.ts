@@ -8,7 +8,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
-import { MessageSplitter } from '../../../src/net/grpc-frames.ts';
+import { MessageSplitter } from '../../../src/net/grpc/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS, type ServerLimits } from '../../../src/server/connection.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';

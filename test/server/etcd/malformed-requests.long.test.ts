@@ -8,7 +8,7 @@ import { Random } from '../../../src/lib/random.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { type CallOutput, type ClientState, openCall } from '../../../src/server/etcd/call.ts';
 import { Context, isLongLived } from '../../../src/server/etcd/context.ts';
-import type { EtcdError } from '../../../src/net/etcd-errors.ts';
+import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { ConnectionAdmission } from '../../../src/server/admission.ts';

@@ -8,7 +8,7 @@ import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { TypeOf } from '../../../src/lib/codec/schema.ts';
-import type { WatchCreateRequest } from '../../../src/net/etcd-messages.ts';
+import type { WatchCreateRequest } from '../../../src/net/grpc/etcd-messages.ts';
 import { generateOperation } from '../../support/kv-generators.ts';
 import { KvModel } from '../../support/kv-model.ts';
 import { NodeNetwork } from '../../support/node-network.ts';

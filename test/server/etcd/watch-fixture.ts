@@ -13,11 +13,11 @@ import type {
 import { Watches } from '../../../src/node/requests/watches.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
-import type { EtcdError } from '../../../src/net/etcd-errors.ts';
+import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
 import { AdmissionController } from '../../../src/server/admission.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import type { TypeOf } from '../../../src/lib/codec/schema.ts';
-import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/etcd-messages.ts';
+import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/grpc/etcd-messages.ts';
 import { WatchStream } from '../../../src/server/etcd/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 

@@ -13,9 +13,9 @@ import {
   decodeNodeItems,
   encodeClientItems,
   parseRejection,
-} from '../../../src/net/client-stream.ts';
+} from '../../../src/net/grpc/client-stream.ts';
 import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
-import { MessageSplitter, parseGrpcStatus } from '../../../src/net/grpc-frames.ts';
+import { MessageSplitter, parseGrpcStatus } from '../../../src/net/grpc/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
 import { type Request, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

@@ -1,6 +1,6 @@
 /** Tests which ids the new nodes of a simulated cluster get. */
 import { expect, onTestFinished, test } from 'vitest';
-import { LINK_NODE_ID_MAX } from '../../../src/net/faults.ts';
+import { LINK_NODE_ID_MAX } from '../../../src/net/faults/faults.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 async function startCluster(): Promise<VirtualCluster> {

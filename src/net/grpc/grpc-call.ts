@@ -1,0 +1,98 @@
+/** The client side of unary gRPC calls. */
+import { OxideError } from '../../lib/errors.ts';
+import { type HeaderField, Http2Code } from '../http2/frames.ts';
+import { STATUS_CODES } from './etcd-errors.ts';
+import { MessageSplitter, PREFIX_BYTES, parseGrpcStatus, writePrefix } from './grpc-frames.ts';
+import type { Http2Connection } from '../http2/connection.ts';
+
+/** An `unsent` call was never sent, so it had no effect. A `lost` call was sent, but no response will come. */
+type CallOutcome =
+  | { readonly kind: 'responded'; readonly message: Uint8Array }
+  | CallFailure
+  | { readonly kind: 'unsent' | 'lost' };
+
+/** The server has rejected a call. */
+export interface CallFailure {
+  readonly kind: 'failed';
+  /** The gRPC status code. */
+  readonly code: number;
+  readonly message: string;
+}
+
+/** Encodes a message with its gRPC prefix. `encode` must leave `reservedBytes` free in front of the message. */
+export function encodeWithPrefix(encode: (reservedBytes: number) => Uint8Array): Uint8Array {
+  const bytes = encode(PREFIX_BYTES);
+  writePrefix(bytes, bytes.length - PREFIX_BYTES);
+  return bytes;
+}
+
+interface CallOptions {
+  /** The maximum size of the response. A larger one cancels the call, which fails with `resourceExhausted`. */
+  readonly bytesMax: number;
+  /**
+   * Whether the method is a stream. Its requests then end only after the response, because `etcd grpc-proxy` cancels a
+   * stream as soon as they end. For the same reason, the status that follows the response is ignored.
+   */
+  readonly isStream: boolean;
+}
+
+/**
+ * Makes a call with one request and one response.
+ *
+ * @param message the result of {@link encodeWithPrefix}
+ */
+export function callUnary(
+  http2: Http2Connection,
+  headers: Uint8Array,
+  message: Uint8Array,
+  { bytesMax, isStream }: CallOptions,
+): Promise<CallOutcome> {
+  return new Promise((resolve) => {
+    let response: Uint8Array | undefined;
+    let failure: CallFailure | undefined;
+    let wasSent = false;
+    const splitter = new MessageSplitter(bytesMax, (bytes) => {
+      const isFirst = response === undefined;
+      response = bytes;
+      if (!isStream || !isFirst) return;
+      resolve({ kind: 'responded', message: bytes });
+      stream.end();
+    });
+
+    const stream = http2.request(headers, {
+      onHeaders: (fields) => (failure ??= parseFailure(fields)),
+      onData(chunk) {
+        try {
+          splitter.push(chunk);
+        } catch (error) {
+          if (!(error instanceof OxideError)) throw error;
+          failure = { kind: 'failed', code: STATUS_CODES.resourceExhausted.grpc, message: error.message };
+          stream.reset(Http2Code.cancelled);
+        }
+      },
+      onEnd: () => undefined,
+      onClose() {
+        if (failure !== undefined) resolve(failure);
+        else if (response !== undefined) resolve({ kind: 'responded', message: response });
+        else resolve({ kind: wasSent ? 'lost' : 'unsent' });
+      },
+    });
+
+    wasSent = !stream.isClosed;
+    stream.write(message);
+    if (!isStream) stream.end();
+  });
+}
+
+/** Parses why a call has failed. Returns undefined if the header fields report no failure. */
+export function parseFailure(fields: readonly HeaderField[]): CallFailure | undefined {
+  const grpcStatus = parseGrpcStatus(fields);
+  if (grpcStatus !== undefined) {
+    return grpcStatus.code === 0 ? undefined : { kind: 'failed', code: grpcStatus.code, message: grpcStatus.message };
+  }
+  const status = fields.find(({ name }) => name === ':status')?.value ?? '200';
+  // Any other HTTP status comes from a proxy, or from a server that does not speak gRPC.
+  return status === '200'
+    ? undefined
+    : { kind: 'failed', code: STATUS_CODES.unimplemented.grpc, message: `HTTP status ${status}` };
+}
