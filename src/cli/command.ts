@@ -1,6 +1,6 @@
 /** Defines the interface of a command's module, and the context in which a command runs. */
 import type { Command } from '@commander-js/extra-typings';
-import type { CliOutput } from './output.ts';
+import type { CliOutput } from './io/output.ts';
 
 /** The environment in which a command runs. Tests pass a fake. */
 export interface Context {

@@ -6,7 +6,7 @@ import { isInBackground } from '../dashboard/job-control.ts';
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { EXIT } from './failure.ts';
-import { CliOutput, FileSink, type Sink } from './output.ts';
+import { CliOutput, FileSink, type Sink } from './io/output.ts';
 
 const PARENT_POLL_INTERVAL_MS = 200;
 

@@ -2,7 +2,7 @@
 import type { CommandUnknownOpts, CommanderError, Option } from '@commander-js/extra-typings';
 import { findNearestWord } from '../lib/nearest.ts';
 import { UsageError } from './failure.ts';
-import { getConflictReason } from './options.ts';
+import { getConflictReason } from './options/options.ts';
 
 /** The words after the name of a command, in the form in which commander gets them. */
 export interface NormalizedWords {

@@ -15,7 +15,7 @@ import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
 import { parseFlags } from '../../src/cli/etcd/flags.ts';
 import { run } from '../../src/cli/etcd/main.ts';
 import { run as runKv } from '../../src/cli/main.ts';
-import { expandAddress } from '../../src/cli/test-server.ts';
+import { expandAddress } from '../../src/cli/run/test-server.ts';
 import { listenOn } from '../../src/net/listen.ts';
 import { CA_CERT, NODE_CERT, UNTRUSTED_CERT } from '../support/certificates.ts';
 import { findFreePorts } from '../support/ports.ts';

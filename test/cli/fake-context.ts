@@ -2,8 +2,8 @@
 import type { Context } from '../../src/cli/command.ts';
 import { readAll } from '../../src/cli/context.ts';
 import { run } from '../../src/cli/main.ts';
-import { CliOutput } from '../../src/cli/output.ts';
-import type { Sink } from '../../src/cli/output.ts';
+import { CliOutput } from '../../src/cli/io/output.ts';
+import type { Sink } from '../../src/cli/io/output.ts';
 
 /** Collects the output. `breakPipe` makes it fail like a pipe without a reader. */
 export class MemorySink implements Sink {

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, lchownSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { openOutput } from '../../src/cli/output-file.ts';
+import { openOutput } from '../../src/cli/io/output-file.ts';
 import { temporaryDirectory } from '../cluster/support.ts';
 import { skipBecause } from '../support/requirements.ts';
 import { createFakeContext } from './fake-context.ts';

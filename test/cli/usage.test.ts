@@ -1,12 +1,12 @@
 /** Tests how command lines are parsed, and that the types of their options follow from the declarations. */
 import { Command } from '@commander-js/extra-typings';
 import { describe, expect, expectTypeOf, test } from 'vitest';
-import { CLIENT_OPTIONS, type ClientFlags } from '../../src/cli/client-options.ts';
+import { CLIENT_OPTIONS, type ClientFlags } from '../../src/cli/options/client-options.ts';
 import type { NodeFlags } from '../../src/cli/commands/node.ts';
 import type { FlagName } from '../../src/cli/etcd/flags.ts';
 import { UsageError } from '../../src/cli/failure.ts';
-import { addOptions, createIntegerParser, parseDurationMs } from '../../src/cli/options.ts';
-import type { ServerTlsFlags } from '../../src/cli/security-options.ts';
+import { addOptions, createIntegerParser, parseDurationMs } from '../../src/cli/options/options.ts';
+import type { ServerTlsFlags } from '../../src/cli/options/security-options.ts';
 import { splitList } from '../../src/lib/text.ts';
 import { runInProcess } from './fake-context.ts';
 import { parseCommandLine, parseFlags } from './parse.ts';

@@ -1,9 +1,9 @@
 /** Runs the example of src/sim/README.md. */
 import { expect, test } from 'vitest';
-import { describeFailure } from '../../src/cli/fuzz-report.ts';
+import { describeFailure } from '../../src/cli/format/fuzz-report.ts';
 import { at, defined } from '../../src/lib/assert.ts';
 import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
-import { runSim } from '../cli/sim-fixture.ts';
+import { runSim } from '../cli/commands/sim-fixture.ts';
 import { findCodeBlocks, readPage } from '../support/readme.ts';
 
 const PAGE = readPage('src/sim/README.md');

@@ -3,7 +3,7 @@ import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { dirname } from 'node:path';
 import { type MockInstance, afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { removeOnExit } from '../../src/cli/output-file.ts';
+import { removeOnExit } from '../../src/cli/io/output-file.ts';
 import { LiveCluster } from '../../src/lab/live/cluster.ts';
 import { loadProgram } from '../../src/lab/load/load-program.ts';
 import { NodeFileSystem, removeEmptyDirectory, removePath } from '../../src/storage/fs.ts';

@@ -3,13 +3,13 @@ import type { Command } from '@commander-js/extra-typings';
 import { at } from '../../lib/assert.ts';
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../client-options.ts';
+import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { readKey, readValue } from '../data.ts';
+import { readKey, readValue } from '../io/data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, addOptions } from '../options.ts';
-import { withStore } from '../store.ts';
+import { type DeclaredFlags, addOptions } from '../options/options.ts';
+import { withStore } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([
   'Sets KEY to VALUE if its value is EXPECTED, in one atomic step. Otherwise nothing changes, and the exit code is 1.',

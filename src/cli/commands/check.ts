@@ -16,9 +16,9 @@ import {
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { rejectDirectory } from '../input-file.ts';
-import { type DeclaredFlags, createIntegerParser } from '../options.ts';
-import { ProgressLine } from '../progress.ts';
+import { rejectDirectory } from '../io/input-file.ts';
+import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
+import { ProgressLine } from '../io/progress.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;

@@ -2,13 +2,13 @@
 import type { Command } from '@commander-js/extra-typings';
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { formatCount } from '../../lib/units.ts';
-import { BASE64_KEY_OPTION, CLIENT_OPTIONS } from '../client-options.ts';
+import { BASE64_KEY_OPTION, CLIENT_OPTIONS } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { readKey } from '../data.ts';
+import { readKey } from '../io/data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, addOptions } from '../options.ts';
-import { withStore } from '../store.ts';
+import { type DeclaredFlags, addOptions } from '../options/options.ts';
+import { withStore } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([
   'Deletes KEY, or with --prefix all keys that begin with PREFIX. The deletion is atomic, unless it covers more than 200,000 keys or 1 GiB; then it is done in batches. The exit code is 1 if no key was deleted.',

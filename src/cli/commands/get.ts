@@ -1,13 +1,13 @@
 /** `oxide-kv get`: prints the value of a key. */
 import type { Command } from '@commander-js/extra-typings';
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
-import { BASE64_OPTIONS, CLIENT_OPTIONS } from '../client-options.ts';
+import { BASE64_OPTIONS, CLIENT_OPTIONS } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { createJsonField, readKey, formatForOutput } from '../data.ts';
+import { createJsonField, readKey, formatForOutput } from '../io/data.ts';
 import { EXIT } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, addOptions } from '../options.ts';
-import { withStore } from '../store.ts';
+import { type DeclaredFlags, addOptions } from '../options/options.ts';
+import { withStore } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([
   'Prints the value of KEY. The read is linearizable: it sees every write that was acknowledged before it began.',

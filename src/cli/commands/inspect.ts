@@ -7,15 +7,15 @@ import { type LockHolder, findLockHolder } from '../../cluster/directory/directo
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { createJsonField, readKey } from '../data.ts';
+import { createJsonField, readKey } from '../io/data.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { convertInspectionToJson, formatInspection } from '../inspect-text.ts';
+import { convertInspectionToJson, formatInspection } from '../format/inspect-text.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import { openKeyValues } from '../offline/key-values.ts';
 import type { Finding, NodeReport } from '../offline/report.ts';
-import type { DeclaredFlags } from '../options.ts';
-import { ProgressLine, formatProgressBar } from '../progress.ts';
+import type { DeclaredFlags } from '../options/options.ts';
+import { ProgressLine, formatProgressBar } from '../io/progress.ts';
 
 /** The exit code for a path that is not a data directory. */
 const EXIT_NOT_DATA_DIRECTORY = 2;

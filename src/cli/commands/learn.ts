@@ -2,8 +2,8 @@
 import type { Command } from '@commander-js/extra-typings';
 import type { CommandContext } from '../command.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { addOptions } from '../options.ts';
-import { PAGE_SERVER_OPTIONS, servePage } from '../serve-page.ts';
+import { addOptions } from '../options/options.ts';
+import { PAGE_SERVER_OPTIONS, servePage } from '../run/serve-page.ts';
 
 const DESCRIPTION = joinParagraphs([
   'Serves a page that teaches Raft with an interactive essay, a lecture, levels and free play, and opens it in your browser. The cluster on the page is simulated: the nodes of the store run in the browser, in virtual time. Press Ctrl-C to stop the server.',

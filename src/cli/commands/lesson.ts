@@ -5,15 +5,15 @@ import { Argument, type Command } from '@commander-js/extra-typings';
 import type { LevelCheckResult } from '../../learn/lessons/level-check.ts';
 import type { Level } from '../../learn/lessons/level.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
-import { JSON_OPTION, type JsonFlags } from '../client-options.ts';
+import { JSON_OPTION, type JsonFlags } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT } from '../failure.ts';
 import { formatExamples } from '../help.ts';
-import { addOptions, parseFilePath } from '../options.ts';
-import { ProgressLine } from '../progress.ts';
-import { readSource } from '../script-run.ts';
-import { PAGE_SERVER_OPTIONS, servePage } from '../serve-page.ts';
-import { runUntilStopped } from '../show-cluster.ts';
+import { addOptions, parseFilePath } from '../options/options.ts';
+import { ProgressLine } from '../io/progress.ts';
+import { readSource } from '../run/script-run.ts';
+import { PAGE_SERVER_OPTIONS, servePage } from '../run/serve-page.ts';
+import { runUntilStopped } from '../run/show-cluster.ts';
 
 const DESCRIPTION =
   'Without ACTION: serves the page of "oxide-kv learn" until Ctrl-C, and opens your level in a browser, or with the program in BROWSER. A lesson file defines one game level in about twenty lines of text; src/guides/workshops.md explains the format.';

@@ -11,16 +11,16 @@ import {
   waitUntilResolvable,
   parseAddress,
   parseListenAddress,
-} from '../addresses.ts';
-import { followCertificates } from '../certificate-renewal.ts';
-import { readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../certificates.ts';
+} from '../options/addresses.ts';
+import { followCertificates } from '../security/certificate-renewal.ts';
+import { readServerTls, formatTlsFlags, warnAboutCertExpiry } from '../security/certificates.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { printEvents, printJsonEvents, printWarnings } from '../event-line.ts';
+import { printEvents, printJsonEvents, printWarnings } from '../format/event-line.ts';
 import { CommandError, EXIT, UsageError, awaitStart } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, HEADINGS, addOptions, collectList, createIntegerParser } from '../options.ts';
-import { readSecret } from '../secret.ts';
-import { SECRET_OPTION, SERVER_TLS_OPTIONS } from '../security-options.ts';
+import { type DeclaredFlags, HEADINGS, addOptions, collectList, createIntegerParser } from '../options/options.ts';
+import { readSecret } from '../security/secret.ts';
+import { SECRET_OPTION, SERVER_TLS_OPTIONS } from '../options/security-options.ts';
 import {
   CONNECTIONS_OPTION,
   ELECTION_OPTION,
@@ -30,7 +30,7 @@ import {
   NO_FORWARD_OPTION,
   PROBES_OPTION,
   parseClusterName,
-} from '../server-options.ts';
+} from '../options/server-options.ts';
 
 /** The default client port is the peer port plus this offset. */
 const CLIENT_PORT_OFFSET = 1000;

@@ -1,13 +1,13 @@
 /** `oxide-kv set`: sets a key to a value. */
 import type { Command } from '@commander-js/extra-typings';
 import { omitUndefined } from '../../lib/options.ts';
-import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../client-options.ts';
+import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../options/client-options.ts';
 import type { CommandContext } from '../command.ts';
-import { readKey, readValue } from '../data.ts';
+import { readKey, readValue } from '../io/data.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { addOptions } from '../options.ts';
-import { reportSuccess } from '../report-success.ts';
-import { withStore } from '../store.ts';
+import { addOptions } from '../options/options.ts';
+import { reportSuccess } from '../io/report-success.ts';
+import { withStore } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([
   'Sets KEY to VALUE, and prints the new revision of the store. With exit code 0, a majority of the nodes has the write on disk.',

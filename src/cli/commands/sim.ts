@@ -14,10 +14,16 @@ import { EMPTY_TOTALS, type SeedFailure, type Totals, addTotals, createTotals } 
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { EXIT, UsageError } from '../failure.ts';
-import { describeFailure, describeTotals, convertTotalsToJson, formatProgress, type FuzzRun } from '../fuzz-report.ts';
+import {
+  describeFailure,
+  describeTotals,
+  convertTotalsToJson,
+  formatProgress,
+  type FuzzRun,
+} from '../format/fuzz-report.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, collectList, createIntegerParser, parseFilePath } from '../options.ts';
-import { ProgressLine } from '../progress.ts';
+import { type DeclaredFlags, collectList, createIntegerParser, parseFilePath } from '../options/options.ts';
+import { ProgressLine } from '../io/progress.ts';
 
 /** The maximum number of runs that are spent on shrinking a failure. */
 const SHRINK_RUNS_MAX = 300;

@@ -4,14 +4,14 @@
 import type { Command } from '@commander-js/extra-typings';
 import { OxideError } from '../../lib/errors.ts';
 import { describeConnectFailure } from '../../net/address.ts';
-import { CLIENT_OPTIONS, type ClientFlags } from '../client-options.ts';
+import { CLIENT_OPTIONS, type ClientFlags } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { EXIT } from '../failure.ts';
 import { formatExamples } from '../help.ts';
-import { addOptions, parseFilePath } from '../options.ts';
-import { RESTORE_OPTIONS, restoreBackup, saveBackup } from '../snapshot-files.ts';
-import { findClusters, readConnectOptions, withNode } from '../store.ts';
-import { startWaitReporter } from '../waiting.ts';
+import { addOptions, parseFilePath } from '../options/options.ts';
+import { RESTORE_OPTIONS, restoreBackup, saveBackup } from '../store/snapshot-files.ts';
+import { findClusters, readConnectOptions, withNode } from '../store/store.ts';
+import { startWaitReporter } from '../io/waiting.ts';
 
 const DESCRIPTION =
   'Without ACTION: makes every endpoint save a snapshot of its state in its own data directory, and compact its log. Nodes do this by themselves as the log grows. Use it before you stop a node for a long time, or before a new one joins.';

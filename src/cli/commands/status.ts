@@ -15,14 +15,14 @@ import { sanitize } from '../../lib/text.ts';
 import { formatBytes, formatTable } from '../../lib/units.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import { resolveReportedAddress, tryParseAddress, describeConnectFailure } from '../../net/address.ts';
-import { ENDPOINT_OPTION, JSON_OPTION, USER_OPTION, parseTimeoutMs } from '../client-options.ts';
+import { ENDPOINT_OPTION, JSON_OPTION, USER_OPTION, parseTimeoutMs } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { EXIT } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { type DeclaredFlags, addOptions, parseDurationMs } from '../options.ts';
-import { CLIENT_TLS_OPTIONS } from '../security-options.ts';
-import { findClusters, readConnectOptions, listUnreadyEndpoints, withNode } from '../store.ts';
-import { startWaitReporter } from '../waiting.ts';
+import { type DeclaredFlags, addOptions, parseDurationMs } from '../options/options.ts';
+import { CLIENT_TLS_OPTIONS } from '../options/security-options.ts';
+import { findClusters, readConnectOptions, listUnreadyEndpoints, withNode } from '../store/store.ts';
+import { startWaitReporter } from '../io/waiting.ts';
 
 /** The maximum number of endpoints to query, including the members that other nodes report. */
 const ENDPOINTS_MAX = 64;

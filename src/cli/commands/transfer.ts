@@ -1,12 +1,12 @@
 /** `oxide-kv transfer`: transfers leadership. */
 import type { Command } from '@commander-js/extra-typings';
-import { parseNodeId } from '../addresses.ts';
-import { CLIENT_OPTIONS } from '../client-options.ts';
+import { parseNodeId } from '../options/addresses.ts';
+import { CLIENT_OPTIONS } from '../options/client-options.ts';
 import type { CommandContext } from '../command.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { addOptions } from '../options.ts';
-import { reportSuccess } from '../report-success.ts';
-import { withCluster } from '../store.ts';
+import { addOptions } from '../options/options.ts';
+import { reportSuccess } from '../io/report-success.ts';
+import { withCluster } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([
   'Transfers leadership to node ID, or to the follower with the most complete log. Writes are paused during the transfer, for about one network delay. If the target does not take over within an election timeout, the old leader continues to lead. The target may still win later: then the outcome is reported as unknown, and `oxide-kv status` shows the leader.',

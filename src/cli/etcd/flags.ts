@@ -5,7 +5,7 @@
 import { findNearestWord } from '../../lib/nearest.ts';
 import type { Context } from '../command.ts';
 import { CommandError, UsageError } from '../failure.ts';
-import { TIME_DESCRIPTION } from '../test-server.ts';
+import { TIME_DESCRIPTION } from '../run/test-server.ts';
 import { FlagValues } from './flag-values.ts';
 
 /** The flags that take effect, as the help shows them. */

@@ -5,9 +5,9 @@ import { omitUndefined } from '../../lib/options.ts';
 import { type Address, tryParseAddress, formatAddress, hideCredentials, isWildcardHost } from '../../net/address.ts';
 import type { Certificates } from '../../net/tls/tls.ts';
 import type { TestServerOptions } from '../../sim/script/test-server.ts';
-import { readCertificates } from '../certificates.ts';
+import { readCertificates } from '../security/certificates.ts';
 import { UsageError } from '../failure.ts';
-import { expandAddress } from '../test-server.ts';
+import { expandAddress } from '../run/test-server.ts';
 import type { EtcdArgs, FlagName } from './flags.ts';
 
 interface Url extends Address {

@@ -1,0 +1,41 @@
+/**
+ * Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered.
+ */
+import { createReadStream, existsSync, statSync } from 'node:fs';
+import { dirname } from 'node:path';
+import { getErrorMessage } from '../../lib/errors.ts';
+import type { Context } from '../command.ts';
+import { readAll } from '../context.ts';
+import { CommandError, UsageError } from '../failure.ts';
+
+const STREAM_BYTES_MAX = 1_073_741_824;
+
+/** Buffers standard input (`-`) or a pipe. Returns undefined for a regular file, which can be read again. */
+export async function readIfStream(path: string, action: string, context: Context): Promise<Uint8Array | undefined> {
+  if (path === '-') return await context.readStdin(STREAM_BYTES_MAX);
+  try {
+    return statSync(path).isFile() ? undefined : await readAll(createReadStream(path), STREAM_BYTES_MAX);
+  } catch (error) {
+    throw new CommandError('bad_request', `Cannot ${action}: ${getErrorMessage(error)}`, { cause: error });
+  }
+}
+
+/**
+ * Throws a {@link UsageError} if `path` is a directory. The system's error would come late, and often without the path.
+ */
+export function rejectDirectory(path: string, hint = ''): void {
+  if (path !== '-' && existsSync(path) && statSync(path).isDirectory()) {
+    throw new UsageError(`"${path}" is a directory, not a file`, hint);
+  }
+}
+
+/**
+ * Returns whether a message may quote the name of a file that could not be read. A key or a secret that was given in
+ * place of its file can look like anything, so the text must show that it is a path: it exists, it names a directory
+ * that exists, or it has the extension of a PEM file.
+ */
+export function isEvidentPath(text: string): boolean {
+  const directory = dirname(text);
+  const hasKnownDirectory = /\w/.test(directory) && existsSync(directory);
+  return existsSync(text) || hasKnownDirectory || /^[\w./-]+\.(?:pem|crt|key)$/.test(text);
+}

@@ -1,0 +1,133 @@
+/** Writes to the standard streams in order, and stops silently when the reader has closed the pipe (EPIPE). */
+import { writeSync } from 'node:fs';
+import { getErrorCode } from '../../lib/errors.ts';
+import { replaceUnsafe, sanitize } from '../../lib/text.ts';
+
+const CLOSED_PIPE_CODES: ReadonlySet<unknown> = new Set(['EPIPE', 'ECONNRESET']);
+
+/** The part of a stream such as `process.stdout` that this module uses. */
+export interface Sink {
+  readonly isTTY?: boolean;
+  readonly columns?: number;
+  write(chunk: string | Uint8Array, done?: (error?: Error | null) => void): boolean;
+  on(event: 'error', listener: (error: Error) => void): unknown;
+  once(event: 'drain', listener: () => void): unknown;
+}
+
+/**
+ * Writes to a file or a non-terminal device. It replaces Node's own stream, which drops the rest of a chunk after a
+ * partial write, for example on a full disk.
+ */
+export class FileSink implements Sink {
+  readonly #descriptor: number;
+  #onError: (error: Error) => void = () => {};
+
+  constructor(descriptor: number) {
+    this.#descriptor = descriptor;
+  }
+
+  write(chunk: string | Uint8Array, done?: (error?: Error | null) => void): boolean {
+    try {
+      writeAll(this.#descriptor, chunk);
+    } catch (error) {
+      this.#onError(error instanceof Error ? error : new Error(String(error)));
+    }
+    done?.();
+    return true;
+  }
+
+  on(_event: 'error', listener: (error: Error) => void): void {
+    this.#onError = listener;
+  }
+
+  /** Does nothing: writes to a file are synchronous, so there is never a `drain` event. */
+  once(): void {}
+}
+
+/** Writes the whole chunk, continuing after partial writes. */
+export function writeAll(descriptor: number, chunk: string | Uint8Array): void {
+  const bytes = typeof chunk === 'string' ? Buffer.from(chunk) : chunk;
+  for (let offset = 0; offset < bytes.length;) offset += writeSync(descriptor, bytes, offset);
+}
+
+/** Matches the start of an `oxide-kv` command line that a message suggests to the user. */
+const COMMAND_PATTERN = /(?<![\w/.-]|npx )oxide-kv (?=[a-z])/g;
+
+/** Writes to one stream. After a broken pipe it drops all output, and {@link CliOutput.closed} resolves. */
+export class CliOutput {
+  readonly isTty: boolean;
+  /** Resolves when the reader has closed the pipe. It never rejects. */
+  readonly closed: Promise<void>;
+  readonly #sink: Sink;
+  readonly #isStartedByNpm: boolean;
+  #isClosed = false;
+  #failure: Error | undefined;
+  #resolveClosed: () => void = () => {};
+
+  /** @param isStartedByNpm whether npm has started the program, in which case the commands in messages need `npx` */
+  constructor(sink: Sink, isStartedByNpm = false) {
+    this.#sink = sink;
+    this.#isStartedByNpm = isStartedByNpm;
+    this.isTty = sink.isTTY === true;
+    this.closed = new Promise((resolve) => {
+      this.#resolveClosed = resolve;
+    });
+    sink.on('error', (error) => {
+      if (this.isTty || CLOSED_PIPE_CODES.has(getErrorCode(error))) {
+        this.#isClosed = true;
+        this.#resolveClosed();
+      } else {
+        // Writing continues, because the disk may have space again later.
+        this.#failure ??= error;
+      }
+    });
+  }
+
+  /** The first error that caused output to be lost, such as a full disk. A closed pipe does not count. */
+  get failure(): Error | undefined {
+    return this.#failure;
+  }
+
+  /** The current width of the terminal, if the stream is one. */
+  get columns(): number | undefined {
+    return this.#sink.columns;
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed;
+  }
+
+  /** Writes `chunk` unchanged. Returns false if the stream's buffer is full, in which case a `drain` event follows. */
+  write(chunk: string | Uint8Array): boolean {
+    if (this.#isClosed || chunk.length === 0) return true;
+    return this.#sink.write(chunk);
+  }
+
+  /** Calls `listener` once, when the stream's buffer has drained. */
+  once(event: 'drain', listener: () => void): void {
+    this.#sink.once(event, listener);
+  }
+
+  /** Writes one line of text, with the characters that are unsafe for a terminal replaced. */
+  line(text: string): void {
+    const adjustedText = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;
+    this.write(`${sanitize(adjustedText)}\n`);
+  }
+
+  json(value: unknown): void {
+    this.write(`${formatSafeJson(value)}\n`);
+  }
+
+  /** Resolves when all output has been written, or the pipe is closed. */
+  async flush(): Promise<void> {
+    if (this.#isClosed) return;
+    await Promise.race([this.closed, new Promise<void>((resolve) => this.#sink.write('', () => resolve()))]);
+  }
+}
+
+/** Formats a value as JSON with escaped control characters, so that it is safe for a terminal. */
+export function formatSafeJson(value: unknown): string {
+  return replaceUnsafe(JSON.stringify(value), (character) =>
+    character.replaceAll(/[^]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`),
+  );
+}

@@ -1,9 +1,0 @@
-/** Prints the result of a command that has changed something. */
-import type { JsonFlags } from './client-options.ts';
-import type { Context } from './command.ts';
-
-/** Prints `message`, or `json` if `--json` is given. */
-export function reportSuccess(flags: JsonFlags, { out }: Context, json: object, message: string): void {
-  if (flags.json) out.json({ ok: true, ...json });
-  else out.line(message);
-}

@@ -1,0 +1,86 @@
+/**
+ * Implements `oxide-kv demo --script FILE`, which runs a script without the dashboard and prints its lines and events.
+ */
+import { createReadStream } from 'node:fs';
+import type { InteractiveCluster } from '../../sim/virtual/api.ts';
+import { shouldPrintEvent } from '../../cluster/event-stream.ts';
+import type { ClusterEvent, EventLevel } from '../../cluster/view.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { parseScript, runScript, ScriptFailure, type ScriptLine } from '../../sim/script/script.ts';
+import { formatJsonLine, formatPlainLine } from '../../dashboard/plain.ts';
+import type { Context } from '../command.ts';
+import { readAll } from '../context.ts';
+import { CommandError, UsageError } from '../failure.ts';
+
+const SCRIPT_BYTES_MAX = 1024 * 1024;
+/**
+ * The most verbose event level that the text output shows. It includes elections, commits and log truncations.
+ * Rejections and pre-votes appear only in the JSON output.
+ */
+const PRINTED_LEVEL_MAX: EventLevel = 2;
+
+/** Reads and parses a script. @throws UsageError if the script cannot be read or has an invalid line */
+export async function readScript(path: string, context: Context): Promise<readonly ScriptLine[]> {
+  return await readSource('script', path, parseScript, context);
+}
+
+/**
+ * Reads and parses a file of commands, or standard input if `path` is `-`.
+ *
+ * @param label names the kind of file in error messages
+ * @param parse throws a ScriptFailure for an invalid line
+ * @throws UsageError with the name of the file and the number of the line
+ */
+export async function readSource<T>(
+  label: string,
+  path: string,
+  parse: (source: string) => T,
+  context: Context,
+): Promise<T> {
+  try {
+    const bytes = await (path === '-'
+      ? context.readStdin(SCRIPT_BYTES_MAX)
+      : readAll(createReadStream(path), SCRIPT_BYTES_MAX));
+    return parse(new TextDecoder().decode(bytes));
+  } catch (error) {
+    const reason = error instanceof ScriptFailure ? `${path}, ${error.message}` : getErrorMessage(error);
+    throw new UsageError(`Cannot read the ${label}: ${reason}`);
+  }
+}
+
+/** Runs a script. @throws CommandError if a line fails, or if `stopped` resolves first */
+export async function playScript(options: {
+  readonly script: readonly ScriptLine[];
+  readonly cluster: Promise<InteractiveCluster>;
+  readonly stopped: Promise<void>;
+  readonly isJson: boolean;
+  readonly context: Context;
+}): Promise<void> {
+  const { script, isJson, context } = options;
+  const cluster = await options.cluster;
+  const scriptRun = runScript(script, cluster, (item) => print(item, isJson, context));
+  try {
+    await Promise.race([
+      scriptRun,
+      options.stopped.then(() => Promise.reject(new CommandError('stopped', 'The script was stopped'))),
+    ]);
+  } catch (error) {
+    if (!(error instanceof ScriptFailure)) throw error;
+    throw new CommandError('script_failed', `The script failed in ${error.message}`);
+  }
+
+  const expectationCount = script.filter(({ action }) => action?.kind === 'expect').length;
+  const atMs = cluster.time?.nowMs() ?? 0;
+  if (isJson) context.out.json({ ok: true, expectations: expectationCount, atMs });
+  else context.err.line(`The script completed in ${(atMs / 1000).toFixed(3)} s, and all expectations held`);
+}
+
+function print(item: ScriptLine | ClusterEvent, isJson: boolean, { out }: Context): void {
+  if ('number' in item) {
+    if (!isJson) out.line(item.text);
+    else if (item.action !== undefined) out.json({ line: item.number, command: item.text });
+  } else if (shouldPrintEvent(item)) {
+    if (isJson) out.write(`${formatJsonLine(item)}\n`);
+    else if (item.level <= PRINTED_LEVEL_MAX) out.line(`  ${formatPlainLine(item)}`);
+  }
+}

@@ -1,0 +1,172 @@
+/** Downloads a backup from a node, or from an etcd, with etcd's `Maintenance/Snapshot`. */
+import { createHash } from 'node:crypto';
+import type { ConnectOptions } from '../../client/connect.ts';
+import { EtcdCalls, SNAPSHOT_PATH } from '../../client/etcd/calls.ts';
+import { isDispute } from '../../client/etcd/failures.ts';
+import { type Call, STATUS_CALL } from '../../client/etcd/codec.ts';
+import { GrpcSocket } from '../../client/grpc-socket.ts';
+import { defined } from '../../lib/assert.ts';
+import { equalBytes } from '../../lib/bytes.ts';
+import { createProtobufCodec } from '../../lib/codec/protobuf.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import { tryParseAddress, describeConnectFailure, splitEndpoint } from '../../net/address.ts';
+import { RangeRequest, SnapshotResponse } from '../../net/grpc/etcd-messages.ts';
+import { type CallFailure, parseFailure, encodeWithPrefix } from '../../net/grpc/grpc-call.ts';
+import { MessageSplitter } from '../../net/grpc/grpc-frames.ts';
+import { LIMITS } from '../../net/protocol.ts';
+import { DISPUTE_TEXT } from '../../net/request-kinds.ts';
+import type { BoltPart } from '../../storage/bolt-file.ts';
+
+/**
+ * This linearizable read is sent before the download, to make sure that the node is up to date. Otherwise a node
+ * without a leader would send a backup of its own state, which may be stale.
+ */
+const CATCH_UP_READ: Call<undefined> = {
+  path: '/etcdserverpb.KV/Range',
+  encodeRequest: (reservedBytes) =>
+    createProtobufCodec(RangeRequest).encode({ key: '\0', count_only: true }, reservedBytes),
+  decodeResponse: () => undefined,
+};
+const SNAPSHOT_RESPONSE_CODEC = createProtobufCodec(SnapshotResponse);
+const DISPUTE_WARNING = `${DISPUTE_TEXT}. This backup has the data of this node, which may be wrong`;
+
+interface DownloadOptions extends Pick<ConnectOptions, 'readCertificates' | 'user' | 'password'> {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+  readonly onWarning: (text: string) => void;
+}
+
+/**
+ * Downloads a backup from the first of `endpoints` that sends one. The backup contains every write that was
+ * acknowledged before the call. The yielded parts form a valid file only if the iteration ends without an error.
+ *
+ * @throws OxideError `unavailable` when no endpoint sends a backup, or when the backup is cut off or damaged
+ */
+export async function* downloadBackup(
+  endpoints: readonly string[],
+  options: DownloadOptions,
+): AsyncGenerator<BoltPart> {
+  const reasons: string[] = [];
+  let hasReceivedData = false;
+  for (const endpoint of endpoints) {
+    // The caller has already written the first parts, and the file of another node would not continue them.
+    if (hasReceivedData || options.signal.aborted) break;
+    const connection = new BackupConnection(endpoint, options);
+    try {
+      for await (const part of connection.download((text) => options.onWarning(`${endpoint}: ${text}`))) {
+        hasReceivedData = true;
+        yield part;
+      }
+      return;
+    } catch (error) {
+      const reason = describeConnectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '');
+      reasons.push(`${endpoint}: ${reason}`);
+    } finally {
+      connection.close();
+    }
+  }
+
+  throw new OxideError('unavailable', `Cannot get a backup from ${reasons.join('; nor from ')}`);
+}
+
+class BackupConnection {
+  readonly #socket: GrpcSocket;
+  readonly #signal: AbortSignal;
+  readonly #keepAliveTimer: NodeJS.Timeout;
+  readonly #onAbort = (): void => this.close();
+  #calls: EtcdCalls | undefined;
+  #failure: Error | undefined;
+  #resolveWait: () => void = () => undefined;
+
+  constructor(endpoint: string, { readCertificates, user, password = '', timeoutMs, signal }: DownloadOptions) {
+    const address = defined(tryParseAddress(splitEndpoint(endpoint).address), 'address of an endpoint');
+    this.#socket = new GrpcSocket(
+      { address, certificates: readCertificates?.(), responseTimeoutMs: timeoutMs },
+      {
+        onReady: (http2) => {
+          this.#calls = new EtcdCalls(http2, user === undefined ? undefined : { user, password }, this.#socket);
+          this.#resolveWait();
+        },
+        onOtherProtocol: () => undefined,
+        onClosed: (reason) => {
+          this.#failure = reason;
+          this.#calls?.close();
+          this.#resolveWait();
+        },
+      },
+    );
+
+    // A node may sort its data for minutes before it sends the first part. Its responses to these status calls keep the
+    // connection from timing out meanwhile.
+    this.#keepAliveTimer = setInterval(() => void this.#calls?.invoke(STATUS_CALL), timeoutMs);
+    this.#signal = signal;
+    signal.addEventListener('abort', this.#onAbort);
+  }
+
+  async *download(onWarning: (text: string) => void): AsyncGenerator<BoltPart> {
+    while (this.#calls === undefined) await this.#waitForEvent();
+    for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
+      // A node whose state is disputed serves no reads. Its backup is what the operator needs to decide who is right.
+      if (outcome.kind === 'failed' && isDispute(outcome)) onWarning(DISPUTE_WARNING);
+      else if (outcome.kind === 'failed') throw new Error(outcome.message);
+      else if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
+    }
+    // The last message is the SHA-256 of all earlier messages.
+    const hash = createHash('sha256');
+    let lastBlob: Uint8Array = new Uint8Array();
+    for await (const message of this.#receive(this.#calls)) {
+      const { blob, remaining_bytes: remainingBytes } = SNAPSHOT_RESPONSE_CODEC.decode(message);
+      hash.update(lastBlob);
+      lastBlob = blob;
+      yield { bytes: blob, remainingBytes: Number(remainingBytes) };
+    }
+    if (!equalBytes(hash.digest(), lastBlob)) throw new Error('the backup does not end with its SHA-256');
+  }
+
+  close(): void {
+    clearInterval(this.#keepAliveTimer);
+    this.#signal.removeEventListener('abort', this.#onAbort);
+    this.#socket.close(new Error('the connection was closed'));
+  }
+
+  /**
+   * Yields the messages of the response. While the consumer is busy, the stream is paused, so the node can send at most
+   * one more flow-control window.
+   */
+  async *#receive(calls: EtcdCalls): AsyncGenerator<Uint8Array> {
+    const chunks: Uint8Array[] = [];
+    const messages: Uint8Array[] = [];
+    const splitter = new MessageSplitter(LIMITS.resultBytesMax, (message) => messages.push(message));
+    let rejection: CallFailure | undefined;
+    const stream = calls.openStream(SNAPSHOT_PATH, {
+      onHeaders: (fields) => (rejection ??= parseFailure(fields)),
+      onData: (chunk) => {
+        chunks.push(chunk);
+        this.#resolveWait();
+      },
+      onEnd: () => undefined,
+      onClose: () => this.#resolveWait(),
+    });
+
+    stream.write(encodeWithPrefix((reservedBytes) => new Uint8Array(reservedBytes)));
+    stream.end();
+
+    while (chunks.length > 0 || !stream.isClosed) {
+      if (chunks.length === 0) await this.#waitForEvent();
+      // The stream is paused while the caller works, so that a slow disk does not fill the memory.
+      stream.pause();
+      for (const chunk of chunks.splice(0)) splitter.push(chunk);
+      yield* messages.splice(0);
+      if (chunks.length === 0) stream.resume();
+    }
+    if (rejection !== undefined) throw new Error(rejection.message);
+  }
+
+  /**
+   * Waits until the connection becomes ready, data arrives or the stream closes. Throws if the connection is closed.
+   */
+  async #waitForEvent(): Promise<void> {
+    if (this.#failure === undefined) await new Promise<void>((resolve) => (this.#resolveWait = resolve));
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+}

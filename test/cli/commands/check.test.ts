@@ -1,0 +1,183 @@
+/**
+ * Tests the output and exit code of `oxide-kv check` for linearizable, non-linearizable, hard-to-decide and malformed
+ * histories.
+ */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import type { Operation } from '../../../src/sim/linearizability/history.ts';
+import { parseHistoryScript } from '../../sim/linearizability/history-script.ts';
+import { type CommandResult, runInProcess } from '../fake-context.ts';
+import { formatHistory } from '../../support/history.ts';
+
+let folder = '';
+let file = '';
+
+beforeAll(() => {
+  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-check-'));
+  file = join(folder, 'history.jsonl');
+});
+
+afterAll(() => {
+  rmSync(folder, { recursive: true, force: true });
+});
+
+async function runCheck(
+  history: readonly Operation[] | string,
+  args: readonly string[] = [],
+  isTty = false,
+): Promise<CommandResult> {
+  writeFileSync(file, typeof history === 'string' ? history : formatHistory(history));
+  return await runInProcess(['check', file, ...args], { isTty });
+}
+
+const STALE_READ_HISTORY = parseHistoryScript(
+  '1 set k a 1000000-2500000 \n 1 set k b 3000000-4000000 \n 12 get k a 14000000-15000000',
+);
+
+/**
+ * This history is slow to check. It has many concurrent compare-and-swap operations with repeated values, and a wrong
+ * read at the end.
+ */
+const HARD_HISTORY = parseHistoryScript(
+  [
+    ...Array.from({ length: 32 }, (_, i) => `${i} cas k v${i % 7} v${(i * 3 + 1) % 7} swapped 0-100`),
+    ...Array.from({ length: 5 }, (_, i) => `${40 + i} set k v${i} 0-100`),
+    '50 get k v1 200-201',
+    '50 get k v2 202-203',
+  ].join('\n'),
+);
+
+describe('oxide-kv check', () => {
+  test('passes a linearizable history', async () => {
+    const history = parseHistoryScript('1 set k a 0-1 \n 2 get k a 2-3 \n 3 set k b 4-? \n 3 set k c 4-5!');
+    expect(await runCheck(history)).toEqual({
+      code: 0,
+      out: 'Linearizable: 4 operations, of which 1 failed and 1 had an unknown outcome\n',
+      err: '',
+    });
+    expect((await runCheck(parseHistoryScript('1 get k - 0-1'))).out).toBe('Linearizable: 1 operation\n');
+    expect(await runCheck('')).toEqual({ code: 0, out: 'Linearizable: 0 operations\n', err: '' });
+    expect(await runCheck(history, ['--json'])).toEqual({
+      code: 0,
+      out: '{"result":"linearizable","operations":4}\n',
+      err: '',
+    });
+  });
+
+  test('explains the violation in a history that is not linearizable', async () => {
+    expect(await runCheck(STALE_READ_HISTORY)).toEqual({
+      code: 1,
+      out: [
+        'Not linearizable: key "k". Of 3 operations, these show the violation:',
+        '  #1  0.000 ms to 1.500 ms    process 1   set "k" to "a"',
+        '  #2  2.000 ms to 3.000 ms    process 1   set "k" to "b"',
+        '  #3  13.000 ms to 14.000 ms  process 12  get "k" saw "a"',
+        'No order fits. The longest valid prefix is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
+        '',
+      ].join('\n'),
+      err: '',
+    });
+  });
+
+  test('explains the violation as JSON, with the original operations', async () => {
+    const { code, out, err } = await runCheck(STALE_READ_HISTORY, ['--json']);
+    expect({ code, err }).toEqual({ code: 1, err: '' });
+    expect(JSON.parse(out)).toEqual({
+      result: 'violation',
+      operations: 3,
+      keys: ['k'],
+      reason: 'No order fits. The longest valid prefix is #1, #2. Next must be #3, but it saw "a" and "k" holds "b"',
+      explanation: formatHistory(STALE_READ_HISTORY)
+        .trimEnd()
+        .split('\n')
+        .map((line, index) => ({
+          text: ['set "k" to "a"', 'set "k" to "b"', 'get "k" saw "a"'][index],
+          operation: JSON.parse(line) as unknown,
+        })),
+    });
+  });
+
+  test('does not print control characters from keys and values', async () => {
+    const history: readonly Operation[] = [
+      {
+        process: 1,
+        action: { kind: 'get', key: '\u001b]0;x\u0007\u202e__proto__', value: '\u009b2J\u2028' },
+        start: 0n,
+        end: 1n,
+        outcome: 'ok',
+      },
+    ];
+    for (const args of [[], ['--json']]) {
+      const { code, out } = await runCheck(history, args);
+      expect(code).toBe(1);
+      // oxlint-disable-next-line no-control-regex -- the test checks that no control characters are printed
+      expect(out).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u2028\u202e]/);
+    }
+  });
+
+  test('reports `undecided` when the time budget is too small', async () => {
+    const { code, out } = await runCheck(HARD_HISTORY, ['--budget-ms', '20']);
+    expect(code).toBe(3);
+    expect(out).toMatch(/^Undecided after [\d,]+ steps: key "k"\nThe other keys have no violation\./);
+    const json = await runCheck(HARD_HISTORY, ['--budget-ms', '20', '--json']);
+    expect(json.code).toBe(3);
+    expect(JSON.parse(json.out)).toMatchObject({ result: 'undecided', operations: 39, keys: ['k'] });
+  });
+
+  test('rejects a malformed history, and names the line', async () => {
+    const malformedHistory = `${formatHistory(STALE_READ_HISTORY)}\n{"process":1}\n`;
+    const message = 'Cannot read history at line 5: outcome is missing, expected "ok", "fail" or "unknown"';
+    expect(await runCheck(malformedHistory)).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
+    const { code, out } = await runCheck(malformedHistory, ['--json']);
+    expect(code).toBe(2);
+    expect(JSON.parse(out)).toEqual({ ok: false, code: 'bad_request', message });
+  });
+
+  test('rejects a missing file', async () => {
+    expect(await runInProcess(['check', join(folder, 'nothing')])).toMatchObject({
+      code: 2,
+      err: expect.stringMatching(/^oxide-kv: Cannot read history: ENOENT: no such file/),
+    });
+    expect(await runInProcess(['check', folder])).toMatchObject({ code: 2 });
+  });
+
+  test('reads standard input', async () => {
+    expect(await runInProcess(['check', '-'], { stdin: formatHistory(STALE_READ_HISTORY) })).toMatchObject({
+      code: 1,
+      out: expect.stringMatching(/^Not linearizable/),
+    });
+  });
+
+  test.each([['check'], ['check a b'], ['check a --budget-ms 0'], ['check a --budget']])(
+    '%s is a usage error',
+    async (line) => {
+      expect(await runInProcess(line.split(' '))).toMatchObject({ code: 64 });
+    },
+  );
+
+  test('shows a progress line on a terminal, and removes it at the end', async () => {
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
+    try {
+      const { out, err } = await runCheck(
+        parseHistoryScript('1 set a a 0-1 \n 1 get b - 0-1 \n 2 get a a 3-4'),
+        [],
+        true,
+      );
+      expect(out).toBe('Linearizable: 3 operations\n');
+      expect(err.split('\r')).toEqual([
+        '',
+        'Read 3 operations\u001b[K',
+        'Checked 2 of 3 operations\u001b[K',
+        'Checked 3 of 3 operations\u001b[K',
+        '\u001b[K',
+      ]);
+      expect((await runCheck(STALE_READ_HISTORY, ['--json'], true)).err).toBe('');
+      expect((await runCheck(STALE_READ_HISTORY)).err).toBe('');
+    } finally {
+      clock.mockRestore();
+    }
+  });
+});

@@ -1,0 +1,203 @@
+/** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
+import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { DirectoryLock } from '../../../src/cluster/directory/directory-lock.ts';
+import { NodeFileSystem } from '../../../src/storage/fs.ts';
+import { copyFixture } from '../../fixtures/copy.ts';
+import { fillDirectory } from '../offline/support.ts';
+import { type CommandResult, runInProcess } from '../fake-context.ts';
+
+let folder = '';
+
+beforeAll(() => {
+  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-inspect-'));
+});
+
+afterAll(() => {
+  rmSync(folder, { recursive: true, force: true });
+});
+
+function createDirectory(name: string, kind: 'memory' | 'lsm' = 'memory'): string {
+  const path = join(folder, name);
+  fillDirectory(new NodeFileSystem(), path, kind);
+  return path;
+}
+
+async function inspect(args: readonly string[], isTty = false): Promise<CommandResult> {
+  return await runInProcess(['inspect', ...args], { isTty });
+}
+
+describe('oxide-kv inspect', () => {
+  test('reports the contents of a directory', async () => {
+    const path = createDirectory('memory');
+    expect(await inspect([path, '--verify'])).toEqual({
+      code: 0,
+      out: [
+        `Data directory ${path}`,
+        '  owner       node 1 of cluster "test", directory id directory1',
+        '  format      8, engine memory',
+        '  initially   n1 n2 n3',
+        '  members     n1 n2 n3 (as of index 4)',
+        '  hard state  term 2, vote n3, commit 6',
+        '  log         entries 1 to 10, terms 1 to 2, 2 segments, 656 B',
+        '    wal/000001.wal  411 B, 2 records',
+        '      7 entries, 1 to 6, terms 1 to 2',
+        '    wal/000002.wal  245 B, 2 records',
+        '      4 entries, 7 to 10, term 2',
+        '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 513 B, format 6',
+        '  Valid: 6 files, 1.4 KiB, every byte read',
+        '',
+      ].join('\n'),
+      err: '',
+    });
+  });
+
+  test('reports an LSM tree, as text and as JSON', async () => {
+    const path = createDirectory('lsm', 'lsm');
+    const { code, out } = await inspect([path]);
+    expect(code).toBe(0);
+    expect(out).toContain('  tree        lsm/MANIFEST-000001\n    checkpoint: index 4, term 1, lsm/000002.state');
+    expect(out).toMatch(/ {4}L0: 1 table, \d+ B, 3 versions, keys "apple" to "\ufffd", revisions 1 to 3\n/);
+    expect(out).toMatch(/ {2}No damage seen in 9 files, [\d.]+ KiB; --verify reads every byte\n$/);
+    const json = await inspect([path, '--verify', '--json']);
+    expect(json.err).toBe('');
+    expect(JSON.parse(json.out)).toMatchObject({
+      valid: true,
+      nodes: [
+        {
+          path,
+          engine: 'lsm',
+          usedBy: null,
+          verified: true,
+          tree: { levels: [{ level: 0, firstKey: 'apple', lastKey: { base64: '/w==' } }] },
+          log: { lastIndex: 10 },
+          findings: [],
+        },
+      ],
+    });
+  });
+
+  test('reports all damage with file and offset, and exits with 1', async () => {
+    const path = createDirectory('damaged');
+    const file = join(path, 'wal', '000001.wal');
+    const bytes = readFileSync(file);
+    bytes[100] = (bytes[100] ?? 0) ^ 1;
+    writeFileSync(file, bytes);
+    const { code, out } = await inspect([path]);
+    expect(code).toBe(1);
+    expect(out).toMatch(/ {2}DAMAGE {6}wal\/000001\.wal: offset 24: checksum is \w{8}, expected \w{8}; more/);
+    expect(out).toMatch(/ {2}Not valid: 1 problem in 6 files, [\d.]+ KiB\n$/);
+    const json = await inspect([path, '--json']);
+    expect(json.code).toBe(1);
+    expect(JSON.parse(json.out)).toMatchObject({
+      valid: false,
+      nodes: [{ findings: [{ file: 'wal/000001.wal', kind: 'damaged' }] }],
+    });
+  });
+
+  test('reports that a process is using the directory, and treats a partial last record as a write in progress', async () => {
+    const path = createDirectory('used');
+    writeFileSync(join(path, 'LOCK.1.local.0a1b2c3d.host'), '');
+    const lock = await DirectoryLock.take(path);
+    appendFileSync(join(path, 'wal', '000002.wal'), 'half');
+    const { code, out } = await inspect([path]);
+    lock.release();
+    expect(code).toBe(0);
+    expect(out).toContain(`in use      by process ${process.pid}; this shows the data that were durable a moment ago`);
+    expect(out).toContain('4 bytes at the end: still being written');
+  });
+
+  test.each([
+    ['is not reported if each attempt meets it in another place', ['000001.wal', '000002.wal', '000001.wal'], 0],
+    ['is reported if it stays in its place', ['000001.wal', '000001.wal', '000001.wal'], 1],
+  ])('damage in a directory that is in use %s', async (name, vanishingFiles, code) => {
+    const path = createDirectory(name);
+    const lock = await DirectoryLock.take(path);
+    onTestFinished(() => lock.release());
+
+    // Each attempt looks for damage.json once, before it reads the log.
+    const exists = vi.spyOn(NodeFileSystem.prototype, 'exists');
+    const countAttempts = (): number => exists.mock.calls.filter(([file]) => file.endsWith('damage.json')).length;
+    const realFs = new NodeFileSystem();
+    const open = realFs.open.bind(realFs);
+    vi.spyOn(NodeFileSystem.prototype, 'open').mockImplementation((file, mode) => {
+      const isGone = file.endsWith(`/${vanishingFiles[countAttempts() - 1]}`);
+      return open(isGone ? `${file}.gone` : file, mode);
+    });
+    onTestFinished(() => {
+      vi.restoreAllMocks();
+    });
+
+    expect(await inspect([path, '--verify'])).toMatchObject({ code });
+    expect(countAttempts()).toBe(3);
+  });
+
+  test('shows all nodes of a cluster', async () => {
+    const cluster = join(folder, 'cluster');
+    mkdirSync(cluster);
+    writeFileSync(join(cluster, 'cluster.json'), '{}');
+    createDirectory('cluster/node-2');
+    createDirectory('cluster/node-10');
+    const { code, out } = await inspect([`${cluster}/`]);
+    expect(code).toBe(0);
+    expect(out.match(/^Data directory .*$/gm)).toEqual(
+      ['node-2', 'node-10'].map((name) => `Data directory ${cluster}/${name}`),
+    );
+  });
+
+  test('exits with 2 if the path is not a data directory', async () => {
+    const message = `Cannot inspect "${folder}": it has neither a node.json nor a cluster.json, so it is not a data directory`;
+    expect(await inspect([folder])).toEqual({ code: 2, out: '', err: `oxide-kv: ${message}\n` });
+    const { code, out } = await inspect([folder, '--json']);
+    expect(code).toBe(2);
+    expect(JSON.parse(out)).toEqual({ ok: false, code: 'bad_request', message });
+    expect((await inspect([process.execPath])).code).toBe(2);
+    const missingPath = join(folder, 'nothing');
+    const err = `oxide-kv: Cannot inspect "${missingPath}": it does not exist\n`;
+    expect(await inspect([missingPath])).toEqual({ code: 2, out: '', err });
+  });
+
+  test.each([['inspect'], ['inspect a b'], ['inspect a --verfy']])('%s is a usage error', async (line) => {
+    expect(await runInProcess(line.split(' '))).toMatchObject({ code: 64 });
+  });
+
+  test('shows a progress bar on a terminal, and removes it at the end', async () => {
+    let nowMs = 0;
+    const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
+    try {
+      const { err } = await inspect([createDirectory('bar'), '--verify'], true);
+      expect(err).toMatch(/\r▓+░+ +\d+% {2}411 B of 1\.1 KiB {2}wal\/000001\.wal/);
+      expect(err.endsWith('\r\u001b[K')).toBe(true);
+    } finally {
+      clock.mockRestore();
+    }
+  });
+});
+
+test('inspect --keys prints the key-values of one node as JSON lines', async () => {
+  // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot
+  // apply.
+  const path = join(copyFixture('format-8-lsm'), 'node-1');
+  expect(await inspect([path, '--keys', 'log/c'])).toEqual({
+    code: 0,
+    out: '{"key":"log/color","value":"blue"}\n',
+    err: expect.stringMatching(/^As of index \d+, revision 19; entries after \d+ may not be committed\n$/),
+  });
+  expect((await inspect([path, '--keys', 'log/b', '--json'])).out).toBe('{"key":"log/bytes","valueBase64":"AP+A"}\n');
+  expect((await inspect([join(folder, 'cluster'), '--keys', ''])).code).toBe(64);
+  // If the log is damaged, the keys from before the damage are printed.
+  const segment = join(path, 'wal', '000001.wal');
+  const bytes = readFileSync(segment);
+  const offset = bytes.indexOf('log/colorgreen');
+  bytes[offset] = (bytes[offset] ?? 0) ^ 1;
+  writeFileSync(segment, bytes);
+  expect(await inspect([path, '--keys', 'log/c'])).toEqual({
+    code: 1,
+    out: '{"key":"log/color","value":"red"}\n',
+    err: expect.stringMatching(
+      /^As of index \d+, .*\nLater writes are missing because the log is damaged: wal\/000001\.wal: offset \d+: /,
+    ),
+  });
+});

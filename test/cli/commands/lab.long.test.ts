@@ -1,0 +1,142 @@
+/**
+ * Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is
+ * saved.
+ */
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { expect, onTestFinished, test } from 'vitest';
+import { run } from '../../../src/cli/main.ts';
+import { CliOutput } from '../../../src/cli/io/output.ts';
+import { SaveWatcher } from '../../../src/cli/io/save-watcher.ts';
+import { SKELETON } from '../../../src/lab/skeleton.ts';
+import { readSource } from '../../lab/fixtures.ts';
+import { type FakeContext, createFakeContext, runInProcess } from '../fake-context.ts';
+
+/**
+ * Returns the path of a student's `raft.ts` in a folder that exists until the test ends. Writes the file if `source` is
+ * given.
+ */
+function createStudentFile(source?: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-lab-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const path = join(folder, 'raft.ts');
+  if (source !== undefined) writeFileSync(path, source);
+  return path;
+}
+
+/** Starts the command in a terminal, as npx does. `interrupt` simulates Ctrl-C, and resolves with the exit code. */
+function startLab(args: readonly string[]): FakeContext & { interrupt(): Promise<number> } {
+  const context = createFakeContext({ isTty: true });
+  const controller = new AbortController();
+  const stopped = new Promise<void>((resolve) => controller.signal.addEventListener('abort', () => resolve()));
+  const watchSignals = () => ({ stopped, isStopped: false, release: () => {} });
+  const exitCode = run(['lab', ...args], { ...context, out: new CliOutput(context.outSink, true), watchSignals });
+  const interrupt = (): Promise<number> => {
+    controller.abort();
+    return exitCode;
+  };
+  onTestFinished(async () => void (await interrupt()));
+  return { ...context, interrupt };
+}
+
+test.each([[[]], [['run']]])('lab %j rejects a directory, and suggests the file in it', async (action) => {
+  const path = createStudentFile(SKELETON);
+  const { code, err } = await runInProcess(['lab', ...action, dirname(path)]);
+  expect({ code, err }).toEqual({ code: 64, err: expect.stringContaining(path) });
+});
+
+test('init writes the starter file, and never overwrites an existing file', async () => {
+  const path = createStudentFile();
+  expect(await runInProcess(['lab', path])).toMatchObject({
+    code: 64,
+    err: expect.stringContaining('lab init'),
+  });
+  expect(await runInProcess(['lab', 'init', path])).toMatchObject({ code: 0, err: '' });
+  expect(readFileSync(path, 'utf8')).toBe(SKELETON);
+  writeFileSync(path, 'my work');
+  expect(await runInProcess(['lab', 'init', path])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('exists'),
+  });
+  expect(readFileSync(path, 'utf8')).toBe('my work');
+});
+
+test('--json runs the checks once with the given seed, and does not watch the file even in a terminal', async () => {
+  const { code, out, err } = await runInProcess(['lab', createStudentFile(SKELETON), '--json', '--seed', '7'], {
+    isTty: true,
+  });
+  expect({ code, err }).toEqual({ code: 1, err: '' });
+  expect(JSON.parse(out)).toMatchObject({ ok: false, seed: 7, outcome: { failure: { stage: 1 } } });
+});
+
+test('NO_COLOR removes the colours, and the report is printed even if the HTML page for the failure cannot be written', async () => {
+  const path = createStudentFile(SKELETON.replace('this.io = io;', "io.setTimer('election', 150);"));
+  mkdirSync(path.replace(/ts$/, 'failure.html'));
+  const { code, out, err } = await runInProcess(['lab', path, '--once'], {
+    isTty: true,
+    env: { NO_COLOR: '1' },
+  });
+  expect(code).toBe(1);
+  expect(out).toMatch(/^✗ Stage 1/);
+  expect(out).not.toContain('\u001b');
+  expect(err).toContain('cannot be shown in a browser');
+});
+
+test('saving a file cancels the running check, and imported files are watched even if they do not exist yet', async () => {
+  const path = createStudentFile('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
+  const lab = startLab([path]);
+  const waitFor = (text: string): Promise<void> =>
+    expect.poll(() => lab.outSink.text + lab.errSink.text, { timeout: 20_000 }).toContain(text);
+  await waitFor('Loading');
+  writeFileSync(path, "import './state.ts';");
+  await waitFor('Ctrl-C');
+  expect(lab.outSink.text.match(/✗.*/g)).toEqual([expect.stringContaining('\u001b[0m')]);
+  expect(lab.outSink.text).toContain('./state.ts');
+  writeFileSync(join(path, '../state.ts'), "throw new Error('from the import');");
+  await waitFor('from the import');
+  expect(await lab.interrupt()).toBe(0);
+});
+
+test('a save checks the stage that failed last before the others, and a pass deletes the failure page', async () => {
+  const path = createStudentFile(readSource({ name: '', edits: [['this.log.splice(index, Infinity, entry);', ';']] }));
+  const page = path.replace(/ts$/, 'failure.html');
+  const lab = startLab([path]);
+  const waitFor = (text: string): Promise<void> =>
+    expect.poll(() => lab.outSink.text, { timeout: 100_000 }).toContain(text);
+  await waitFor('Stage 1 passed. Stage 2 failed. Not run: 3, 4.');
+  expect(lab.outSink.text).toContain('watch your election: npx oxide-kv lab run');
+  expect(lab.outSink.text).toContain('Not run: 3, 4.\nSave ');
+  writeFileSync(path, `${readFileSync(path, 'utf8')}\n`);
+  await waitFor('Stage 2 failed. Not run: 1, 3, 4.');
+  expect(lab.outSink.text.match(/Stage 1, election/g)).toHaveLength(1);
+  expect(existsSync(page)).toBe(true);
+  writeFileSync(path, readSource({ name: '' }));
+  await waitFor('4 of 4 stages passed.');
+  expect(lab.outSink.text).toMatch(/Stage 1, election[^✗]*Stage 2, replication: passed/);
+  expect(existsSync(page)).toBe(false);
+});
+
+test('Ctrl-C during a check with --once exits with 130', async () => {
+  const lab = startLab([createStudentFile(SKELETON), '--once']);
+  expect(await lab.interrupt()).toBe(130);
+  expect(lab.outSink.text).toBe('');
+});
+
+test("a Ctrl-C that reaches the worker process before its parent is not reported as a bug in the student's code", async () => {
+  const path = createStudentFile(`Function("process.kill(process.pid, 'SIGINT')")();`);
+  expect(await runInProcess(['lab', path])).toMatchObject({ code: 130, out: '' });
+});
+
+test('the watcher notices saves that replace the file by a rename, and a save that happened before the path was added', async () => {
+  const path = createStudentFile('first');
+  const watcher = new SaveWatcher();
+  const { signal } = new AbortController();
+  await watcher.add([path], 0);
+  await watcher.waitForSave(signal);
+  for (const text of ['again', 'later']) {
+    writeFileSync(`${path}~`, text);
+    renameSync(`${path}~`, path);
+    await expect(watcher.waitForSave(signal)).resolves.toBeUndefined();
+  }
+});

@@ -1,0 +1,27 @@
+/** Tests that `--transport tcp` reaches the cluster that `serve` and `demo` start in this process. */
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { run } from '../../../src/cli/main.ts';
+import { Cluster } from '../../../src/cluster/cluster.ts';
+import { temporaryDirectory, until } from '../../cluster/support.ts';
+import { createFakeContext } from '../fake-context.ts';
+
+test.each(['serve', 'demo'])('%s --transport tcp starts a cluster on sockets', async (command) => {
+  const start = vi.spyOn(Cluster, 'start');
+  onTestFinished(() => start.mockRestore());
+  const signals = new EventTarget();
+  const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
+  const context = createFakeContext({});
+  const options = ['--nodes', '2', '--client-port', '0', '--data', join(temporaryDirectory(), 'data')];
+  const exitCode = run([command, '--transport', 'tcp', '--json', ...options], {
+    ...context,
+    watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
+  });
+  try {
+    await until('a leader is reported', () => context.outSink.text.includes('leader'));
+    expect(start.mock.calls).toMatchObject([[{ transport: 'tcp' }, expect.any(String)]]);
+  } finally {
+    signals.dispatchEvent(new Event('stop'));
+    await exitCode;
+  }
+});

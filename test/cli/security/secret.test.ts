@@ -1,0 +1,85 @@
+/** Tests `oxide-kv node --secret` and `oxide-kv proto`. */
+import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import protobuf from 'protobufjs';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
+import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
+import { createNumberedEnvelope } from '../../conformance/transport.ts';
+import { runInProcess } from '../fake-context.ts';
+import { parseNodeWords } from '../parse.ts';
+
+let directory = '';
+const resolvePath = (name: string): string => join(directory, name);
+
+/**
+ * Returns the peer listen address, the advertised client address and the client listen address of a node with a secret.
+ */
+function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown[] {
+  const options = parseNodeWords(['--addr', 'kv-0:8001', '--secret', 'secret', ...extraArgs]);
+  return [options.listen, options.clientAddr, options.clientListen];
+}
+
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'oxide-kv-secret-'));
+  await writeFile(resolvePath('secret'), new Uint8Array(32).fill(1));
+  await writeFile(resolvePath('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
+});
+
+afterAll(() => rm(directory, { recursive: true, force: true }));
+
+describe('node --secret', () => {
+  test.each([
+    ['short', /^oxide-kv: The secret in ".*short" has 31 bytes, expected at least 32\n/],
+    ['missing', /^oxide-kv: Cannot read the secret: ENOENT/],
+  ])('rejects a %s secret, and prints the command that creates one', async (name, message) => {
+    const { code, err } = await runInProcess(['node', '--addr', '127.0.0.1:8001', '--secret', resolvePath(name)]);
+    expect(code).toBe(64);
+    expect(err).toMatch(message);
+    expect(err).toContain(`(umask 077; head -c 32 /dev/urandom > ${resolvePath(name)})`);
+  });
+
+  test('listens for peers on the advertised address, but for clients only on loopback', () => {
+    expect(parseListenAddresses()).toEqual(['kv-0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
+    expect(parseListenAddresses('--listen', '0.0.0.0')).toEqual(['0.0.0.0:8001', '127.0.0.1:9001', '127.0.0.1:9001']);
+    expect(parseListenAddresses('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
+    expect(() => parseListenAddresses('--client-addr', 'kv-0:9001')).toThrow('Refused to listen on kv-0');
+    expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
+  });
+});
+
+describe('a file with a secret or private key', () => {
+  // Each command exits immediately, because the file does not hold a valid secret or key.
+  test.each([
+    ['node --addr 127.0.0.1:8001 --secret FILE', {}],
+    ['node --addr 127.0.0.1:8001 --cert FILE --key FILE', {}],
+    ['serve --cert FILE --key FILE', {}],
+    ['get k --cert FILE --key FILE', {}],
+    ['status --cert FILE', { OXIDE_KV_KEY: 'FILE' }],
+  ])('causes one warning if other users can access it: %s', async (line, variables) => {
+    const path = resolvePath('private');
+    const argv = line.split(' ').map((word) => (word === 'FILE' ? path : word));
+    const env = Object.fromEntries(Object.keys(variables).map((name) => [name, path]));
+    await writeFile(path, 'x');
+    const warningCounts = [];
+    for (const mode of [0o644, 0o640, 0o604, 0o602, 0o600, 0o400, 0o700]) {
+      await chmod(path, mode);
+      warningCounts.push((await runInProcess(argv, { env })).err.split(`chmod 600 ${path}`).length - 1);
+    }
+    expect(warningCounts).toEqual([1, 1, 1, 1, 0, 0, 0]);
+  });
+});
+
+test('proto prints a schema that protobufjs can use to decode a batch of peer messages', async () => {
+  const { code, out } = await runInProcess(['proto']);
+  expect(code).toBe(0);
+  const { root } = protobuf.parse(out);
+  const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Stream'] ?? {};
+  expect([requestStream, responseStream, requestType]).toEqual([true, true, 'Batch']);
+  const batch = root.lookupType('Batch');
+  const decodedBatch = batch.toObject(batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)), {
+    longs: Number,
+  });
+  expect(decodedBatch).toMatchObject({ crc32: expect.any(Number), envelopes: [{ forward: { id: 7 } }] });
+});

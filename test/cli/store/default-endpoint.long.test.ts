@@ -1,0 +1,84 @@
+/**
+ * Tests which store the commands reach without `--endpoint`. Connections to the default ports are redirected to free
+ * ports.
+ */
+import { Socket } from 'node:net';
+import { afterEach, assert, beforeEach, expect, test, vi } from 'vitest';
+import { isObject } from '../../../src/lib/validate.ts';
+import type { NodeStatus } from '../../../src/net/protocol.ts';
+import { closeAll, openServer } from '../../client/servers.ts';
+import { FakeService, STATUS } from '../../server/fake-service.ts';
+import { runInProcess } from '../fake-context.ts';
+
+const realPorts = new Map<number, number>();
+
+beforeEach(() => {
+  const connect: unknown = Reflect.get(Socket.prototype, 'connect');
+  assert(typeof connect === 'function');
+  vi.spyOn(Socket.prototype, 'connect').mockImplementation(function (this: Socket, ...args: unknown[]) {
+    const [options] = args.flat();
+    // Nothing listens on port 1.
+    if (isObject(options)) Object.assign(options, { port: realPorts.get(Number(options['port'])) ?? 1 });
+    Reflect.apply(connect, this, args);
+    return this;
+  });
+});
+
+afterEach(async () => {
+  vi.restoreAllMocks();
+  realPorts.clear();
+  await closeAll();
+});
+
+/** Starts a fake node at `port`. `memberPorts` maps the id of each member to its client port. */
+async function openNode(
+  port: number,
+  memberPorts: Readonly<Record<number, number>>,
+  { address = '', ...status }: Partial<NodeStatus> & { readonly address?: string } = {},
+): Promise<FakeService> {
+  const node = new FakeService();
+  const members = Object.entries(memberPorts).map(
+    ([id, each]) => ({ id: Number(id), role: 'voter', address, client: `127.0.0.1:${each}` }) as const,
+  );
+  node.status = { ...STATUS, raft: { ...STATUS.raft, role: 'leader' }, cluster: 'test', members, ...status };
+  realPorts.set(port, (await openServer(node)).port);
+  return node;
+}
+
+const FIVE_NODES = { 1: 9001, 2: 9002, 3: 9003, 4: 9004, 5: 9005 };
+
+test.each(['down', 'frozen'])('commands find the store while its first two nodes are %s', async (fault) => {
+  if (fault === 'frozen') for (const port of [9001, 9002]) (await openNode(port, FIVE_NODES)).deliver = () => undefined;
+  const third = await openNode(9003, FIVE_NODES, { address: '127.0.0.1:8000' });
+  expect(await runInProcess(['set', 'a', '1'])).toMatchObject({ code: 0 });
+  expect(third.writeCount).toBe(1);
+  if (fault === 'frozen') return;
+  expect(await runInProcess(['status'])).toMatchObject({ code: 0, out: expect.stringMatching(/9003 +leader/) });
+  expect(await runInProcess(['snapshot'])).toMatchObject({ code: 0, out: expect.stringContaining('9003 has saved') });
+  expect(await runInProcess(['status', '--node'])).toMatchObject({ code: 69 });
+  expect(await runInProcess(['set', 'a', '2', '-e', '127.0.0.1:9001'])).toMatchObject({ code: 69 });
+});
+
+test('commands find a store that has removed its first node', async () => {
+  const second = await openNode(9002, { 2: 9002, 3: 9003 });
+  await runInProcess(['set', 'a', '1']);
+  expect(second.writeCount).toBe(1);
+});
+
+test.each([
+  ['whose first port is 9002', { 1: 9002, 2: 9003 }, ''],
+  ['of separate processes', { 1: 7001, 2: 9002 }, '127.0.0.1:8000'],
+])('commands do not use another store %s', async (_, memberPorts, address) => {
+  const other = await openNode(9002, memberPorts, { address });
+  for (const argv of [['set', 'a', '1'], ['get', 'a'], ['snapshot'], ['status']]) {
+    const { code, out, err } = await runInProcess(argv);
+    expect([code, out + err]).toEqual([69, expect.not.stringContaining('9002')]);
+  }
+  expect(new Set(other.requests.map(({ kind }) => kind))).toEqual(new Set(['status']));
+});
+
+test('status shows the own view of a node without a leader, and no other node answers for it', async () => {
+  await openNode(9001, FIVE_NODES, { leader: undefined, raft: STATUS.raft });
+  await openNode(9002, FIVE_NODES);
+  expect((await runInProcess(['status'])).out).toMatch(/9001 +pre_candidate/);
+});
