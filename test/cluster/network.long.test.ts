@@ -16,7 +16,7 @@ import {
   until,
   getTwoFollowerIds,
 } from './support.ts';
-import { runInVirtualTime } from './virtual-fixture.ts';
+import { runInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 
 const getCluster = sharedCluster();
 

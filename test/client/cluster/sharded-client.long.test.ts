@@ -1,7 +1,7 @@
 /** Tests the guarantees and the restrictions of a sharded client over two real clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { sharded } from '../../src/client/sharding/sharded.ts';
-import type { StoreClient } from '../../src/client/store-client.ts';
+import { sharded } from '../../../src/client/sharding/sharded.ts';
+import type { StoreClient } from '../../../src/client/store-client.ts';
 import { shareShards, KEYS } from './shards-fixture.ts';
 
 const openShards = shareShards();

@@ -1,9 +1,9 @@
 /** Tests expiring keys and counters over sockets, and the slow cases of transactions, locks and watches. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Cluster, connect } from '../../src/index.ts';
-import { listTransports } from '../support/transports.ts';
-import { createStoreClient, until } from './support.ts';
+import { Cluster, connect } from '../../../src/index.ts';
+import { listTransports } from '../../support/transports.ts';
+import { createStoreClient, until } from '../../cluster/support.ts';
 import { describeExpiry, describeIncrement } from './transactions-suite.ts';
 
 let cluster: Cluster;

@@ -3,7 +3,7 @@
  * the caller.
  */
 import { describe, expect, test } from 'vitest';
-import type { ClusterClient, Transaction } from '../../src/index.ts';
+import type { ClusterClient, Transaction } from '../../../src/index.ts';
 
 /** A method name and invalid arguments that untyped JavaScript may pass. */
 type Call = readonly [string, ...unknown[]];

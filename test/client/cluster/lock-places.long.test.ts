@@ -1,13 +1,13 @@
 /** Tests that the place of a waiter never outlives the waiter, and what waiting for a lock costs. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { type Clock, SYSTEM_CLOCK, sleepFor } from '../../src/client/clock.ts';
-import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
-import { StoreClient } from '../../src/client/store-client.ts';
-import { Cluster, type ClusterClient, OxideError, sharded } from '../../src/index.ts';
-import type { Operation } from '../../src/kv/operation.ts';
-import { WorkMeter } from '../../src/kv/work-meter.ts';
-import { assert, at } from '../../src/lib/assert.ts';
-import { listTransportsWithProxy } from '../support/transports.ts';
+import { type Clock, SYSTEM_CLOCK, sleepFor } from '../../../src/client/clock.ts';
+import { LOCK_QUEUE_PREFIX } from '../../../src/client/sharding/reserved-keys.ts';
+import { StoreClient } from '../../../src/client/store-client.ts';
+import { Cluster, type ClusterClient, OxideError, sharded } from '../../../src/index.ts';
+import type { Operation } from '../../../src/kv/operation.ts';
+import { WorkMeter } from '../../../src/kv/work-meter.ts';
+import { assert, at } from '../../../src/lib/assert.ts';
+import { listTransportsWithProxy } from '../../support/transports.ts';
 import { runInVirtualTime } from './virtual-fixture.ts';
 
 const LONG_TTL_MS = 600_000;

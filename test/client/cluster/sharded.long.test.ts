@@ -1,12 +1,12 @@
 /** Tests the watches and expiring keys of a sharded store whose writer dies after the commit decision. */
 import { describe, expect, test } from 'vitest';
-import type { ClusterClient } from '../../src/client/api.ts';
-import { sharded } from '../../src/client/sharding/sharded.ts';
-import type { StoreClient } from '../../src/client/store-client.ts';
-import type { QueryResult } from '../../src/kv/operation.ts';
-import { OxideError } from '../../src/lib/errors.ts';
+import type { ClusterClient } from '../../../src/client/api.ts';
+import { sharded } from '../../../src/client/sharding/sharded.ts';
+import type { StoreClient } from '../../../src/client/store-client.ts';
+import type { QueryResult } from '../../../src/kv/operation.ts';
+import { OxideError } from '../../../src/lib/errors.ts';
 import { shareShards, KEYS } from './shards-fixture.ts';
-import { until } from './support.ts';
+import { until } from '../../cluster/support.ts';
 
 type LeaseInfo = NonNullable<Extract<QueryResult, { kind: 'leaseTimeToLive' }>['lease']>;
 

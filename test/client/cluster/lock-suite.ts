@@ -1,10 +1,10 @@
 /** Tests of locks that one cluster and a sharded store must both pass. */
 import { AsyncResource } from 'node:async_hooks';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
-import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
-import { at } from '../../src/lib/assert.ts';
-import { captureWarnings } from '../simulate/failure.ts';
+import { LOCK_QUEUE_PREFIX } from '../../../src/client/sharding/reserved-keys.ts';
+import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../../src/index.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { captureWarnings } from '../../simulate/failure.ts';
 
 /**
  * Checks that waiters get a lock in the order in which they arrived, that a cancelled waiter leaves the queue, and that

@@ -1,6 +1,6 @@
 /** Runs the steps of a test in virtual time, where durations do not depend on the machine. */
 import { expect, onTestFinished } from 'vitest';
-import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 /** Starts a simulated cluster, and advances its time until `work` has ended. */
 export async function runInVirtualTime(nodes: number, work: (cluster: VirtualCluster) => Promise<void>): Promise<void> {

@@ -1,9 +1,9 @@
 /** Two real clusters for the tests of a sharded client. */
 import { onTestFinished } from 'vitest';
-import type { ClusterClient } from '../../src/client/api.ts';
-import { sharded } from '../../src/client/sharding/sharded.ts';
-import type { StoreClient } from '../../src/client/store-client.ts';
-import { sharedCluster, createStoreClient } from './support.ts';
+import type { ClusterClient } from '../../../src/client/api.ts';
+import { sharded } from '../../../src/client/sharding/sharded.ts';
+import type { StoreClient } from '../../../src/client/store-client.ts';
+import { sharedCluster, createStoreClient } from '../../cluster/support.ts';
 
 /**
  * Shares two clusters among the tests of a file. The returned function empties them, and returns one sharded client for

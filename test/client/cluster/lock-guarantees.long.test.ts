@@ -1,15 +1,15 @@
 /** Tests the guarantees of locks against a real cluster. Tests that need long waits use virtual time. */
 import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import { sleepFor } from '../../src/client/clock.ts';
-import { LOCK_QUEUE_PREFIX } from '../../src/client/sharding/reserved-keys.ts';
-import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
-import { Cluster, type ClusterClient, type FencedClient } from '../../src/index.ts';
-import { LIMITS } from '../../src/net/protocol.ts';
-import { listTransportsWithProxy } from '../support/transports.ts';
-import { captureWarnings } from '../simulate/failure.ts';
+import { sleepFor } from '../../../src/client/clock.ts';
+import { LOCK_QUEUE_PREFIX } from '../../../src/client/sharding/reserved-keys.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
+import { Cluster, type ClusterClient, type FencedClient } from '../../../src/index.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import { listTransportsWithProxy } from '../../support/transports.ts';
+import { captureWarnings } from '../../simulate/failure.ts';
 import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
-import { catchErrorCode, sendLine, until } from './support.ts';
+import { catchErrorCode, sendLine, until } from '../../cluster/support.ts';
 
 /** This time to live is far longer than any test waits. */
 const LONG_TTL = { ttlMs: 600_000 };

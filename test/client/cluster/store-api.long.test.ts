@@ -1,11 +1,11 @@
 /** Tests transactions, locks, watches and expiring keys against a real store. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
-import { sleepFor } from '../../src/client/clock.ts';
-import { Dispatcher } from '../../src/client/dispatcher.ts';
-import { Cluster, type ClusterClient, type KeyChange, connect } from '../../src/index.ts';
-import { listTransportsWithProxy } from '../support/transports.ts';
+import { sleepFor } from '../../../src/client/clock.ts';
+import { Dispatcher } from '../../../src/client/dispatcher.ts';
+import { Cluster, type ClusterClient, type KeyChange, connect } from '../../../src/index.ts';
+import { listTransportsWithProxy } from '../../support/transports.ts';
 import { describeExpiry, describeIncrement } from './transactions-suite.ts';
-import { createStoreClient } from './support.ts';
+import { createStoreClient } from '../../cluster/support.ts';
 import { runInVirtualTime } from './virtual-fixture.ts';
 
 let cluster: Cluster;

@@ -1,6 +1,6 @@
 /** Tests that a client gets an error when the node to which it is bound has left the cluster. */
 import { expect, test } from 'vitest';
-import { Cluster } from '../../src/index.ts';
+import { Cluster } from '../../../src/index.ts';
 
 test.each(['replaceNode', 'removeNode'] as const)(
   'A client that is bound to one node gets an error after %s()',

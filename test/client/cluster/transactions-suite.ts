@@ -1,12 +1,12 @@
 /** Tests of expiring keys and counters that a client must pass over every transport. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
-import type { ClusterClient } from '../../src/client/api.ts';
-import { StoreClient } from '../../src/client/store-client.ts';
-import { createRangeQuery } from '../../src/kv/operation.ts';
-import { createSingleKeyRange } from '../../src/lib/key-range.ts';
-import { LIMITS } from '../../src/net/protocol.ts';
-import type { NamedTransport } from '../support/transports.ts';
+import type { ClusterClient } from '../../../src/client/api.ts';
+import { StoreClient } from '../../../src/client/store-client.ts';
+import { createRangeQuery } from '../../../src/kv/operation.ts';
+import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import type { NamedTransport } from '../../support/transports.ts';
 
 /** Returns the id of the lease with which a key will expire. Throws if there is none. */
 async function readLease(client: ClusterClient, key: string): Promise<bigint> {

@@ -1,8 +1,8 @@
 /** Tests that clients of etcd’s API and of sharded stores reject calls that misuse their API. */
 import { afterAll, beforeAll } from 'vitest';
-import { Cluster, type ClusterClient, connect, sharded } from '../../src/index.ts';
-import { at } from '../../src/lib/assert.ts';
-import { listTransports } from '../support/transports.ts';
+import { Cluster, type ClusterClient, connect, sharded } from '../../../src/index.ts';
+import { at } from '../../../src/lib/assert.ts';
+import { listTransports } from '../../support/transports.ts';
 import { describeMistakes } from './mistakes-suite.ts';
 
 let clusters: readonly Cluster[];

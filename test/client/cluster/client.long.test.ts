@@ -1,7 +1,7 @@
 /** Tests the client of an in-process cluster with many keys and requests, and reset() with a wiped node. */
 import { describe, expect, test } from 'vitest';
-import { sharedCluster, startCluster, createStoreClient } from './support.ts';
-import { testResetOfWipedNode } from './reset-suite.ts';
+import { sharedCluster, startCluster, createStoreClient } from '../../cluster/support.ts';
+import { testResetOfWipedNode } from '../../cluster/reset-suite.ts';
 
 const getCluster = sharedCluster({ clientPorts: true });
 

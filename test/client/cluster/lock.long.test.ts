@@ -1,8 +1,8 @@
 /** Tests locks across a long outage, and on a sharded store. */
 import { expect, onTestFinished, test } from 'vitest';
-import { sleepFor } from '../../src/client/clock.ts';
-import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
-import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../src/index.ts';
+import { sleepFor } from '../../../src/client/clock.ts';
+import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
+import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../../src/index.ts';
 import { describeLateWork, expectOrderOfArrival } from './lock-suite.ts';
 
 test('applications that elect their leader with a lock elect a new one after a long outage of the cluster', async () => {

@@ -1,18 +1,18 @@
 /** Tests the client of an in-process cluster: basic operations, unusual keys, and linearizable reads on every node. */
 import { describe, expect, onTestFinished, test } from 'vitest';
-import { SimulatedCluster } from '../../src/simulate/cluster.ts';
-import type { ClusterClient } from '../../src/client/api.ts';
-import type { AttemptOutcome } from '../../src/client/transport.ts';
-import { GrpcConnection } from '../../src/client/grpc-connection.ts';
-import type { Cluster } from '../../src/cluster/cluster.ts';
-import { encodeCommand } from '../../src/kv/command-codec.ts';
-import type { Command } from '../../src/kv/command.ts';
-import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { tryParseAddress } from '../../src/net/address.ts';
-import { LIMITS } from '../../src/net/protocol.ts';
-import { listTransports } from '../support/transports.ts';
-import { testResetOfWipedNode } from './reset-suite.ts';
-import { catchErrorCode, sharedCluster, startCluster } from './support.ts';
+import { SimulatedCluster } from '../../../src/simulate/cluster.ts';
+import type { ClusterClient } from '../../../src/client/api.ts';
+import type { AttemptOutcome } from '../../../src/client/transport.ts';
+import { GrpcConnection } from '../../../src/client/grpc-connection.ts';
+import type { Cluster } from '../../../src/cluster/cluster.ts';
+import { encodeCommand } from '../../../src/kv/command-codec.ts';
+import type { Command } from '../../../src/kv/command.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { tryParseAddress } from '../../../src/net/address.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import { listTransports } from '../../support/transports.ts';
+import { testResetOfWipedNode } from '../../cluster/reset-suite.ts';
+import { catchErrorCode, sharedCluster, startCluster } from '../../cluster/support.ts';
 
 const getSharedCluster = sharedCluster({ clientPorts: true });
 let currentCluster: Cluster;
