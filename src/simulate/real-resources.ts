@@ -213,12 +213,14 @@ export function captureStack(usesSourceMaps = true): string {
   return stack;
 }
 
-/** The folder of this package. */
-const PACKAGE_ROOT = new URL('../..', import.meta.url).pathname;
+/** The folders of our own code in a stack trace, with and without source maps. This file runs two levels below dist/. */
+const OWN_FOLDERS = ['../../../src/', '../../../dist/'].map((path) => new URL(path, import.meta.url).pathname);
 
 /** Whether a line of a stack trace is user code. */
 export function isUserFrame(line: string): boolean {
   return (
-    /^\s+at .*:\d+:\d+\)?$/.test(line) && !/node:|node_modules/.test(line) && !line.includes(`${PACKAGE_ROOT}src/`)
+    /^\s+at .*:\d+:\d+\)?$/.test(line) &&
+    !/node:|node_modules/.test(line) &&
+    !OWN_FOLDERS.some((folder) => line.includes(folder))
   );
 }
