@@ -201,8 +201,9 @@ describe('the published package', () => {
     const program = `
       const Module = require('node:module');
       const load = Module._load;
-      // Node.js itself passes a parent module, and must go on working.
-      Module._load = (name, parent, ...rest) => (parent === undefined ? undefined : load(name, parent, ...rest));
+      // Node.js itself uses this function too, and must go on working.
+      const isOurCall = (name, parent) => parent === undefined && name.includes('/../dist/');
+      Module._load = (name, parent, ...rest) => (isOurCall(name, parent) ? undefined : load(name, parent, ...rest));
       console.log(typeof require('oxide-kv').Cluster, typeof require('oxide-kv/client').connect);
       console.log(typeof require('oxide-kv/simulate').simulate);
     `;
