@@ -72,7 +72,7 @@ export class OxideError extends Error {
    * - `not_leader`: The request reached a follower that does not forward it.
    * - `unavailable`: There is no leader, and the request was never proposed.
    * - `overloaded`: A bounded queue is full. Retry later.
-   * - `compare_failed`: A compare-and-set found another value, or a lock was lost.
+   * - `compare_failed`: A compare-and-set found another value, or a lock was lost or is taken.
    * - `session_expired`: The store no longer knows the session.
    * - `storage_failed`: The node's disk has failed, and it serves no requests.
    * - `closed`: The client or the cluster was closed.
@@ -83,8 +83,8 @@ export class OxideError extends Error {
    * - `too_many_members`: The cluster already has the maximum number of members.
    * - `change_pending`: Another membership change is in progress. Retry later.
    * - `storage_full`: The memory quota or a majority of the disks is full, or directories were deleted. Reads still work.
-   * - `other_cluster`: The node belongs to a different cluster than the client.
    * - `simulation_incomplete`: A simulation ran out of time before it had injected each possible fault once.
+   * - `other_cluster`: The node belongs to a different cluster than the client.
    */
   readonly code: ErrorCode;
   /** Narrows down the code of a few errors, for this package's own use. Unlike the code, it is not stable. */
