@@ -4,7 +4,7 @@
  * disappears.
  */
 import { Console } from 'node:console';
-import { isatty } from 'node:tty';
+import { ReadStream, isatty } from 'node:tty';
 import { isInBackground } from './job-control.ts';
 import { type Size, SIZE_MIN } from './layout.ts';
 import { FILLER } from './text.ts';
@@ -112,12 +112,26 @@ export function watchHangUp(onHangUp: () => void): () => void {
   return () => clearInterval(timer);
 }
 
+/**
+ * Opens a second stream of the terminal, and makes it the first to change the terminal's mode. Node.js sets the mode
+ * back through that stream, when the stream is closed or at exit. In a background job, that would stop the process
+ * (SIGTTOU). Unlike standard input, this stream can be closed before the process is suspended.
+ */
+function openModeOwner(): ReadStream | undefined {
+  // The terminal may be gone, which `watchHangUp` reports.
+  if (!isatty(0)) return undefined;
+  const stream = new ReadStream(0).on('error', () => undefined);
+  return stream.setRawMode(true).setRawMode(false).unref();
+}
+
 /** Keeps the terminal on the alternate screen from construction until {@link close} is called. */
 class AlternateScreen {
   readonly #cleanups: (() => void)[] = [];
   /** Set while a suspended process has left the terminal to the shell. */
   #suspension: { readonly wasRaw: boolean; readonly write: typeof process.stdout.write } | undefined;
   #suspendTimer: NodeJS.Timeout | undefined;
+  /** See {@link openModeOwner}. It is open only while this process has the terminal. */
+  #modeOwner: ReadStream | undefined;
 
   constructor() {
     const { stdin, stdout, stderr } = process;
@@ -129,6 +143,7 @@ class AlternateScreen {
 
     // Windows has no job control.
     if (process.platform !== 'win32') {
+      this.#modeOwner = openModeOwner();
       this.#listen(process, 'SIGTSTP', this.#onStopSignal);
       // SIGSTOP cannot be handled. After a SIGSTOP, the alternate screen has stayed active and the shell may have
       // written to it, so the screen is reset.
@@ -169,6 +184,7 @@ class AlternateScreen {
   /** Restores the terminal, and removes all listeners. */
   close(): void {
     this.#restoreTerminal();
+    this.#modeOwner?.destroy();
     this.#cancelSuspension();
     if (this.#suspension !== undefined) {
       process.stdout.write = this.#suspension.write;
@@ -205,6 +221,7 @@ class AlternateScreen {
     this.#suspension ??= { wasRaw: stdin.isRaw, write: stdout.write.bind(stdout) };
     const suspension = this.#suspension;
     this.#restoreTerminal();
+    this.#modeOwner?.destroy();
     stdout.write = (): boolean => true;
 
     // Without a listener, the signal has its default effect: the process stops here until the shell continues it.
@@ -215,6 +232,7 @@ class AlternateScreen {
     const resume = (): void => {
       this.#suspension = undefined;
       stdout.write = suspension.write;
+      this.#modeOwner = openModeOwner();
       this.#reenter(suspension.wasRaw, ENTER_SEQUENCE);
     };
     // `kill %1` continues the job in the background, where taking the terminal would stop it before it has handled
