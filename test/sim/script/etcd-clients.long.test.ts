@@ -72,6 +72,7 @@ function runProgram(name: string, version: string, index: number): Promise<strin
 }
 
 describe("etcd's Go client", requirements, () => {
+  // Go's first build compiles all dependencies, which takes minutes on a busy machine.
   beforeAll(async () => {
     const env = { GOPATH, GO111MODULE: 'off', GOGC: '400' };
     const build = new CliProcess(['build', ...BUILD_FLAGS, '-o', folder, join(ROOT, SOURCE)], {
@@ -79,7 +80,7 @@ describe("etcd's Go client", requirements, () => {
       env,
     });
     expect(await build.finished).toMatchObject({ exitStatus: 0, err: '' });
-  });
+  }, 300_000);
 
   test.each([
     ['watch', 'the watcher keeps asking for a compacted revision'],
