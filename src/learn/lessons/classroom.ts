@@ -47,8 +47,8 @@ export interface ClassSummary {
 export const STUDENTS_MAX = 1000;
 
 /**
- * Encodes a report as a query string, such as `place=tour-4&answer=tour-2:3`. Only built-in sections and levels are
- * included.
+ * Encodes a report as a query string, such as `place=two-candidates&answer=election-timeout:3`. Only built-in sections
+ * and levels are included.
  */
 export function encodeReport({ currentLesson, solvedLessons, answers }: ProgressReport): string {
   const query = new URLSearchParams({

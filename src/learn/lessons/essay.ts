@@ -9,8 +9,19 @@ type RingPart = 'ring' | 'timers';
 type LogPart = 'logs' | 'commitment' | 'commitIndex' | 'stateMachine' | 'nextIndex';
 
 /**
- * A section has one idea, one figure and one action. Its name is its address, which does not depend on its position.
+ * What the lecture puts on the wall for a section, besides its question and the captions of its steps. Each text is one
+ * slide, and must make sense to somebody who has just looked up.
  */
+export interface SlideTexts {
+  /** Introduces the first picture and its new terms, in at most three lines. Omit it if the premise says it all. */
+  readonly situation?: string;
+  /** One line above the question. With the picture, it holds all that the answer depends on. Every question has one. */
+  readonly premise?: string;
+  /** The whole rule that the run has shown, in at most three lines. */
+  readonly rule: string;
+}
+
+/** A section has one idea, one figure and one action. Its name is its address, and names its topic. */
 export interface Section extends LessonSetup {
   /** The picture (`ring` or `logs`), and those of its parts and RPCs that the text has introduced. */
   readonly shows: readonly (RingPart | LogPart | 'terms' | Message['rpc'])[];
@@ -27,6 +38,7 @@ export interface Section extends LessonSetup {
   readonly script: readonly string[];
   /** The step whose picture the lecture shows with the answer, if the run goes on to something else. Default: the last. */
   readonly answerStepIndex?: number;
+  readonly slides: SlideTexts;
 }
 
 /** The fields of a lesson that has no goals, and only shows a state. */
@@ -74,7 +86,7 @@ const FIGURE_8_C = [...FIGURE_8_A, ...FIGURE_8_A_TO_C.map((line) => line.replace
 
 const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section>)[] = [
   {
-    name: 'tour-1',
+    name: 'five-servers',
     title: 'How five servers agree',
     text: '**Consensus** lets servers act as one store even if some crash: they agree on the order of writes. **Raft** does this while a majority can talk, and stops otherwise. It assumes that servers keep their disks and do not lie. What if the crowned **leader** dies?',
     shows: ['ring'],
@@ -88,9 +100,14 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'The other four chose a new leader to put the writes in order, with nothing but messages that can be late or lost. This page builds up the rules of Raft, one at a time.',
+    slides: {
+      situation:
+        'Five servers keep the same data. The one with the crown is the **leader**: it puts the writes in order. What if it dies?',
+      rule: '**Raft** keeps working while a majority of the servers can talk, and stops otherwise. Messages may be late or lost, but servers keep their disks and do not lie.',
+    },
   },
   {
-    name: 'tour-2',
+    name: 'election-timeout',
     title: 'The election timeout',
     text: 'At first, every server is a **follower**, which only responds. If it hears from no leader, and grants no vote, for its **election timeout**, it starts an election. Each election begins a new, numbered **term**.',
     shows: ['ring', 'terms', 'timers'],
@@ -100,9 +117,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     script: ['run until candidate => The arcs run down. n1 times out first, and begins term 1.'],
     explanation:
       'The shortest timeout elapsed first. n1 became a **candidate**: it raised its term and voted for itself. Because the timeouts are randomized, one server usually has a head start (§5.2).',
+    slides: {
+      situation:
+        'Every server starts as a **follower**. If it hears from no leader, and grants no vote, for its **election timeout**, it starts an election in a new, numbered **term**.',
+      premise: 'Each arc is the time that is left of a server’s election timeout.',
+      rule: 'A follower whose election timeout elapses becomes a **candidate**: it raises its term and votes for itself. Timeouts are randomized, so one server usually has a head start (§5.2).',
+    },
   },
   {
-    name: 'tour-3',
+    name: 'request-vote',
     title: 'Asking for votes',
     text: 'In this run, n5 timed out first. It is a **candidate** for term 1: it votes for itself, and sends a **RequestVote** to all others. A server votes for at most one candidate per term, first come, first served.',
     shows: ['ring', 'terms', 'timers', 'RequestVote'],
@@ -116,9 +139,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'Three of five are a **majority**: more than half of all servers, whether or not they are running. n5 need not wait for the other two, which might have crashed (§5.2).',
+    slides: {
+      situation:
+        'In this run, n5 timed out first, and sends a **RequestVote** to all others. A server votes for at most one candidate per term, first come, first served. Colour means the term.',
+      premise: 'n5 is a candidate in a cluster of five, and has voted for itself.',
+      rule: 'A candidate wins with the votes of a **majority**: more than half of all servers, whether or not they are running. It does not wait for the rest (§5.2).',
+    },
   },
   {
-    name: 'tour-4',
+    name: 'two-candidates',
     title: 'Two candidates',
     text: 'Randomness can be unlucky. Here n2 timed out just before the RequestVote of n1 reached it. Both are candidates in term 1, and they compete for the remaining votes.',
     shows: ['ring', 'terms', 'timers', 'RequestVote', 'heartbeat'],
@@ -133,9 +162,13 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'Any two majorities share a server, and that server votes only once per term. So a term has at most one leader. A candidate that hears from the leader of its term becomes a follower again (§5.2).',
+    slides: {
+      premise: 'n1 and n2 timed out together. Both are candidates, and ask all others.',
+      rule: 'Any two majorities share a server, which votes only once per term. So **a term has at most one leader**. A candidate that hears from that leader becomes a follower (§5.2).',
+    },
   },
   {
-    name: 'tour-18',
+    name: 'split-vote',
     title: 'One voter fewer',
     text: 'In this run, n5 is down. Again n1 and n2 have timed out almost together, and are candidates in term 1. The RequestVote of n1 will be the first to reach n4, and that of n2 the first to reach n3.',
     shows: ['ring', 'terms', 'timers', 'RequestVote'],
@@ -154,9 +187,13 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'This is a **split vote**: term 1 ends without a leader. The next timeout begins a new term, with new votes. Each server picks its timeout at random every time, so the same tie is unlikely to repeat (§5.2).',
+    slides: {
+      premise: 'n5 is down. n4 will hear candidate n1 first, and n3 will hear candidate n2 first.',
+      rule: 'After a **split vote**, a term ends without a leader, and the next timeout begins a new one. Each timeout is picked at random again, so the tie is unlikely to repeat (§5.2).',
+    },
   },
   {
-    name: 'tour-5',
+    name: 'heartbeats',
     title: 'A quiet day',
     text: 'n1 leads, and no client has anything to write. But the election timers of the followers never stop. If one of them runs out, that follower starts an election.',
     shows: ['ring', 'terms', 'timers', 'heartbeat'],
@@ -170,9 +207,13 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'The leader sends **heartbeats** at intervals much shorter than the election timeout, and each restarts the timer of a follower. A term has no fixed length: it lasts until somebody times out (§5.2).',
+    slides: {
+      premise: 'n1 leads, and no client writes. The timers of the followers keep running.',
+      rule: 'The leader sends **heartbeats** at intervals much shorter than the election timeout. Each restarts a follower’s timer. A term lasts until somebody times out (§5.2).',
+    },
   },
   {
-    name: 'tour-9',
+    name: 'leader-crash',
     title: 'When the leader crashes',
     text: 'Now you can explain the crash in the first section. n1 is about to stop. It will lose its memory, and keep only what it has written to disk, such as its term and its vote.',
     shows: ['ring', 'terms', 'timers', 'heartbeat', 'RequestVote'],
@@ -188,9 +229,13 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'They never know for sure: a crashed leader and an unreachable one are equally silent. A timer runs out, and a new term begins. Five servers keep working with any two down, because three are still a majority (§5.2).',
+    slides: {
+      premise: 'n1, the leader of term 1, is about to crash.',
+      rule: 'A crashed leader and an unreachable one are equally silent: followers only notice a **timeout**. Five servers keep working with any two down, since three are a majority (§5.2).',
+    },
   },
   {
-    name: 'tour-6',
+    name: 'replicated-log',
     title: 'The log',
     text: 'A leader exists to put writes in order. Every server keeps a **log** on disk, drawn here as a row. Each **entry** has an **index**, its position, and holds a command and the term in which a leader received it. You are the client.',
     shows: ['logs', 'terms'],
@@ -205,9 +250,14 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'The leader appends the command to its own log, and sends it to each follower in an **AppendEntries** message. Entries flow only from the leader to the followers (§5.3). A heartbeat is simply an AppendEntries without entries.',
+    slides: {
+      situation:
+        'Every server keeps a **log** on disk, drawn as a row. Each **entry** has an **index**, and holds a command and the term in which a leader received it.',
+      rule: 'The leader appends a command to its log, and sends it to each follower in an **AppendEntries**. Entries flow only from the leader. A heartbeat is an AppendEntries without entries (§5.3).',
+    },
   },
   {
-    name: 'tour-7',
+    name: 'committing',
     title: 'Committing an entry',
     text: 'A client has sent `y=2`. Only n1 has the entry, so a crash could still lose it. n1 answers the client when that can no longer happen: when the entry is **committed**. The links to n4 and n5 are slow.',
     shows: ['logs', 'terms', 'commitment'],
@@ -220,9 +270,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'An entry is committed once the leader that created it has replicated it on a majority **in that same term**. That commits all entries before it too. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
+    slides: {
+      situation:
+        'Only n1 has `y=2`, so a crash could still lose it. n1 answers the client once that cannot happen: when the entry is **committed**. Until a server knows that, it is dashed.',
+      premise: 'n1 must not answer while `y=2` can be lost. The links to n4 and n5 are slow.',
+      rule: 'An entry is **committed** once the leader that created it has replicated it on a majority, in that same term. That commits all entries before it too. A slow minority delays nothing (§5.3).',
+    },
   },
   {
-    name: 'tour-8',
+    name: 'applying',
     title: 'Applying an entry',
     text: 'A server **applies** an entry by executing it in its **state machine**, here its copy of the data. That cannot be undone, so it stops at its `commitIndex`, the highest index that it knows to be committed.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex', 'stateMachine', 'heartbeat'],
@@ -235,9 +291,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'Only the leader counts copies. It puts its `commitIndex` in every AppendEntries, heartbeats included, so followers learn of a commit a little later. All apply the same entries in the same order, and reach the same state (§5.3).',
+    slides: {
+      situation:
+        'A server **applies** an entry by executing it in its **state machine**. That cannot be undone, so it stops at the bar: its `commitIndex`, the highest index that it knows to be committed.',
+      premise: 'n2 stores `y=2`, but does not know that it is committed.',
+      rule: 'Only the leader counts copies, and every AppendEntries carries its `commitIndex`. All servers apply the same entries in the same order, and reach the same state (§5.3).',
+    },
   },
   {
-    name: 'tour-11',
+    name: 'stale-leader',
     title: 'Two leaders',
     text: 'Networks fail too. This time n1 did not crash, but was isolated. It still acts as the leader of term 1, while the others have elected n2 for term 2. Next, the links are repaired.',
     shows: ['ring', 'terms', 'timers', 'heartbeat', 'AppendEntries'],
@@ -252,9 +314,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'Every message carries the term of its sender. A server rejects requests from an earlier term. When it sees a later term, it adopts that term and becomes a follower. Terms act as a logical clock (§5.1).',
+    slides: {
+      situation:
+        'Networks fail too: the red marks are cut links. n1 is isolated, and still acts as the leader of term 1. The others have elected n2 for term 2.',
+      premise: 'n1 leads term 1, and n2 leads term 2. Now the links are repaired.',
+      rule: 'Every message carries its sender’s term. A server rejects a request from an earlier term. When it sees a later term, it adopts that term and becomes a follower (§5.1).',
+    },
   },
   {
-    name: 'tour-12',
+    name: 'conflicting-entries',
     title: 'Two entries for one index',
     text: 'Suppose that clients kept writing while n1 was isolated. One sent `y=2` to n1, and another sent `z=3` to n2. Each leader put its entry at index 2. Again, the links are about to be repaired.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex'],
@@ -279,9 +347,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'Two entries **conflict** if they have the same index and different terms. The follower deletes its own and all after it, and takes the leader’s (§5.3). `y=2` was never committed, so no server applied it, and no client was told that it succeeded.',
+    slides: {
+      situation:
+        'Clients kept writing while n1 was isolated. One sent `y=2` to n1, and another sent `z=3` to n2. Each leader put its entry at index 2.',
+      premise: 'Only n1 has `y=2`, and the others have `z=3`. Now the links are repaired.',
+      rule: 'Entries **conflict** if they have the same index and different terms. The follower deletes its own and all after it, and takes the leader’s (§5.3). `y=2` was never committed or acknowledged.',
+    },
   },
   {
-    name: 'tour-13',
+    name: 'consistency-check',
     title: 'A follower that is behind',
     text: 'In another run, n5 has missed `y=2`. The new leader n2 does not know that: its `nextIndex` for n5, the next entry to send there, is 3. So its AppendEntries says: “Continue after index 2, which has term 1.”',
     shows: ['logs', 'terms', 'commitment', 'commitIndex', 'nextIndex', 'AppendEntries'],
@@ -309,9 +383,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones (§5.3).',
+    slides: {
+      situation:
+        'n5 has missed `y=2`, and the new leader n2 does not know that. Its `nextIndex` for n5, the next entry to send there, is 3.',
+      premise: 'n2 tells n5: “Continue after index 2, which has term 1.”',
+      rule: 'The **consistency check**: a follower accepts an AppendEntries only if it has the preceding entry, with the same index and term. If not, the leader lowers `nextIndex` and retries (§5.3).',
+    },
   },
   {
-    name: 'tour-10',
+    name: 'election-restriction',
     title: 'Who can be elected',
     text: 'Followers copy the log of their leader, so it matters who leads. In this run, `y=2` is committed, but n4 and n5 have missed it. Now n1 has crashed, and n5 is about to time out.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex', 'RequestVote'],
@@ -326,9 +406,15 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'A server refuses its vote if its own log is more **up-to-date**: the term of the last entry is later, or it is the same and the log is longer. Every majority includes a server with the committed `y=2`, so no candidate without it can win (§5.4.1). n2 or n3 will win a later term.',
+    slides: {
+      situation:
+        'Followers copy the log of their leader, so it matters who leads. Here `y=2` is committed, but n4 and n5 have missed it. Then n1 has crashed.',
+      premise: 'n1 is down, and all links work. n5 lacks `y=2`, and times out first.',
+      rule: 'A server refuses its vote if its own log is more **up-to-date**: its last entry has a later term, or the same term and a higher index. So no winner lacks a committed entry (§5.4.1).',
+    },
   },
   {
-    name: 'tour-15',
+    name: 'figure-8-old-entry',
     title: 'Figure 8: an old entry',
     text: 'One rule is still missing, and the paper shows why in Figure 8, where our n1 is S1. It begins harmlessly: n1 leads term 2, and has copied `x=7` to n2. Then two leaders crash in a row. Keep your eye on index 2.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex'],
@@ -339,9 +425,14 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     script: FIGURE_8_A_TO_C,
     explanation:
       'Three of five servers store `x=7`, and the leader knows it. Yet n1 commits nothing: all its entries are from earlier terms, and it now leads term 4. `x=7` stays dashed everywhere, and on n1 even `y=5` does, since a restart resets `commitIndex`. Is n1 too careful?',
+    slides: {
+      situation:
+        'One rule is still missing, and Figure 8 of the paper shows why. **(a)** n1 leads term 2, and has copied `x=7` to n2. Keep your eye on index 2.',
+      rule: '`x=7` is on three of five servers, and the leader knows it. Yet n1 does not commit it, because the entry is from term 2, and n1 now leads term 4. Is n1 too careful?',
+    },
   },
   {
-    name: 'tour-16',
+    name: 'figure-8-overwritten',
     title: 'Figure 8: one ending',
     text: 'This is (c) again. `x=7` of term 2 is on a majority, and n5 has a different entry at that index, of term 3. Next, n1 crashes once more, and n5 comes back.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex', 'AppendEntries', 'RequestVote'],
@@ -367,9 +458,13 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'The log of n5 ends in term 3, so it is more up-to-date than logs that end in term 2. Had n1 committed `x=7`, a committed entry would now be gone. Hence the last rule: a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
+    slides: {
+      premise: '**(c)** `x=7` is on a majority. Next, n1 crashes, and n5 comes back.',
+      rule: 'Had n1 committed `x=7`, a committed entry would now be gone. So a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
+    },
   },
   {
-    name: 'tour-17',
+    name: 'figure-8-committed',
     title: 'Figure 8: another ending',
     text: 'Go back to (c) once more. This time n1 stays up a little longer, and you send it a write. That gives n1 an entry of its own term. The paper draws that entry on S1 already at (c).',
     shows: ['logs', 'terms', 'commitment', 'commitIndex'],
@@ -385,6 +480,11 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     ],
     explanation:
       'A majority of logs now ends in term 4, so n5 cannot win, and everything up to `z=1` is committed (§5.4.2). Unlike the leaders on this page, a real one does not wait for a client: it begins its term with an empty **no-op** entry (§8). It reaches (e) only once that no-op is on a majority.',
+    slides: {
+      situation:
+        'Back to **(c)**. This time n1 stays up a little longer, and a client sends it a write. That gives n1 an entry of its own term.',
+      rule: 'Once an entry of the leader’s **own term** is on a majority, it is committed with all before it: n5 can no longer win (§5.4.2). So a real leader begins its term with an empty **no-op** entry (§8).',
+    },
   },
 ];
 
@@ -396,7 +496,7 @@ export const ESSAY: readonly LessonSetup[] = [
   ...SECTIONS,
   {
     ...DEFAULTS,
-    name: 'tour-14',
+    name: 'safety-properties',
     title: 'What Raft guarantees',
     text: 'Together, these rules keep the five **safety properties** of Figure 3 true at all times, however servers crash and messages are delayed, lost or reordered. The first four lead to the fifth, which is what clients rely on.',
     prelude: [],

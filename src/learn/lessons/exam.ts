@@ -33,7 +33,7 @@ export const EXAM_QUESTIONS: readonly ExamQuestion[] = [
       'One, two and two: tolerating f crashes takes 2f + 1 servers. With more crashes, Raft stays safe but makes no progress (§5.2).',
   },
   {
-    levelName: 'split-vote',
+    levelName: 'a-split-vote',
     topic: 'Randomized timeouts',
     question: 'Are randomized timeouts needed for safety?',
     answer: 'No, only for progress: they make it unlikely that candidates split the votes again and again (§5.2).',

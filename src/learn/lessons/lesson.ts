@@ -23,7 +23,7 @@ export interface Question {
  * state.
  */
 export interface LessonSetup extends RunSetup {
-  /** The name of the lesson in links, such as `tour-7` or `figure-8`. */
+  /** The name of the lesson in links, such as `committing` or `figure-8`. */
   readonly name: string;
   readonly title: string;
   /** The script lines that set up the cluster before the student can act. */

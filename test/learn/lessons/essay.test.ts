@@ -25,20 +25,20 @@ afterAll(async () => {
  * hold before the script, and each further one at the rest of the next step. `n2-5` stands for each of those servers.
  */
 const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
-  'tour-1': ['n1 leader 1', 'n1 crashed, n2-5 follower 1', 'n2 leader 2'],
-  'tour-2': ['n1-5 follower 0, n1 times out next', 'n1 candidate 1, n1 voted n1, n2-5 follower 0'],
-  'tour-3': [
+  'five-servers': ['n1 leader 1', 'n1 crashed, n2-5 follower 1', 'n2 leader 2'],
+  'election-timeout': ['n1-5 follower 0, n1 times out next', 'n1 candidate 1, n1 voted n1, n2-5 follower 0'],
+  'request-vote': [
     'n5 candidate 1, n5 has 1 votes, 4 RequestVotes fly',
     'n1-4 follower 1, n1-4 voted n5, n5 candidate 1',
     'n5 leader 1, n5 received 2 votes',
   ],
-  'tour-4': [
+  'two-candidates': [
     'n1-2 candidate 1, n1-2 has 1 votes, 8 RequestVotes fly',
     'n4-5 voted n1, n3 voted n2, n1-2 has 1 votes, 0 RequestVotes fly',
     'n1 leader 1, n1 received 2 votes, n2 candidate 1, n2 has 2 votes, n4-5 rejected n2, 4 heartbeats fly',
     'n2-5 received heartbeat, n2 follower 1, 0 messages fly',
   ],
-  'tour-18': [
+  'split-vote': [
     'n5 crashed, n1-2 candidate 1, n3-4 follower 0, 8 RequestVotes fly',
     'n4 voted n1, n3 voted n2, n1-2 has 1 votes, 0 RequestVotes fly',
     'n1-2 candidate 1, n1-2 has 2 votes, n2-3 rejected n1, n1 rejected n2, n4 rejected n2, 0 messages fly',
@@ -46,59 +46,59 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1-2 follower 2, n4 follower 2, n1-4 voted n3, n3 candidate 2',
     'n3 leader 2',
   ],
-  'tour-5': [
+  heartbeats: [
     'n1 leader 1, 0 heartbeats fly',
     '4 heartbeats fly',
     'n2-5 received heartbeat, 0 messages fly',
     'n1 leader 1, n2-5 follower 1, 0 messages fly',
   ],
-  'tour-9': [
+  'leader-crash': [
     'n1 leader 1, 0 heartbeats fly',
     'n1 crashed',
     'n2 candidate 2, n3-5 follower 1, 4 RequestVotes fly',
     'n3-5 follower 2, n3-5 voted n2, n2 candidate 2',
     'n2 leader 2, n3-5 received heartbeat, 0 messages fly',
   ],
-  'tour-6': [
+  'replicated-log': [
     'n1-5 log ',
     'n1 log x=1@1, n2-5 log ',
     'n2-5 received AppendEntries, n1-5 log x=1@1, n1-5 commit 0',
     'n1 knows n4 has 1, client ok',
   ],
-  'tour-7': [
+  committing: [
     'n1 log x=1@1 y=2@1, n2-5 log x=1@1, n1 commit 1, n1>n4 slow, n1>n5 slow, client waiting',
     'n1-3 log x=1@1 y=2@1, n1 commit 1, client waiting',
     'n1 commit 2, n4-5 log x=1@1, client ok',
   ],
-  'tour-8': [
+  applying: [
     'n1 applied 2, n2 log x=1@1 y=2@1, n2-5 applied 1',
     '4 heartbeats fly, n1 commit 2, n2-5 applied 1',
     'n2-5 received heartbeat, n1-5 commit 2, n1-5 applied 2',
   ],
-  'tour-11': [
+  'stale-leader': [
     'n1 leader 1, n2 leader 2, n1>n2 cut',
     'n1 leader 1, 0 faulty links',
     'n1 leader 1, n2-5 received heartbeat, 4 rejections fly',
     'n1 follower 2, n2 leader 2, 0 rejections fly',
   ],
-  'tour-12': [
+  'conflicting-entries': [
     'n1 leader 1, n1 log x=1@1 y=2@1, n1 commit 1, n2 leader 2, n2-5 log x=1@1 z=3@2',
     '0 faulty links, n1 follower 2, n1 log x=1@1 y=2@1, n1 applied 1',
     'n1 log x=1@1 y=2@1, n1 answered unknown',
     'n1-5 log x=1@1 z=3@2',
   ],
-  'tour-13': [
+  'consistency-check': [
     'n5 log x=1@1, n2 leader 2, n2 log x=1@1 y=2@1, n2 sends n5 index 3',
     'n5 was to continue after 2@1, n5 log x=1@1, n2 sends n5 index 3',
     'n2 sends n5 index 2, n5 log x=1@1',
     'n5 received entries from 2, n1-5 log x=1@1 y=2@1, n2 sends n5 index 3',
   ],
-  'tour-10': [
+  'election-restriction': [
     'n1 crashed, n1-3 log x=1@1 y=2@1, n4-5 log x=1@1, n2 commit 2',
     'n5 candidate 2',
     'n2-3 rejected n5, n4 voted n5, n5 candidate 2, n5 has 2 votes',
   ],
-  'tour-15': [
+  'figure-8-old-entry': [
     'n1 leader 2, n1-2 log y=5@1 x=7@2, n3-5 log y=5@1',
     'n1 crashed, n3-5 log y=5@1',
     'n5 leader 3, n3-5 voted n5',
@@ -108,7 +108,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 leader 4, n1-3 voted n1, n1 commit 0',
     'n1-3 log y=5@1 x=7@2, n1 knows n2 has 2, n1 knows n3 has 2, n1 commit 0, n2-3 commit 1, n1>n4 cut',
   ],
-  'tour-16': [
+  'figure-8-overwritten': [
     'n1 leader 4, n1-3 log y=5@1 x=7@2, n4 log y=5@1, n5 log y=5@1 x=9@3',
     'n1 crashed, n5 follower 3',
     'n5 candidate 4, n2-3 voted n1, n2-3 rejected n5',
@@ -117,7 +117,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 follower 5, n1 was to continue after 2@3, n1 log y=5@1 x=7@2',
     'n1-5 log y=5@1 x=9@3, n1 follower 5, n5 leader 5',
   ],
-  'tour-17': [
+  'figure-8-committed': [
     'n1 leader 4, n1-3 log y=5@1 x=7@2, n4 log y=5@1',
     'n1 log y=5@1 x=7@2 z=1@4',
     'n1-3 log y=5@1 x=7@2 z=1@4, n1 commit 0',
@@ -126,19 +126,19 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
 };
 
 const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
-  'tour-2': 'n1',
-  'tour-3': 'Three',
-  'tour-4': 'No',
-  'tour-18': 'Nobody',
-  'tour-5': 'More messages',
-  'tour-9': 'By timeout',
-  'tour-7': 'Three',
-  'tour-8': 'The leader',
-  'tour-11': 'n1',
-  'tour-12': 'It is overwritten',
-  'tour-13': 'Rejects it',
-  'tour-10': 'No',
-  'tour-16': 'Yes',
+  'election-timeout': 'n1',
+  'request-vote': 'Three',
+  'two-candidates': 'No',
+  'split-vote': 'Nobody',
+  heartbeats: 'More messages',
+  'leader-crash': 'By timeout',
+  committing: 'Three',
+  applying: 'The leader',
+  'stale-leader': 'n1',
+  'conflicting-entries': 'It is overwritten',
+  'consistency-check': 'Rejects it',
+  'election-restriction': 'No',
+  'figure-8-overwritten': 'Yes',
 };
 
 /** Lists facts about the latest frame, and about the messages that have arrived since the frame at `fromIndex`. */

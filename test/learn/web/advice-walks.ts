@@ -13,7 +13,7 @@ export const ADVICE_WALKS: Readonly<Record<string, readonly string[]>> = {
     'isolate n3; isolate n4; isolate n5; Run; Reset; isolate n1; Run',
   ],
   'no-majority': ['crash n3; crash n4; crash n5; Run; Reset; crash n1; crash n2; Run; crash n3; Run'],
-  'split-vote': ['timeout n2; Run; Undo; timeout n2; timeout n5; Run'],
+  'a-split-vote': ['timeout n2; Run; Undo; timeout n2; timeout n5; Run'],
   'an-overwritten-write': [
     'set x 1 via n1; Run; isolate n1; Run; set x 1 via n1; Run; heal; Run',
     // The lost write is not the last one.

@@ -86,7 +86,7 @@ test.each(LOG_SECTIONS)('$title outlines one comparison at a time', async ({ nam
 });
 
 test('a cut is drawn only while it stops the requests of a running server to another one', async () => {
-  const texts = (await listDrawings('tour-16')).map(({ links, servers }) => {
+  const texts = (await listDrawings('figure-8-overwritten')).map(({ links, servers }) => {
     const { status, role } = at(servers, 0);
     const cuts = links.filter(({ fault }) => fault === 'cut').map(({ from, to }) => `${from}>${to}`);
     return [status === 'running' ? role : status, ...cuts].join(' ');
@@ -95,46 +95,46 @@ test('a cut is drawn only while it stops the requests of a running server to ano
 });
 
 test('the replies of one step are gone when the next caption appears', async () => {
-  const drawings = await listDrawings('tour-16');
+  const drawings = await listDrawings('figure-8-overwritten');
   const firstDrawings = drawings.filter(({ caption }, i) => caption !== drawings[i - 1]?.caption);
   expect(drawings.flatMap(({ answers }) => answers)).not.toEqual([]);
   expect(firstDrawings.flatMap(({ answers }) => answers)).toEqual([]);
 });
 
 test('the question about a request shows that request, and no other', async () => {
-  const { flights } = at(await listDrawings('tour-13'), 0);
+  const { flights } = at(await listDrawings('consistency-check'), 0);
   expect(flights.map(({ message }) => message)).toMatchObject([{ from: 2, to: 5, rpc: 'AppendEntries' }]);
 });
 
 test('messages that change nothing in the picture are left out', async () => {
-  expect(await listMessages('tour-12')).toEqual([
+  expect(await listMessages('conflicting-entries')).toEqual([
     '1>2 AppendEntries',
     '2>1 rejected',
     '2>1 AppendEntries',
     '1>2 accepted',
   ]);
   // The new leader n1 first probes n2 and n3 with empty requests.
-  expect((await listMessages('tour-15')).filter((text) => text.endsWith('AppendEntries'))).toEqual([
+  expect((await listMessages('figure-8-old-entry')).filter((text) => text.endsWith('AppendEntries'))).toEqual([
     '1>3 AppendEntries',
   ]);
 });
 
 test.each([
-  ['tour-6', ['x=1 sending', 'x=1 waiting', 'x=1 returning', 'x=1 answered']],
-  ['tour-8', []],
-  ['tour-15', ['x=7 waiting', 'x=7 unanswered', 'x=9 sending', 'x=9 waiting', 'x=9 unanswered']],
+  ['replicated-log', ['x=1 sending', 'x=1 waiting', 'x=1 returning', 'x=1 answered']],
+  ['applying', []],
+  ['figure-8-old-entry', ['x=7 waiting', 'x=7 unanswered', 'x=9 sending', 'x=9 waiting', 'x=9 unanswered']],
 ])('the client of %s gets the answer that the trace has', async (name, expected) => {
   const phases = (await listDrawings(name)).flatMap(({ call }) => (call ? `${call.command} ${call.phase}` : []));
   expect([...new Set(phases)]).toEqual(expected);
 });
 
 test('the consistency check compares the cells at prevLogIndex, once the text has introduced it', async () => {
-  expect(await listComparisons('tour-13')).toEqual(['n2@2 n5@2', 'n2@2 n5@2!', 'n2@1 n5@1']);
-  expect(await listComparisons('tour-12')).toEqual([]);
+  expect(await listComparisons('consistency-check')).toEqual(['n2@2 n5@2', 'n2@2 n5@2!', 'n2@1 n5@1']);
+  expect(await listComparisons('conflicting-entries')).toEqual([]);
 });
 
 test('a vote compares the last entries, unless the voter has already voted', async () => {
-  expect(await listComparisons('tour-10')).toEqual(['n3@2 n5@1', 'n3@2! n5@1']);
-  const outlined = (await listDrawings('tour-16')).find(({ comparedCells }) => comparedCells.length > 0);
+  expect(await listComparisons('election-restriction')).toEqual(['n3@2 n5@1', 'n3@2! n5@1']);
+  const outlined = (await listDrawings('figure-8-overwritten')).find(({ comparedCells }) => comparedCells.length > 0);
   expect(outlined?.caption).toContain('wins term 5');
 });

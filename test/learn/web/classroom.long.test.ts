@@ -188,20 +188,20 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const wayBack = student.getByRole('link', { name: WAY_BACK });
     const readPlace = (): Promise<string> =>
       student.evaluate(`document.elementFromPoint(innerWidth / 2, innerHeight / 2).closest('main > section').id`);
-    await announce('section=tour-3');
-    await student.waitForURL(/#tour-3$/);
-    await announce('section=tour-2');
-    await expect.poll(readPlace).toBe('tour-2');
+    await announce('section=request-vote');
+    await student.waitForURL(/#request-vote$/);
+    await announce('section=election-timeout');
+    await expect.poll(readPlace).toBe('election-timeout');
     expect(await wayBack.count()).toBe(0);
 
-    await student.locator('#tour-11').evaluate((section) => section.scrollIntoView());
-    await announce('section=tour-4');
-    await expect.poll(() => wayBack.getAttribute('href')).toBe('#tour-4');
-    expect(await readPlace()).toBe('tour-11');
+    await student.locator('#stale-leader').evaluate((section) => section.scrollIntoView());
+    await announce('section=two-candidates');
+    await expect.poll(() => wayBack.getAttribute('href')).toBe('#two-candidates');
+    expect(await readPlace()).toBe('stale-leader');
     await wayBack.click();
     await wayBack.waitFor({ state: 'detached' });
-    await announce('section=tour-6');
-    await expect.poll(readPlace).toBe('tour-6');
+    await announce('section=replicated-log');
+    await expect.poll(readPlace).toBe('replicated-log');
 
     // The page of this level keeps asking the server, because the answer to its question is withheld.
     const level = defined(
@@ -210,11 +210,13 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     );
     await student.goto(`${server.urls[0]}#${level.name}`);
     await student.locator('.goal').waitFor();
-    await announce('section=tour-7');
-    await student.waitForResponse(async (response) => (await response.text()).includes('"teacherSection":"tour-7"'));
+    await announce('section=committing');
+    await student.waitForResponse(async (response) =>
+      (await response.text()).includes('"teacherSection":"committing"'),
+    );
     await student.goBack();
     await wayBack.waitFor();
-    expect(await readPlace()).toBe('tour-6');
+    expect(await readPlace()).toBe('replicated-log');
 
     // A level that is put to the vote is offered in the essay, and in free play.
     const invitation = student.getByRole('link', { name: 'Vote on your teacher’s level' });
@@ -225,8 +227,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await invitation.click();
     await student.locator('.goal').waitFor();
     await invitation.waitFor({ state: 'detached' });
-    await announce('section=tour-7');
-    await student.goto(`${server.urls[0]}#tour-6`);
+    await announce('section=committing');
+    await student.goto(`${server.urls[0]}#replicated-log`);
     await wayBack.waitFor();
 
     await announce([...SECTIONS, ...LEVELS].map(({ name }) => `reveal=${name}`).join('&'));
@@ -234,7 +236,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   });
 
   test('a student gets the answer, and is no longer called back, if the server has gone', async () => {
-    await fetch(`${server.urls[0]}class?token=${server.teacherToken}&section=tour-11`, { method: 'PUT' });
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}&section=stale-leader`, { method: 'PUT' });
     const student = await openPage(SECTION.name);
     // A fake clock shortens the pauses between the retries.
     await student.clock.install();

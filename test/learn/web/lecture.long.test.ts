@@ -59,7 +59,7 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
       await page.keyboard.press(key);
       const { fragment, sentence, facts } = await readSlide(page);
       expect(fragment).toBe(formatSlideFragment(slide));
-      expect(sentence).toBe(slide.kind === 'end' ? undefined : slide.sentence.replaceAll(/[`*]/g, ''));
+      expect(sentence).toBe(slide.kind === 'end' ? undefined : slide.text.replaceAll(/[`*]/g, ''));
       for (const fault of await page.evaluate(listSlideFaults)) faults.push(`${key} to ${fragment}: ${fault}`);
       return facts;
     };
@@ -88,13 +88,13 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
 
     // The keys turn the slides, wherever the focus is.
     await page.getByRole('combobox').focus();
-    await page.getByRole('combobox').selectOption('tour-2');
+    await page.getByRole('combobox').selectOption('election-timeout');
     await page.keyboard.press('ArrowRight');
     await page.getByRole('button', { name: 'Previous' }).focus();
     for (const key of ['Space', 'Space', 'ArrowLeft']) await page.keyboard.press(key);
-    expect((await readSlide(page)).fragment).toBe('lecture/tour-2/situation-3');
+    expect((await readSlide(page)).fragment).toBe('lecture/election-timeout/situation-3');
 
-    await page.goto(`${FILE_URL}#lecture/tour-2/question-1`);
+    await page.goto(`${FILE_URL}#lecture/election-timeout/question-1`);
     await page.getByText('show of hands').waitFor();
     const question = await readSlide(page);
     const isMoving = await page.evaluate(async () => {
@@ -104,7 +104,7 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
     });
     expect(isMoving).toBe('true');
     const step = await readSlide(page);
-    expect(step.fragment).toBe('lecture/tour-2/step-1');
+    expect(step.fragment).toBe('lecture/election-timeout/step-1');
     expect(step.facts).not.toBe(question.facts);
 
     await page.reload();

@@ -121,8 +121,8 @@ test("tells students the teacher's section, until the teacher stops withholding 
 
   await readSummary();
   for (const name of ['', 'free', '__proto__', '%22%5D<b>']) await readSummary(`&section=${name}`);
-  expect(await getStatus('PUT', `class?token=${ANN}&section=tour-1`)).toBe(403);
-  expect(await put(`report?student=${ANN}&section=tour-1`)).toMatchObject(inSection);
+  expect(await getStatus('PUT', `class?token=${ANN}&section=five-servers`)).toBe(403);
+  expect(await put(`report?student=${ANN}&section=five-servers`)).toMatchObject(inSection);
 
   await readSummary(QUESTIONS.map(({ name }) => `&reveal=${name}`).join(''));
   expect(await put(`report?student=${ANN}`)).toEqual({ withheldLessons: [] });

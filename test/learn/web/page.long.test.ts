@@ -170,8 +170,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('opens free play at the caption shown, by keyboard, and returns to the section', async () => {
-    const page = await openPage('tour-15', { reducedMotion: 'reduce' });
-    const section = page.locator('#tour-15');
+    const page = await openPage('figure-8-old-entry', { reducedMotion: 'reduce' });
+    const section = page.locator('#figure-8-old-entry');
     await click(page, 'Play (a) to (c)');
     await section.locator('[data-solved=true]').waitFor();
     await section.getByRole('button', { name: 'Previous caption' }).press('Enter');
@@ -184,12 +184,12 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
     await page.goBack();
     await section.locator('.figure[aria-busy=false]').waitFor();
-    expect(new URL(page.url()).hash).toBe('#tour-15');
+    expect(new URL(page.url()).hash).toBe('#figure-8-old-entry');
   });
 
   test('plays one step at "Next caption", and keeps the explanation until the last one', async () => {
-    const page = await openPage('tour-3', {}, PROBE_SCRIPT);
-    const section = page.locator('#tour-3');
+    const page = await openPage('request-vote', {}, PROBE_SCRIPT);
+    const section = page.locator('#request-vote');
     await section.locator('.figure[aria-busy=false]').waitFor();
     // Without its timers, the page ends no motion before the test has looked at it.
     await page.evaluate('probe.isFrozen = true');
@@ -207,8 +207,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
   test('lets the reader stop and revive the cluster in the first figure', async () => {
     const page = await openPage('');
     await page.clock.install();
-    const caption = page.locator('#tour-1 figcaption');
-    await page.locator('#tour-1 .server .big').first().click({ force: true });
+    const caption = page.locator('#five-servers figcaption');
+    await page.locator('#five-servers .server .big').first().click({ force: true });
     await click(page, 'Crash n2');
     await page.getByRole('button', { name: 'Crash n3' }).press('Enter');
     await caption.getByText('The cluster has stopped').waitFor();
@@ -220,9 +220,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('keeps a prediction and its explanation after a level and after a reload', async () => {
-    const page = await openPage('tour-10', { reducedMotion: 'reduce' });
-    const verdict = page.locator('#tour-10').getByText('Your prediction was right.');
-    await page.locator('#tour-10').getByRole('button', { name: 'No', exact: true }).click();
+    const page = await openPage('election-restriction', { reducedMotion: 'reduce' });
+    const verdict = page.locator('#election-restriction').getByText('Your prediction was right.');
+    await page.locator('#election-restriction').getByRole('button', { name: 'No', exact: true }).click();
     await verdict.waitFor();
 
     await page.goto(`${PAGE.href}#${FIRST_LEVEL.name}`);
@@ -244,18 +244,18 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
     await contents.press('Enter');
     await page.getByRole('link', { name: 'Who can be elected' }).press('Enter');
-    await page.locator('#tour-10 figcaption').getByText('Two votes are not enough').waitFor();
+    await page.locator('#election-restriction figcaption').getByText('Two votes are not enough').waitFor();
     expect(await page.getByRole('button', { name: 'Pause' }).count()).toBe(0);
-    expect(await page.locator('#tour-6 .figure').getAttribute('aria-busy')).toBe('true');
+    expect(await page.locator('#replicated-log .figure').getAttribute('aria-busy')).toBe('true');
     await page.keyboard.press('Tab');
-    expect(await page.locator('#tour-10 :focus').count()).toBe(1);
+    expect(await page.locator('#election-restriction :focus').count()).toBe(1);
   });
 
   test('draws the figure at an address without waiting for the one above the screen', async () => {
-    const page = await openPage('tour-12', { viewport: { width: 1440, height: 900 } });
-    await page.locator('#tour-13 .figure[aria-busy=false]').waitFor();
-    expect(await page.locator('#tour-12 .figure').getAttribute('aria-busy')).toBe('false');
-    expect(await page.locator('#tour-11 .figure').getAttribute('aria-busy')).toBe('true');
+    const page = await openPage('conflicting-entries', { viewport: { width: 1440, height: 900 } });
+    await page.locator('#consistency-check .figure[aria-busy=false]').waitFor();
+    expect(await page.locator('#conflicting-entries .figure').getAttribute('aria-busy')).toBe('false');
+    expect(await page.locator('#stale-leader .figure').getAttribute('aria-busy')).toBe('true');
   });
 
   test('plays a figure by keyboard, draws none that is out of sight, and is idle afterwards', async () => {
@@ -265,13 +265,13 @@ describe('the page', NEEDS_CHROMIUM, () => {
     const listPending = (): Promise<string> => page.evaluate('[...probe.pending].join()');
     await page.getByRole('button', { name: 'Crash the leader' }).press('Enter');
     await page.getByRole('button', { name: 'Pause' }).waitFor();
-    expect(await page.locator('#tour-8 .figure').getAttribute('aria-busy')).toBe('true');
+    expect(await page.locator('#applying .figure').getAttribute('aria-busy')).toBe('true');
     await expect.poll(listPending).toContain('requestAnimationFrame');
     await page.evaluate('probe.skippedMs += 60_000');
     await page.keyboard.press('End');
     await expect.poll(listPending).not.toContain('requestAnimationFrame');
     await page.evaluate('probe.isFrozen = false');
-    await page.locator('#tour-1 [data-solved=true]').waitFor();
+    await page.locator('#five-servers [data-solved=true]').waitFor();
     await expect.poll(listPending).toBe('');
   });
 
@@ -400,7 +400,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
         .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
       expect.soft(violations).toEqual([]);
     };
-    for (const name of ['tour-3', 'tour-12']) {
+    for (const name of ['request-vote', 'conflicting-entries']) {
       await page.locator(`#${name} .prediction button`).first().click();
       await page.locator(`#${name} [data-solved=true]`).waitFor();
     }

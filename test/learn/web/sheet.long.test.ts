@@ -29,7 +29,7 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
   afterAll(() => browser.close());
 
   test('the essay leads to the sheet, which fits a phone, prints on two pages and links back', async () => {
-    await page.goto(`${PAGE.href}#tour-14`);
+    await page.goto(`${PAGE.href}#safety-properties`);
     await page.getByRole('link', { name: 'Open for printing' }).press('Enter');
     await page.getByRole('heading', { name: 'Raft on two pages' }).waitFor();
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
@@ -37,17 +37,17 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     expect(await countPrintedPages(page, 'Letter')).toBe(2);
 
     await page.locator('p', { hasText: 'Election restriction.' }).getByRole('link', { name: 'Essay' }).press('Enter');
-    await page.locator('#tour-10 .figure[aria-busy=false]').waitFor();
+    await page.locator('#election-restriction .figure[aria-busy=false]').waitFor();
   });
 
   test('printing draws every figure, from the same run that scrolling would have recorded', async () => {
-    const takeOverLink = page.locator('#tour-16 .transport a[href]');
-    await page.goto(`${PAGE.href}#tour-16`);
+    const takeOverLink = page.locator('#figure-8-overwritten .transport a[href]');
+    await page.goto(`${PAGE.href}#figure-8-overwritten`);
     const sharedRun = await takeOverLink.getAttribute('href');
 
     await page.goto(PAGE.href);
-    await page.locator('#tour-1 .figure[aria-busy=false]').waitFor();
-    expect(await page.locator('#tour-16 .figure').getAttribute('aria-busy')).toBe('true');
+    await page.locator('#five-servers .figure[aria-busy=false]').waitFor();
+    expect(await page.locator('#figure-8-overwritten .figure').getAttribute('aria-busy')).toBe('true');
     await page.evaluate(COUNT_PRINTED_PICTURES_SCRIPT);
     await page.pdf({ pageRanges: '1' });
     expect(await page.evaluate('printedCount')).toBe(SECTIONS.length);
@@ -65,10 +65,10 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     await reveal([]);
     await page.emulateMedia({ media: 'print' });
 
-    await page.goto(`${server.urls[0]}#tour-14`);
+    await page.goto(`${server.urls[0]}#safety-properties`);
     await page.getByText('The rules appear here').waitFor();
-    expect(await page.locator('#tour-1 .outcome p').isVisible()).toBe(true);
-    expect(await page.locator('#tour-2 .outcome p').isVisible()).toBe(false);
+    expect(await page.locator('#five-servers .outcome p').isVisible()).toBe(true);
+    expect(await page.locator('#election-timeout .outcome p').isVisible()).toBe(false);
     expect(await page.locator('[data-printed-right=true]').count()).toBe(0);
     await page.goto(`${server.urls[0]}#sheet`);
     await page.locator('.sheet').getByText('The rules appear here').waitFor();

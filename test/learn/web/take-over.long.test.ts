@@ -70,7 +70,7 @@ test.each(SECTIONS)('no still of "$title" links to a moment at which the next ev
 test('a run that was taken over can be shared', async () => {
   const recording = await recordSection(
     defined(
-      SECTIONS.find(({ name }) => name === 'tour-9'),
+      SECTIONS.find(({ name }) => name === 'leader-crash'),
       'section',
     ),
   );

@@ -59,7 +59,7 @@ crash n1
 crash n4
 crash n5
 run until term 4`,
-  `# Split vote
+  `# A split vote
 # cluster: 5 nodes, seed 27, n1 n2 first
 # tools: timeout
 # text: The leader n1 has just crashed. In this network, n3 is close to n2, and n4 is close to n5. You can select any follower and make its election timeout elapse at once. Divide the four votes so that no candidate wins.

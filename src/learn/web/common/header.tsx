@@ -54,7 +54,7 @@ export function Navigation(props: { current: string; levelNumber?: number; onSho
       <Brand caption="simulated in your browser" />
       <nav aria-label="Main">
         {lecturePlace === undefined ? (
-          <a className={getClassName('essay')} href="#tour-1">
+          <a className={getClassName('essay')} href="#five-servers">
             Essay
           </a>
         ) : (
@@ -78,7 +78,7 @@ export function Navigation(props: { current: string; levelNumber?: number; onSho
 /** The logo, which links to the start page. */
 export function Brand({ caption }: { readonly caption: string }): ReactNode {
   return (
-    <a className="brand" href="#tour-1">
+    <a className="brand" href="#five-servers">
       <svg className="logo" viewBox="-10 -10 20 20" role="img" aria-label="Start page">
         {[0, 1, 2, 3, 4].map((i) => (
           <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />

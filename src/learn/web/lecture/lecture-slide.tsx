@@ -1,4 +1,4 @@
-/** One slide of the lecture: a figure that fills the screen, and one large sentence below it. */
+/** One slide of the lecture: a figure that fills the screen, and a short text below it. */
 import { type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
@@ -39,7 +39,7 @@ export function useSlideFigure(slide: Slide, isReachedForwards: boolean): SlideF
     const step = at(recording.steps, slide.index);
     return isReachedForwards ? playStep(step) : show(step.restIndex);
   });
-  // This runs before the browser paints, or the new sentence would flash under the picture of the previous slide.
+  // This runs before the browser paints, or the new text would flash under the picture of the previous slide.
   useLayoutEffect(() => enter(), [slide, recording]);
 
   const still = recording?.stills[index];
@@ -89,6 +89,8 @@ export function SlideView(props: SlideProps): ReactNode {
   const { section, lesson } = slide.chapter;
   const isLoading = section !== undefined && figure.still === undefined;
   const question = ['question', 'tally', 'answer'].includes(slide.kind) ? lesson?.question : undefined;
+  // The answer stands under a later picture, of which the premise is no longer true.
+  const premise = slide.kind === 'question' || slide.kind === 'tally' ? section?.slides.premise : undefined;
   return (
     <main>
       <figure data-kind={slide.kind} aria-busy={isLoading || figure.isPlaying}>
@@ -96,7 +98,8 @@ export function SlideView(props: SlideProps): ReactNode {
           <Stage {...props} />
         </div>
         <figcaption aria-live="polite">
-          <p>{formatText(figure.error ?? slide.sentence)}</p>
+          {premise !== undefined && <div className="lecture-premise">{formatText(premise)}</div>}
+          <p>{formatText(figure.error ?? slide.text)}</p>
           {question !== undefined && <Poll {...{ slide, question, summary }} />}
         </figcaption>
       </figure>
@@ -106,9 +109,8 @@ export function SlideView(props: SlideProps): ReactNode {
 
 /** Draws the figure of a section, or what stands in its place on the other slides. */
 function Stage({ slide, figure: { recording, still }, lectureClass: { summary } }: SlideProps): ReactNode {
-  const { section, level, title } = slide.chapter;
+  const { section, title } = slide.chapter;
   if (section !== undefined) return <StillPicture {...{ section, recording, still }} isWide />;
-  if (level !== undefined) return <p>{formatText(level.text)}</p>;
   if (slide.kind === 'start') return summary === undefined ? <h1>{title}</h1> : <JoinPanel summary={summary} />;
   if (slide.kind === 'end') {
     return (

@@ -52,9 +52,9 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
       <header>
         <ChapterChooser slides={slides} slide={slide} onChoose={goTo} />
         {lectureClass.alert !== undefined && <p role="alert">{lectureClass.alert}</p>}
-        <TakeOver slide={slide} figureFragment={figure.fragment} />
+        <TakeOver slide={slide} fragment={figure.fragment} />
         {summary !== undefined && <PanelButtons panel={panel} onToggle={togglePanel} />}
-        <a className="button quiet" href={`#${slide.chapter.section?.name ?? 'tour-1'}`}>
+        <a className="button quiet" href={`#${slide.chapter.section?.name ?? 'five-servers'}`}>
           Essay
         </a>
         <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => turn(-1)}>
@@ -126,9 +126,8 @@ function ChapterChooser(props: {
   );
 }
 
-/** Opens the moment that the figure shows in free play, or the level that the slide asks about. */
-function TakeOver({ slide, figureFragment }: { slide: Slide; figureFragment: string | undefined }): ReactNode {
-  const fragment = figureFragment ?? slide.chapter.level?.name;
+/** Opens the moment that the figure shows in free play. */
+function TakeOver({ slide, fragment }: { slide: Slide; fragment: string | undefined }): ReactNode {
   if (fragment === undefined) return undefined;
   return (
     <a className="button quiet" href={`#${fragment}`} onClick={() => rememberLecturePlace(formatSlideFragment(slide))}>
@@ -171,7 +170,7 @@ function Obstacle({ text, alert }: { text: string; alert: string | undefined }):
     <main className="lecture-obstacle">
       <p role="status">{text}</p>
       {alert !== undefined && <p role="alert">{alert}</p>}
-      <a className="button primary" href="#tour-1">
+      <a className="button primary" href="#five-servers">
         Go to the essay
       </a>
     </main>

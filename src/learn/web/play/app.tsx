@@ -134,7 +134,7 @@ function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
     <main className="placeholder">
       <h1>This link cannot be opened</h1>
       <p role="alert">{errorMessage}</p>
-      <a className="button primary" href="#tour-1">
+      <a className="button primary" href="#five-servers">
         Go to the start page
       </a>
     </main>
