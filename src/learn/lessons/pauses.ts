@@ -15,6 +15,26 @@ import { isLeading } from './run-history.ts';
 /** The commands that the student has executed, oldest first. */
 type StudentCommands = readonly TimedCommand[];
 
+interface Election {
+  readonly leader: number;
+  readonly term: number;
+}
+
+/** Why the simulation pauses. */
+export type PauseReason =
+  /** A server has become the leader. */
+  | { readonly kind: 'election'; readonly election: Election }
+  /** The level's solution would execute its next command now, possibly right after an election. */
+  | { readonly kind: 'goodMoment'; readonly election: Election | undefined }
+  /** The level has new feedback on the student's commands. */
+  | { readonly kind: 'feedback' }
+  /** A single step has ended without an event. */
+  | { readonly kind: 'noEvent' }
+  /** The simulation has run for `RUN_MS_MAX`. */
+  | { readonly kind: 'longRun' }
+  /** Running on cannot reach the goals. `candidates` are the servers whose elections keep failing, if any. */
+  | { readonly kind: 'deadEnd'; readonly candidates: readonly number[] };
+
 /** Two commands count as simultaneous if at most this much time passes between them. */
 const SIMULTANEOUS_MS = 100;
 /**
@@ -42,8 +62,8 @@ const CONTINUE_HINT = 'Keep running, or make a move.';
 export const GOOD_MOMENT_HINT = 'This may be a good moment to act.';
 
 /**
- * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, as
- * lesson text, or undefined if the simulation should continue.
+ * Returns a function to call repeatedly while the simulation runs. That function returns the reason to pause now, or
+ * undefined if the simulation should continue.
  *
  * @param oldText the feedback from before a move that has just been made. A different near miss is then reported at
  *   once.
@@ -53,7 +73,7 @@ export function watchForPause(
   executor: Executor,
   commands: StudentCommands,
   oldText?: string,
-): () => string | undefined {
+): () => PauseReason | undefined {
   const getServers = (): readonly ServerState[] => executor.time.trace().at(-1)?.servers ?? [];
   const startMs = executor.clock.nowMs();
   const startLeaderTerms = new Set(
@@ -75,42 +95,89 @@ export function watchForPause(
     const newLeader = servers.find(
       (each) => isLeading(each) && !startLeaderTerms.has(`${each.id} ${each.currentTerm}`),
     );
-    const electionText = newLeader && `n${newLeader.id} has been elected leader of term ${newLeader.currentTerm}.`;
+    const election = newLeader && { leader: newLeader.id, term: newLeader.currentTerm };
     if (wasSolutionWaiting && findNextSolutionStep(level, commands, executor) === 'act') {
-      return `${electionText ?? ''} ${GOOD_MOMENT_HINT}`.trim();
+      return { kind: 'goodMoment', election };
     }
-    if (electionText !== undefined) return electionText;
+    if (election !== undefined) return { kind: 'election', election };
 
     // Conditions are slow to evaluate, and most slices of playback change nothing that they depend on.
     const state = [servers, executor.time.trace().length, executor.lastRequestStatus];
     if (state.some((each, i) => each !== checkedState[i])) feedback = findFeedback(level, executor, commands);
     checkedState = state;
     const isDue = feedback?.actions !== undefined && startMs < moveMs + 1 && nowMs >= moveMs + FEEDBACK_DELAY_MS;
-    if (isDue || (feedback?.text ?? knownText) !== knownText) return CONTINUE_HINT;
+    if (isDue || (feedback?.text ?? knownText) !== knownText) return { kind: 'feedback' };
 
-    const candidates = findDeadEnd()?.map((id) => `n${id}`);
-    if (candidates === undefined) return nowMs - startMs >= RUN_MS_MAX ? LONG_RUN_REASON : undefined;
-    if (candidates.length === 0) return DEAD_END_REASON;
-    const names = new Intl.ListFormat('en-GB').format(candidates);
-    return `${names} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
+    const candidates = findDeadEnd();
+    if (candidates !== undefined) return { kind: 'deadEnd', candidates };
+    return nowMs - startMs >= RUN_MS_MAX ? { kind: 'longRun' } : undefined;
   };
 }
 
 /**
  * Returns the text to show at a pause, for the present state of the run. The level's feedback replaces the description
- * of the event in `reason`, except for an election whose winner it does not name. Unless `reason` is empty, the text
- * says what to do next.
+ * of the event, except for an election whose winner it does not name. If there is a `reason`, the text says what to do
+ * next. Without one, it is only the feedback, and may be empty.
  */
-export function getPauseText(level: Level, executor: Executor, commands: StudentCommands, reason: string): string {
-  const advice = [DEAD_END_REASON, LONG_RUN_REASON, GOOD_MOMENT_HINT].find((each) => reason.endsWith(each));
+export function getPauseText(
+  level: Level,
+  executor: Executor,
+  commands: StudentCommands,
+  reason: PauseReason | undefined,
+): string {
   const feedback = findFeedback(level, executor, commands);
+  if (reason === undefined) return feedback?.text ?? '';
   if (feedback === undefined) {
-    return advice !== undefined || reason === '' || reason === CONTINUE_HINT ? reason : `${reason} ${CONTINUE_HINT}`;
+    const needsAdvice = reason.kind === 'election' || reason.kind === 'noEvent';
+    return needsAdvice ? `${formatPauseReason(reason)} ${CONTINUE_HINT}` : formatPauseReason(reason);
   }
-  const [election = '', leader = ''] = /^(n\d+) has been elected .*?\./.exec(reason) ?? [];
-  const text = feedback.text.includes(leader) ? feedback.text : `${election} ${feedback.text}`;
-  if (/Go back|Reset/.test(text) && (advice ?? GOOD_MOMENT_HINT) === GOOD_MOMENT_HINT) return text;
-  return `${text} ${advice ?? (feedback.actions && reason !== '' ? RETRY_HINT : '')}`.trim();
+
+  const election = 'election' in reason ? reason.election : undefined;
+  const omitsWinner = election !== undefined && !feedback.text.includes(`n${election.leader}`);
+  const text = omitsWinner ? `${formatElection(election)} ${feedback.text}` : feedback.text;
+  return `${text} ${chooseAdvice(reason, feedback)}`.trim();
+}
+
+/** Returns the sentence that follows a level's feedback. It is empty if the feedback needs none. */
+function chooseAdvice({ kind }: PauseReason, { text, actions }: Feedback): string {
+  const hasOwnAdvice = /Go back|Reset/.test(text);
+  switch (kind) {
+    case 'deadEnd':
+      return DEAD_END_REASON;
+    case 'longRun':
+      return LONG_RUN_REASON;
+    case 'goodMoment':
+      return hasOwnAdvice ? '' : GOOD_MOMENT_HINT;
+    case 'election':
+    case 'feedback':
+    case 'noEvent':
+      return hasOwnAdvice || actions === undefined ? '' : RETRY_HINT;
+  }
+}
+
+/** Returns the reason for a pause as lesson text, without the level's feedback. */
+export function formatPauseReason(reason: PauseReason): string {
+  switch (reason.kind) {
+    case 'election':
+      return formatElection(reason.election);
+    case 'goodMoment':
+      return reason.election ? `${formatElection(reason.election)} ${GOOD_MOMENT_HINT}` : GOOD_MOMENT_HINT;
+    case 'feedback':
+      return CONTINUE_HINT;
+    case 'noEvent':
+      return 'A second has passed without an event.';
+    case 'longRun':
+      return LONG_RUN_REASON;
+    case 'deadEnd': {
+      if (reason.candidates.length === 0) return DEAD_END_REASON;
+      const names = new Intl.ListFormat('en-GB').format(reason.candidates.map((id) => `n${id}`));
+      return `${names} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
+    }
+  }
+}
+
+function formatElection({ leader, term }: Election): string {
+  return `n${leader} has been elected leader of term ${term}.`;
 }
 
 /**

@@ -4,7 +4,7 @@ import { parseAction, parseGoals, startLesson } from '../../../src/learn/lessons
 import type { Level } from '../../../src/learn/lessons/level.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/learn/lessons/rule-effect.ts';
-import { watchForPause } from '../../../src/learn/lessons/pauses.ts';
+import { formatPauseReason, type PauseReason, watchForPause } from '../../../src/learn/lessons/pauses.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
@@ -36,9 +36,9 @@ function isSolved(level: Level): boolean {
 /** Lets virtual time run until the level pauses or is solved, and returns the reason for the pause. */
 async function runUntilPause(level: Level): Promise<string | undefined> {
   const findPauseReason = watchForPause(level, executor, executor.time.commands());
-  let reason: string | undefined;
+  let reason: PauseReason | undefined;
   await executor.time.runFor(20_000, () => (reason ??= findPauseReason()) !== undefined || isSolved(level));
-  return reason;
+  return reason && formatPauseReason(reason);
 }
 
 test.each(LEVELS_WITH_DISABLED_RULE)('$name can be solved by acting only at its automatic pauses', async (level) => {

@@ -13,7 +13,14 @@ import { parseAction, parseGoals } from '../../lessons/lesson.ts';
 import { isLevel, runsOnAfterViolation } from '../../lessons/level.ts';
 import { findMessageStop, type MessageStop } from '../../lessons/message-stops.ts';
 import { findRuleEffect } from '../../lessons/rule-effect.ts';
-import { findFeedback, getPauseText, RETRY_HINT, watchForPause } from '../../lessons/pauses.ts';
+import {
+  findFeedback,
+  formatPauseReason,
+  getPauseText,
+  type PauseReason,
+  RETRY_HINT,
+  watchForPause,
+} from '../../lessons/pauses.ts';
 import { chooseSpeed, DEFAULT_SPEED, findFrameIndex, isNotable } from './playback-speed.ts';
 import { parseStudentCommand, Run, EVENT_MARGIN_MS } from './run.ts';
 import {
@@ -315,7 +322,7 @@ export class Player {
       const isFound = await run.advance(STEP_MS_MAX, () => findStopMs() !== undefined);
       this.#showLatestState(run, {
         isPlaying: false,
-        notice: this.#describePause(run, scene, isFound ? '' : 'A second has passed without an event.'),
+        notice: this.#describePause(run, scene, isFound ? undefined : { kind: 'noEvent' }),
       });
     });
   }
@@ -359,7 +366,7 @@ export class Player {
     if (isLevel(scene.lesson) && !isSolved) {
       this.#findPauseReason ??= watchForPause(scene.lesson, run.executor, run.commands);
     }
-    let reason: string | undefined;
+    let reason: PauseReason | undefined;
     // Evaluating goals is slow. They were unmet when the present state was shown, unless a stop has held that state
     // back.
     const mayBeSolved = (): boolean => !isSolved && (run.nowMs > endMs || this.view.stop !== undefined);
@@ -424,8 +431,8 @@ export class Player {
   }
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
-  #describePause({ executor, commands }: Run, { lesson }: Scene, reason: string): string {
-    if (!isLevel(lesson) || this.view.isSolved) return reason;
+  #describePause({ executor, commands }: Run, { lesson }: Scene, reason: PauseReason | undefined): string {
+    if (!isLevel(lesson) || this.view.isSolved) return reason === undefined ? '' : formatPauseReason(reason);
     return getPauseText(lesson, executor, commands, reason);
   }
 
