@@ -2,6 +2,7 @@
  * The progress that students' browsers report to the classroom server, the counts that the teacher sees, the answers
  * that the teacher has revealed, and the section on the projector.
  */
+import { SECTIONS } from './essay.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
 
 /** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
@@ -18,7 +19,7 @@ export interface ProgressReport {
 export interface ClassState {
   /** The lessons whose answers the page must not show. */
   readonly withheldLessons: readonly string[];
-  /** The section or level on the projector. It is present only while an answer is withheld. */
+  /** The section on the projector. It is present only while an answer is withheld. */
   readonly teacherSection?: string | undefined;
 }
 
@@ -89,9 +90,7 @@ export class Classroom {
   /** The lessons whose runs have begun on the projector, so that a vote would no longer be a prediction. */
   readonly #closedLessons: Set<string> = new Set();
   #teacherSection: string | undefined;
-  #withheldLessons: readonly string[] = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
-    question ? [name] : [],
-  );
+  #withheldLessons: readonly string[] = SECTIONS.flatMap(({ name, question }) => (question ? [name] : []));
 
   /**
    * Begins the class, and reveals answers for good. From now on, the browser with this id does not count as a student.
@@ -102,12 +101,17 @@ export class Classroom {
     this.#withheldLessons = this.#withheldLessons.filter((name) => !revealedLessons.includes(name));
   }
 
-  /** Records the section or level on the projector. Any other name changes nothing. */
+  /** Records the lesson on the projector. Any other name changes nothing. */
   recordTeacherSection(name: string): void {
     if (LESSONS_BY_NAME.has(name)) this.#teacherSection = name;
   }
 
-  /** Ends the vote on the question of a lesson for good. Its answer stays withheld. */
+  /** Lets a vote go on, for a teacher who has gone back to its question. A revealed answer stays revealed. */
+  reopenVote(name: string): void {
+    this.#closedLessons.delete(name);
+  }
+
+  /** Ends the vote on the question of a lesson. Its answer stays withheld. */
   closeVote(name: string): void {
     if (LESSONS_BY_NAME.has(name)) this.#closedLessons.add(name);
   }
@@ -123,8 +127,8 @@ export class Classroom {
   }
 
   /**
-   * Records a report. Only a student's first answer to a question counts, and only if it arrives before the teacher
-   * closes the vote or reveals the right one. A solved level stays solved.
+   * Records a report. A student's latest answer to a question counts, of those that arrive while its vote is open and
+   * its right answer is withheld. A solved level stays solved.
    */
   record(id: string, ipAddress: string, { currentLesson, solvedLessons, answers }: ProgressReport): void {
     if (this.#teacherIds.has(id)) return;
@@ -136,7 +140,7 @@ export class Classroom {
       ipAddress,
       currentLesson,
       solvedLessons: [...new Set([...(previousReport?.solvedLessons ?? []), ...solvedLessons])],
-      answers: new Map([...timelyAnswers, ...(previousReport?.answers ?? [])]),
+      answers: new Map([...(previousReport?.answers ?? []), ...timelyAnswers]),
     });
     if (this.#students.size > STUDENTS_MAX) this.#evictStudent();
   }

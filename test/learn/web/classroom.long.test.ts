@@ -8,7 +8,10 @@ import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
-const SECTION = at(SECTIONS, 1);
+const SECTION = defined(
+  SECTIONS.find(({ name }) => name === 'election-timeout'),
+  'section',
+);
 const QUESTION = defined(SECTION.question, 'question');
 const CHOICES = [...QUESTION.choices.values()];
 const VERDICT = /Your prediction was right|The answer is:/;
@@ -20,10 +23,10 @@ async function clickChoice(student: Page, index: number): Promise<void> {
   await findSection(student).getByRole('group', { name: 'Prediction' }).getByRole('button').nth(index).click();
 }
 
-/** Presses PageDown until the lecture shows a slide of this kind. */
-async function turnTo(teacher: Page, kind: Slide['kind']): Promise<void> {
+/** Presses a key until the lecture shows a slide of this kind. */
+async function turnTo(teacher: Page, kind: Slide['kind'], key = 'PageDown'): Promise<void> {
   while ((await teacher.getByRole('figure').getAttribute('data-kind')) !== kind) {
-    await teacher.keyboard.press('PageDown');
+    await teacher.keyboard.press(key);
   }
 }
 
@@ -63,7 +66,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
   afterAll(() => browser.close());
 
-  test('the teacher sees only the first answer of each student, and the tally comes before the answer', async () => {
+  test('the teacher sees one answer of each student, and the tally comes before the answer', async () => {
     const teacher = await openPage(`teacher=${server.teacherToken}`);
     await teacher.getByRole('img', { name: `QR code of ${server.urls[0]}` }).waitFor();
     await expect.poll(() => teacher.url()).not.toContain(server.teacherToken);
@@ -91,10 +94,6 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(await findSection(ann).innerText()).not.toContain('The shortest timeout');
     expect(await ann.getByRole('button', { name: 'Show me' }).count()).toBe(0);
 
-    // Even a browser that has forgotten its first answer cannot vote again.
-    await ben.evaluate(() => localStorage.removeItem('oxide-kv.progress'));
-    await ben.reload();
-    await clickChoice(ben, 0);
     await ben.goto(`${server.urls[0]}#free`);
     await teacher.keyboard.press('p');
     await teacher.getByText('1 in free play').waitFor();
@@ -123,6 +122,28 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     expect(await correctItem.innerText()).toContain(QUESTION.choices.get(QUESTION.correctKey));
     await teacher.getByRole('img', { name: /^n1 candidate/ }).waitFor();
     await ann.getByText(VERDICT).waitFor();
+  });
+
+  test('going back to a question reopens its vote, until the phones show the answer', async () => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByText('0 joined').waitFor();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    const student = await openPage(SECTION.name);
+    await clickChoice(student, 1);
+    await turnTo(teacher, 'question');
+    await teacher.getByText('1 of 1 have answered').waitFor();
+    await turnTo(teacher, 'step');
+    await teacher.waitForResponse(/&close=/);
+
+    await turnTo(teacher, 'question', 'PageUp');
+    await clickChoice(student, 0);
+    await turnTo(teacher, 'tally');
+    await expect.poll(() => teacher.locator('.lecture-poll li > b').allInnerTexts()).toEqual(['1', '0', '0']);
+    expect(await teacher.getByText('Voting has ended').count()).toBe(0);
+
+    await turnTo(teacher, 'answer');
+    await turnTo(teacher, 'question', 'PageUp');
+    await teacher.getByText('Voting has ended').waitFor();
   });
 
   test('a student gets no lecture while answers are withheld, even with a made-up token', async () => {
@@ -203,35 +224,14 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await announce('section=replicated-log');
     await expect.poll(readPlace).toBe('replicated-log');
 
-    // The page of this level keeps asking the server, because the answer to its question is withheld.
-    const level = defined(
-      LEVELS.find(({ question }) => question !== undefined),
-      'level',
-    );
-    await student.goto(`${server.urls[0]}#${level.name}`);
+    await student.goto(`${server.urls[0]}#${at(LEVELS, 0).name}`);
     await student.locator('.goal').waitFor();
     await announce('section=committing');
-    await student.waitForResponse(async (response) =>
-      (await response.text()).includes('"teacherSection":"committing"'),
-    );
     await student.goBack();
     await wayBack.waitFor();
     expect(await readPlace()).toBe('replicated-log');
 
-    // A level that is put to the vote is offered in the essay, and in free play.
-    const invitation = student.getByRole('link', { name: 'Vote on your teacher’s level' });
-    await announce(`section=${level.name}`);
-    await invitation.waitFor();
-    await student.goto(`${server.urls[0]}#free`);
-    await student.locator('.essay').waitFor({ state: 'detached' });
-    await invitation.click();
-    await student.locator('.goal').waitFor();
-    await invitation.waitFor({ state: 'detached' });
-    await announce('section=committing');
-    await student.goto(`${server.urls[0]}#replicated-log`);
-    await wayBack.waitFor();
-
-    await announce([...SECTIONS, ...LEVELS].map(({ name }) => `reveal=${name}`).join('&'));
+    await announce(SECTIONS.map(({ name }) => `reveal=${name}`).join('&'));
     await wayBack.waitFor({ state: 'detached' });
   });
 

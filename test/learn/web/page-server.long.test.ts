@@ -6,6 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
@@ -14,7 +15,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { requireLinux } from '../../support/requirements.ts';
 import { blockPorts } from '../../support/blocked-ports.ts';
 
-const QUESTIONS = [...LESSONS_BY_NAME].flatMap(([name, { question }]) =>
+const QUESTIONS = SECTIONS.flatMap(({ name, question }) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
 const { name: SECTION_NAME, keys } = at(QUESTIONS, 0);
@@ -59,7 +60,7 @@ test('serves the page as it was built to those who download it', async () => {
   expect(built.equals(Buffer.from(await response.arrayBuffer()))).toBe(true);
 });
 
-test('counts only the first answer of each student, and remembers the solved levels', async () => {
+test('counts only the latest answer of each student, and remembers the solved levels', async () => {
   await getStatus(
     'PUT',
     `report?student=${ANN}&place=${SECTION_NAME}&answer=${SECTION_NAME}:${FIRST_CHOICE}&solved=${LEVEL_NAME}`,
@@ -75,10 +76,21 @@ test('counts only the first answer of each student, and remembers the solved lev
     openCountByLesson: { [LEVEL_NAME]: 1, free: 1 },
     solvedCountByLesson: { [LEVEL_NAME]: 2 },
     voteCountByLesson: { [SECTION_NAME]: 2 },
-    votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 2 } },
+    votes: { [SECTION_NAME]: { [FIRST_CHOICE]: 1, [SECOND_CHOICE]: 1 } },
     withheldLessons: QUESTIONS.slice(1).map(({ name }) => name),
     join: { url: 'http://hub.school.example/', qrCode: { size: 31, path: expect.stringMatching(/^M3 3h1v1h-1z/) } },
   });
+});
+
+test('counts no vote during the run, and counts a changed one once the teacher is back at the question', async () => {
+  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
+  const voteAgainAfter = async (query: string): Promise<unknown> => {
+    await readSummary(query);
+    await put(`report?student=${ANN}&answer=${SECTION_NAME}:${SECOND_CHOICE}`);
+    return readSummary();
+  };
+  expect(await voteAgainAfter(`&close=${SECTION_NAME}`)).toHaveProperty(['votes', SECTION_NAME], { [FIRST_CHOICE]: 1 });
+  expect(await voteAgainAfter(`&open=${SECTION_NAME}`)).toHaveProperty(['votes', SECTION_NAME], { [SECOND_CHOICE]: 1 });
 });
 
 test('tells the teacher the votes before the reveal, and counts no vote after it', async () => {

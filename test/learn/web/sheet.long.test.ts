@@ -3,7 +3,6 @@ import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { EXAM_QUESTIONS } from '../../../src/learn/lessons/exam.ts';
-import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
@@ -77,9 +76,6 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     await reveal(SECTIONS);
     await page.getByText('Election restriction.').waitFor();
     const answers = page.getByRole('region', { name: 'Answers' }).getByRole('listitem');
-    expect(await answers.count()).toBe(0);
-
-    await reveal(LEVELS);
     await answers.nth(EXAM_QUESTIONS.length - 1).waitFor();
   });
 });

@@ -73,13 +73,9 @@ export function useSectionAnnouncement(token: string, sectionName: string | unde
   usePolling(isAnnounced ? `class?token=${token}&section=${sectionName}` : undefined, () => false);
 }
 
-/**
- * What a class changes about one question. `vote` is the vote that counts, for a student who comes back to an open
- * question.
- */
+/** What a class changes about one question. */
 interface QuestionState {
   readonly isWithheld: boolean;
-  readonly vote: string | undefined;
 }
 
 /** The class as one student's page knows it. */
@@ -100,7 +96,7 @@ export function useClassroom(report: ProgressReport, shouldRepeat: (state: Class
     // more.
     const mayBeWithheld = hasServer() && LESSONS_BY_NAME.get(name)?.question !== undefined;
     const isWithheld = (body?.withheldLessons.includes(name) ?? mayBeWithheld) && !isServerGone;
-    return { isWithheld, vote: isWithheld && body !== undefined ? report.answers.get(name) : undefined };
+    return { isWithheld };
   };
   return { classState: isServerGone ? undefined : body, getQuestionState };
 }

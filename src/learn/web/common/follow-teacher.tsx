@@ -1,9 +1,8 @@
-/** Keeps a student's essay at the section that the teacher shows on the projector, and offers the teacher's level. */
+/** Keeps a student's essay at the section that the teacher shows on the projector. */
 import { type ReactNode, useEffectEvent, useLayoutEffect, useRef } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';
 import { ESSAY } from '../../lessons/essay.ts';
-import { LEVELS } from '../../lessons/levels.ts';
 
 interface FollowTeacherProps {
   readonly classState: ClassState | undefined;
@@ -47,22 +46,6 @@ export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProp
       {isAway && (
         <a className="button primary" href={`#${teacherSection}`}>
           Back to your teacher’s section
-        </a>
-      )}
-    </div>
-  );
-}
-
-/** Links to the level on whose question the class is to vote. Nobody is taken there, because that would end a game. */
-export function LevelInvitation(props: { classState: ClassState | undefined; place: string }): ReactNode {
-  const { classState, place } = props;
-  const level = LEVELS.find(({ name }) => name === classState?.teacherSection);
-  const isInvited = level !== undefined && level.name !== place && classState?.withheldLessons.includes(level.name);
-  return (
-    <div className="way-back" aria-live="polite">
-      {isInvited && (
-        <a className="button primary" href={`#${level.name}`}>
-          Vote on your teacher’s level
         </a>
       )}
     </div>

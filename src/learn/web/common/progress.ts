@@ -32,3 +32,11 @@ export function recordProgress(lessonName: string, isSolved: boolean, answer: st
   getOrSetStoredValue('progress', encodeReport(report));
   return report;
 }
+
+/** Stores a vote in place of any earlier one, and returns all progress. In a class, a student may change a vote. */
+export function recordVote(lessonName: string, answer: string): ProgressReport {
+  const storedReport = recordProgress(lessonName, false, undefined);
+  const report = { ...storedReport, answers: new Map([...storedReport.answers, [lessonName, answer]]) };
+  getOrSetStoredValue('progress', encodeReport(report));
+  return report;
+}

@@ -8,10 +8,10 @@ import { SHEET_NAME } from '../../lessons/sheet.ts';
 import { useClassroom } from '../common/classroom-client.tsx';
 import { Dialog, LevelList } from '../common/dialogs.tsx';
 import { Figure, useIsInView } from './figure.tsx';
-import { FollowTeacher, isSectionCentered, LevelInvitation } from '../common/follow-teacher.tsx';
+import { FollowTeacher, isSectionCentered } from '../common/follow-teacher.tsx';
 import { Icon } from '../pictures/glyphs.tsx';
 import { Navigation, ThemeButton } from '../common/header.tsx';
-import { recordProgress } from '../common/progress.ts';
+import { recordProgress, recordVote } from '../common/progress.ts';
 import { formatText, PaperReference, SafetyProperties } from '../common/prose.tsx';
 import { Rules } from './sheet-page.tsx';
 
@@ -27,7 +27,7 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
   const { classState, getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
   const isInClass = NAMES.some((name) => getQuestionState(name).isWithheld);
 
-  const onVote = (name: string, key: string): void => setProgress(recordProgress(name, false, key));
+  const onVote = (name: string, key: string): void => setProgress(recordVote(name, key));
   const onUncover = (name: string): void => {
     if (!progress.solvedLessons.includes(name)) setProgress(recordProgress(name, true, undefined));
   };
@@ -49,7 +49,6 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
         <ThemeButton />
       </header>
       <FollowTeacher classState={classState} place={place} onFollow={setPlace} />
-      <LevelInvitation classState={classState} place={place} />
       <main>
         {NAMES.map((name, i) => (
           <Place key={name} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>
@@ -180,7 +179,7 @@ function Experiment(props: ExperimentProps): ReactNode {
 
   // The key is empty if the reader starts the run without a prediction.
   const choose = (key: string): void => {
-    if (hasActed) return;
+    if (hasActed && !isWithheld) return;
     setActedInThisVisit(true);
     // "Show me" is about to disappear, and the keyboard must not lose its place.
     if (key === '') outcomeRef.current?.focus({ preventScroll: true });
@@ -189,7 +188,9 @@ function Experiment(props: ExperimentProps): ReactNode {
 
   const correctChoice = question?.choices.get(question.correctKey);
   const verdict = vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
-  const waitingText = isWithheld ? 'Your teacher will reveal the answer.' : 'Watch what happens.';
+  const waitingText = isWithheld
+    ? 'Your teacher will reveal the answer. You may change your vote until the run begins.'
+    : 'Watch what happens.';
 
   return (
     <>
@@ -241,7 +242,11 @@ function Prediction(props: {
   const { question, vote, hasActed, isDone, isWithheld, onChoose } = props;
   const choices = [...question.choices].map(([key, choice]) => {
     const isRight = isDone && key === question.correctKey;
-    const state = { 'aria-pressed': key === vote, 'aria-disabled': hasActed, className: isRight ? 'right' : '' };
+    const state = {
+      'aria-pressed': key === vote,
+      'aria-disabled': hasActed && !isWithheld,
+      className: isRight ? 'right' : '',
+    };
     return (
       <button
         key={key}

@@ -24,9 +24,7 @@ export function useLectureClass(token: string, slide: Slide): LectureClass {
   if (tellsAnswer(slide) && !revealedLessons.includes(name)) setRevealedLessons([...revealedLessons, name]);
 
   const viewUrl = encodeURIComponent(location.origin + location.pathname);
-  // A run shows the outcome before the answer does.
-  const closedLesson = slide.kind === 'step' ? name : '';
-  const url = [`class?token=${token}&view=${viewUrl}&close=${closedLesson}`, ...revealedLessons].join('&reveal=');
+  const url = [`class?token=${token}&view=${viewUrl}${formatVoteQuery(slide)}`, ...revealedLessons].join('&reveal=');
   const isClaimed = hasServer() && token !== '';
   const { body: summary, failureCount, isDenied } = usePolling<ClassSummary>(isClaimed ? url : undefined, () => true);
   useSectionAnnouncement(summary === undefined ? '' : token, lesson?.name);
@@ -45,6 +43,12 @@ export function useLectureClass(token: string, slide: Slide): LectureClass {
     alert: failureCount > 0 ? alert : undefined,
     revealAll: () => setRevealedLessons(summary?.withheldLessons ?? []),
   };
+}
+
+/** A vote is open for as long as its question is on the wall. It ends with the run, which shows the outcome. */
+function formatVoteQuery({ kind, chapter }: Slide): string {
+  if (kind === 'question' || kind === 'tally') return `&open=${chapter.name}`;
+  return kind === 'step' ? `&close=${chapter.name}` : '';
 }
 
 /** Shows the address of the class and its QR code. */

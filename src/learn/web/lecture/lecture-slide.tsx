@@ -141,6 +141,8 @@ function Poll(props: { slide: Slide; question: Question; summary: ClassSummary |
   const voteCount = summary?.voteCountByLesson[name] ?? 0;
   const votes = summary === undefined || slide.kind === 'question' ? undefined : (summary.votes[name] ?? {});
   const isAnswered = slide.kind === 'answer';
+  const isTooLate = !isAnswered && summary?.withheldLessons.includes(name) === false;
+  const note = isTooLate ? '. Voting has ended, because the phones show the answer.' : '';
 
   return (
     <section className="lecture-poll" aria-label="Votes">
@@ -154,7 +156,7 @@ function Poll(props: { slide: Slide; question: Question; summary: ClassSummary |
           </li>
         ))}
       </ul>
-      {summary !== undefined && <small>{`${voteCount} of ${summary.studentCount} have answered`}</small>}
+      {summary !== undefined && <small>{`${voteCount} of ${summary.studentCount} have answered${note}`}</small>}
       {summary === undefined && !isAnswered && <small>Vote by a show of hands.</small>}
     </section>
   );

@@ -9,7 +9,6 @@ import { useClassroom } from '../common/classroom-client.tsx';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { type DialogName, Dialogs, type PanelProps } from '../common/dialogs.tsx';
 import { FigureSteps } from './figure-8-logs.tsx';
-import { LevelInvitation } from '../common/follow-teacher.tsx';
 import type { Selection } from '../pictures/glyphs.tsx';
 import { Header } from '../common/header.tsx';
 import { Inspector } from '../pictures/inspector.tsx';
@@ -32,13 +31,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
   const lessonName = scene?.name ?? '';
   const isSolved = view.isSolved && view.isOwnRun;
   const progress = useMemo(() => recordProgress(lessonName, isSolved, answer), [lessonName, isSolved, answer]);
-  // During a class, the page keeps asking, because the teacher may put the question of any level to the vote.
-  const { classState, getQuestionState } = useClassroom(progress, ({ withheldLessons }) => withheldLessons.length > 0);
-  const { isWithheld, vote } = getQuestionState(lessonName);
-  useEffect(() => {
-    player.setAnswerWithheld(isWithheld);
-    if (vote !== undefined) void player.predict(vote);
-  }, [player, lessonName, isWithheld, vote]);
+  useClassroom(progress, () => false);
 
   const [diagram, setDiagramShown] = useDiagram(player, view);
   // Playing, stepping and seeking close the space-time diagram, because it is not animated.
@@ -81,7 +74,6 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
-      <LevelInvitation classState={classState} place={lessonName} />
       <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />
       {diagram === undefined ? (
         <ClusterPane

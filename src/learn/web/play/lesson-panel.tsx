@@ -41,11 +41,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
   const isDone = isSolved || scene.isRuleRestored === true;
   const hint = isDone || notice !== '' ? undefined : hints[Math.min(hintCount, hints.length) - 1];
   const hintLabel = view.moveCount > 0 ? 'Hint, from the start of the level' : 'Hint';
-  const solvedText = view.isAnswerWithheld
-    ? 'The explanation appears when your teacher reveals the answer.'
-    : explanation;
   const task = isLevel(lesson) ? describeTask(lesson) : lesson.text.split('\n\n');
-  const paragraphs = isDone && explanation !== '' ? solvedText.split('\n\n') : task;
+  const paragraphs = isDone && explanation !== '' ? explanation.split('\n\n') : task;
   const shouldShowQuestion = isSolved ? view.answer !== undefined : !isDiagramShown && !isDone;
   const hasTools = !isDiagramShown && (kind === 'free' || !isDone);
   const solvedCount = LEVELS.filter(({ name }) => solvedLessons.includes(name)).length;
@@ -118,11 +115,7 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
  * shows the correct choice.
  */
 function Prediction({ player, view, question }: PanelProps & { question: Question }): ReactNode {
-  const { answer, isAnswerWithheld } = view;
-  const isSolved = view.isSolved && !isAnswerWithheld;
-  const waitingText = isAnswerWithheld
-    ? 'Your teacher will reveal the answer. You can wait here, or go on.'
-    : 'The answer appears when you have solved the level.';
+  const { answer, isSolved } = view;
   const { text, choices, correctKey } = question;
   const shownChoices = [...choices].filter(([key]) => (answer ?? key) === key || (isSolved && key === correctKey));
   const verdict = answer === correctKey ? 'Your prediction was right.' : `The answer is: ${choices.get(correctKey)}`;
@@ -136,7 +129,9 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
           <span>{formatText(choice)}</span>
         </button>
       ))}
-      <small role="status">{answer !== undefined && formatText(isSolved ? verdict : waitingText)}</small>
+      <small role="status">
+        {answer !== undefined && formatText(isSolved ? verdict : 'The answer appears when you have solved the level.')}
+      </small>
     </div>
   );
 }

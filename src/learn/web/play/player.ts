@@ -61,8 +61,6 @@ export interface PlayerView {
   readonly hintCount: number;
   /** The key of the choice that the student picked in the lesson's prediction question. */
   readonly answer: string | undefined;
-  /** Whether a teacher has yet to reveal the correct answer. */
-  readonly isAnswerWithheld: boolean;
   /** Says why playback has paused or why a move was rejected, or gives the level's feedback on the moves so far. */
   readonly notice: string;
   /** The message at which playback has stopped, because the lesson is about it. The page selects that message. */
@@ -107,7 +105,6 @@ export class Player {
     moveCount: 0,
     hintCount: 0,
     answer: undefined,
-    isAnswerWithheld: false,
   };
   readonly #listeners: Set<() => void> = new Set();
   #run: Run | undefined;
@@ -214,10 +211,6 @@ export class Player {
     return this.#withRun(() => {
       if (this.view.answer === undefined && !this.view.isSolved) this.#update({ answer });
     });
-  }
-
-  setAnswerWithheld(isAnswerWithheld: boolean): void {
-    this.#update({ isAnswerWithheld });
   }
 
   /** Shows the next hint. After the last hint, each call restarts the scene and plays one more move of the solution. */

@@ -192,6 +192,7 @@ export class PageServer {
     }
     this.#classroom.recordTeacher(query.get('student') ?? '', query.getAll('reveal'));
     this.#classroom.recordTeacherSection(query.get('section') ?? '');
+    this.#classroom.reopenVote(query.get('open') ?? '');
     this.#classroom.closeVote(query.get('close') ?? '');
 
     const url = this.#chooseJoinUrl(query.get('view') ?? '');
