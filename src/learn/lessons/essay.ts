@@ -2,6 +2,7 @@
  * The essay on the front page. A test checks its texts against the state of the servers. The reader sees the next
  * section while a question is open, so the beginning of a section must not give the previous answer away.
  */
+import { at } from '../../lib/assert.ts';
 import type { Message } from '../../sim/trace/trace.ts';
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
@@ -86,12 +87,86 @@ const FIGURE_8_C = [...FIGURE_8_A, ...FIGURE_8_A_TO_C.map((line) => line.replace
 
 const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section>)[] = [
   {
+    name: 'one-server',
+    title: 'Why servers must agree',
+    text: '**Raft** makes several servers act as one reliable store. To see why, begin with one. It records each write in a **log**, and then executes it on its data, the **state machine**.',
+    shows: ['logs', 'stateMachine'],
+    nodes: 1,
+    timeoutOrder: [],
+    prelude: ELECTED,
+    caption: 'One key-value server, simulated in your browser.',
+    action: 'Write x=1, then crash the server',
+    script: [
+      'set x 1 via n1',
+      'run until ok => A client writes `x=1`. n1 logs it, executes it, and answers.',
+      'crash n1',
+      'run 1ms => n1 crashes. Its log is still on its disk, but nobody can read or write.',
+    ],
+    explanation:
+      'With one server, one crash stops the whole service, and one broken disk loses the data. So we need copies on several servers. The hard part is to keep them equal.',
+    slides: {
+      situation:
+        'A store on one server. It records each write in a **log**, and then executes it on its data, the **state machine**.',
+      rule: 'With one server, one crash stops the service, and one broken disk loses the data. So we need **copies on several servers**.',
+    },
+  },
+  {
+    name: 'copies-disagree',
+    title: 'Copies without agreement',
+    text: 'Here is a naive design, which is not Raft: a **leader** takes the writes, and answers without waiting for the other copies. The network has cut n1 off. The others take it for dead, and n2 has taken over.',
+    shows: ['logs', 'stateMachine'],
+    nodes: 3,
+    mutantName: 'commits-without-majority',
+    prelude: [...ELECTED, 'isolate n1', 'run until leader n2', 'run 20ms'],
+    caption: 'The red marks are cut links. n1 does not know that it has been replaced.',
+    question: createQuestion('n1 gets `x=1`, then n2 gets `x=2`. What is `x`?', '1', '2', 'It depends (right)'),
+    script: [
+      'set x 1 via n1',
+      'run until ok => One client writes `x=1` to n1. n1 executes it, and answers.',
+      'set x 2 via n2',
+      'run until ok',
+      'run 60ms => Another writes `x=2` to n2. That reaches n3, but not n1.',
+    ],
+    explanation:
+      'Both clients were told “ok”, and now the value of `x` depends on whom you ask. No server can tell a crashed neighbour from a cut link, so copies alone are not enough: the servers must agree on each write before they execute it.',
+    slides: {
+      situation:
+        'A naive design, not Raft: a **leader** takes the writes, and answers without waiting for the other copies. The network has cut n1 off, so n2 has taken over.',
+      premise: 'n1 is cut off. Both leaders execute a write at once, without asking anybody.',
+      rule: 'Both clients were told “ok”, and **the copies disagree**. A cut link looks just like a crash, so servers must agree on each write before they execute it.',
+    },
+  },
+  {
+    name: 'one-log',
+    title: 'One log for all',
+    text: 'Now the servers run Raft, and all links work. The same two writes arrive. This time a server executes a write only when its place in the log has been agreed.',
+    shows: ['logs', 'stateMachine'],
+    nodes: 3,
+    prelude: ELECTED,
+    caption: 'Three servers, each with a log and a state machine.',
+    action: 'Write x=1 and x=2',
+    script: [
+      'set x 1 via n1',
+      'run until ok => `x=1` takes place 1. The leader has it copied before it executes it and answers.',
+      'set x 2 via n1',
+      'run until ok',
+      'run 60ms => `x=2` takes place 2 in every log. All execute both writes, in that order.',
+    ],
+    explanation:
+      'The same commands in the same order give the same state: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
+    slides: {
+      situation:
+        'The same two writes, now with Raft. A server executes a write only when its place in the log has been agreed.',
+      rule: 'The same commands in the same order give the same state: a **replicated state machine** (§2). **Consensus** is agreeing on that one log, although servers crash and links fail.',
+    },
+  },
+  {
     name: 'five-servers',
-    title: 'How five servers agree',
-    text: '**Consensus** lets servers act as one store even if some crash: they agree on the order of writes. **Raft** does this while a majority can talk, and stops otherwise. It assumes that servers keep their disks and do not lie. What if the crowned **leader** dies?',
+    title: 'Five servers, one leader',
+    text: 'In Raft, one **leader** puts the writes in order. That works while a majority of the servers can talk, and stops otherwise. Raft assumes that servers keep their disks and do not lie. What if the crowned leader dies?',
     shows: ['ring'],
     prelude: ELECTED,
-    caption: 'Five key-value servers, simulated in your browser.',
+    caption: 'Five servers and their links. Each has a log, which is not drawn here.',
     action: 'Crash the leader',
     hasSwitches: true,
     script: [
@@ -215,7 +290,7 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
   {
     name: 'leader-crash',
     title: 'When the leader crashes',
-    text: 'Now you can explain the crash in the first section. n1 is about to stop. It will lose its memory, and keep only what it has written to disk, such as its term and its vote.',
+    text: 'Now you can explain how a crashed leader is replaced. n1 is about to stop. It will lose its memory, and keep only what it has written to disk, such as its term and its vote.',
     shows: ['ring', 'terms', 'timers', 'heartbeat', 'RequestVote'],
     prelude: ELECTED,
     caption: 'n1 leads term 1.',
@@ -487,6 +562,9 @@ const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section
     },
   },
 ];
+
+/** The address of the essay's beginning. */
+export const ESSAY_FRAGMENT: string = at(CONTENTS, 0).name;
 
 /** The sections that have a figure, in the order of the page. */
 export const SECTIONS: readonly Section[] = CONTENTS.map((content) => ({ ...DEFAULTS, ...content }));

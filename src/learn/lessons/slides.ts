@@ -28,17 +28,19 @@ export const LECTURE_FRAGMENT = 'lecture';
 
 const START: Chapter = { name: 'start', title: 'The Raft consensus algorithm' };
 const END: Chapter = { name: 'levels', title: 'On to the levels' };
+const SAFETY_SITUATION =
+  'Together, the rules keep five **safety properties** true at all times (Figure 3). The first four lead to the fifth, on which clients rely.';
 
 /** Lists all slides. Only a class that votes through the classroom server has tallies. */
 export function listSlides(hasClassroom: boolean): readonly Slide[] {
   const essaySlides = ESSAY.flatMap((lesson, i) => {
     const chapter = { name: lesson.name, title: `${i + 1}. ${lesson.title}`, lesson };
     const section = SECTIONS.find(({ name }) => name === lesson.name);
-    return section === undefined ? listEndingSlides(chapter, lesson) : listSectionSlides(chapter, section);
+    return section === undefined ? listEndingSlides(chapter) : listSectionSlides(chapter, section);
   });
 
   const slides = [
-    ...createSlides(START, 'start', ['PageDown, → or Space goes on. PageUp or ← goes back.']),
+    ...createSlides(START, 'start', ['How can servers keep the same data, although some crash and messages get lost?']),
     ...essaySlides,
     ...createSlides(END, 'end', ['In the levels, you cause the faults yourself.']),
   ];
@@ -60,13 +62,20 @@ function listSectionSlides(lessonChapter: Chapter, section: Section): readonly S
   ];
 }
 
-function listEndingSlides(chapter: Chapter, { text }: LessonSetup): readonly Slide[] {
+function listEndingSlides(chapter: Chapter): readonly Slide[] {
   const properties = SAFETY_PROPERTIES.map(([, [paperSection, sentence]]) => `${sentence} (${paperSection})`);
-  return [...createSlides(chapter, 'situation', [text]), ...createSlides(chapter, 'property', properties)];
+  return [...createSlides(chapter, 'situation', [SAFETY_SITUATION]), ...createSlides(chapter, 'property', properties)];
 }
 
 function createSlides(chapter: Chapter, kind: Slide['kind'], texts: readonly string[]): readonly Slide[] {
   return texts.map((text, index) => ({ chapter, kind, index, text }));
+}
+
+/** Returns the step of its section's run at whose end the picture of a slide rests, or undefined before the run. */
+export function findShownStep<T>({ kind, index, chapter }: Slide, steps: readonly T[]): T | undefined {
+  if (kind === 'step') return steps[index];
+  if (kind === 'answer') return steps.at(chapter.section?.answerStepIndex ?? -1);
+  return kind === 'rule' ? steps.at(-1) : undefined;
 }
 
 /** Whether a slide tells the answer to its lesson's question, so that the students may see that answer too. */

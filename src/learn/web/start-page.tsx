@@ -34,7 +34,6 @@ function openCurrentUrl(): void {
   const fragment = readFragment();
   const lectureProps = parseLectureFragment(fragment);
   if (lectureProps !== undefined) {
-    rememberLecturePlace(undefined);
     root.render(<Lecture key={++lectureOpenCount} {...lectureProps} />);
     return;
   }
@@ -54,6 +53,7 @@ function openCurrentUrl(): void {
 
   const section = ESSAY.find(({ name }) => name === fragment || fragment === '');
   if (section !== undefined) {
+    rememberLecturePlace(undefined);
     flushSync(() => root.render(<Essay initialName={section.name} />));
     document.querySelector(`#${section.name}`)?.scrollIntoView();
     return;

@@ -1,6 +1,7 @@
 /** The header shows the navigation, how this cluster differs from the paper, and whether the safety properties hold. */
 import type { ReactNode } from 'react';
 import { EXTENSIONS } from '../../../sim/virtual/api.ts';
+import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule } from '../../lessons/rules.ts';
@@ -48,13 +49,13 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
 export function Navigation(props: { current: string; levelNumber?: number; onShowLevels: () => void }): ReactNode {
   const { current, levelNumber = 0, onShowLevels } = props;
   const getClassName = (part: string): string => `button quiet ${part === current ? 'current' : ''}`;
-  const lecturePlace = current === 'essay' ? undefined : getLecturePlace();
+  const lecturePlace = getLecturePlace();
   return (
     <>
       <Brand caption="simulated in your browser" />
       <nav aria-label="Main">
         {lecturePlace === undefined ? (
-          <a className={getClassName('essay')} href="#five-servers">
+          <a className={getClassName('essay')} href={`#${ESSAY_FRAGMENT}`}>
             Essay
           </a>
         ) : (
@@ -78,7 +79,7 @@ export function Navigation(props: { current: string; levelNumber?: number; onSho
 /** The logo, which links to the start page. */
 export function Brand({ caption }: { readonly caption: string }): ReactNode {
   return (
-    <a className="brand" href="#five-servers">
+    <a className="brand" href={`#${ESSAY_FRAGMENT}`}>
       <svg className="logo" viewBox="-10 -10 20 20" role="img" aria-label="Start page">
         {[0, 1, 2, 3, 4].map((i) => (
           <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />

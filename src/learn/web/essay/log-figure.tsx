@@ -89,11 +89,15 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
   );
 }
 
-/** Draws a server in the style of the ring. While it takes part in a round, it says what it did instead of its role. */
+/**
+ * Draws a server in the style of the ring. While it takes part in a round, it says what it did instead of its role,
+ * unless it leads.
+ */
 function Server({ server, causes }: { server: ServerState; causes: Causes }): ReactNode {
   const role = describeRole(server);
   const badge = chooseBadge(server);
-  const reply = causes.answers.findLast((each) => each.reply.from === server.id)?.reply;
+  const answer = causes.answers.findLast((each) => each.reply.from === server.id);
+  const reply = role === 'leader' ? undefined : answer?.reply;
   const hasJustTimedOut = role === 'candidate' && causes.answers.length === 0;
   const state = hasJustTimedOut ? 'timed out' : role;
   return (

@@ -17,7 +17,10 @@ export function parseLectureFragment(fragment: string): { initialFragment: strin
   };
 }
 
-/** Sets the fragment of the slide that was left by "Take over". With undefined, no slide waits any more. */
+/**
+ * Sets the fragment of the latest slide. Free play and the levels then link back to it, and are drawn for a projector.
+ * With undefined, the lecture is over.
+ */
 export function rememberLecturePlace(fragment: string | undefined): void {
   placeToReturnTo = fragment;
 }

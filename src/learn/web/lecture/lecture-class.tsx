@@ -85,7 +85,9 @@ export function ProgressPanel({ summary, onRevealAll }: { summary: ClassSummary;
         {LEVELS.map(({ name, title }, i) => (
           <li key={name}>
             <small>{i + 1}</small>
-            <span className="grow">{title}</span>
+            <a className="grow" href={`#${name}`}>
+              {title}
+            </a>
             {name in openCountByLesson && <strong>{openCountByLesson[name]} here</strong>}
             <progress aria-hidden="true" value={solvedCountByLesson[name] ?? 0} max={studentCount} />
             <b>{solvedCountByLesson[name]}</b>

@@ -5,9 +5,10 @@ import { getErrorMessage } from '../../../lib/errors.ts';
 import type { ClassSummary } from '../../lessons/classroom.ts';
 import { type Section, SECTIONS } from '../../lessons/essay.ts';
 import type { Question } from '../../lessons/lesson.ts';
+import { FIGURE_8_NAME } from '../../lessons/figure-8.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
-import type { Slide } from '../../lessons/slides.ts';
+import { findShownStep, type Slide } from '../../lessons/slides.ts';
 import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
 import { usePlayback } from '../essay/playback.tsx';
 import { formatText } from '../common/prose.tsx';
@@ -31,13 +32,9 @@ export function useSlideFigure(slide: Slide, isReachedForwards: boolean): SlideF
 
   const enter = useEffectEvent(() => {
     if (recording === undefined) return show(0);
-    const lastStepIndex = recording.steps.length - 1;
-    const answerStepIndex = slide.chapter.section?.answerStepIndex ?? lastStepIndex;
-    if (slide.kind === 'answer') return show(at(recording.steps, answerStepIndex).restIndex);
-    if (slide.kind === 'rule') return show(at(recording.steps, lastStepIndex).restIndex);
-    if (slide.kind !== 'step') return show(0);
-    const step = at(recording.steps, slide.index);
-    return isReachedForwards ? playStep(step) : show(step.restIndex);
+    const step = findShownStep(slide, recording.steps);
+    if (step === undefined) return show(0);
+    return slide.kind === 'step' && isReachedForwards ? playStep(step) : show(step.restIndex);
   });
   // This runs before the browser paints, or the new text would flash under the picture of the previous slide.
   useLayoutEffect(() => enter(), [slide, recording]);
@@ -71,17 +68,18 @@ function useRecording(section: Section | undefined): { recording?: Recording; er
 
 interface SlideProps {
   readonly slide: Slide;
-  readonly figure: SlideFigure;
-  readonly lectureClass: LectureClass;
+  readonly figure: Omit<SlideFigure, 'fragment'>;
+  /** A printed slide has no class. */
+  readonly lectureClass?: LectureClass;
 }
 
 export function SlideView(props: SlideProps): ReactNode {
   const { slide, figure, lectureClass } = props;
-  const { summary, revealAll } = lectureClass;
-  if (slide.kind === 'end' && summary !== undefined) {
+  const summary = lectureClass?.summary;
+  if (slide.kind === 'end' && lectureClass?.summary !== undefined) {
     return (
       <main className="lecture-panel">
-        <ProgressPanel summary={summary} onRevealAll={revealAll} />
+        <ProgressPanel summary={lectureClass.summary} onRevealAll={lectureClass.revealAll} />
       </main>
     );
   }
@@ -108,7 +106,8 @@ export function SlideView(props: SlideProps): ReactNode {
 }
 
 /** Draws the figure of a section, or what stands in its place on the other slides. */
-function Stage({ slide, figure: { recording, still }, lectureClass: { summary } }: SlideProps): ReactNode {
+function Stage({ slide, figure: { recording, still }, lectureClass }: SlideProps): ReactNode {
+  const summary = lectureClass?.summary;
   const { section, title } = slide.chapter;
   if (section !== undefined) return <StillPicture {...{ section, recording, still }} isWide />;
   if (slide.kind === 'start') return summary === undefined ? <h1>{title}</h1> : <JoinPanel summary={summary} />;
@@ -116,9 +115,14 @@ function Stage({ slide, figure: { recording, still }, lectureClass: { summary } 
     return (
       <>
         <h1>{title}</h1>
-        <a className="button primary" href={`#${at(LEVELS, 0).name}`}>
-          Play level 1
-        </a>
+        <nav className="lecture-levels" aria-label="Levels">
+          <a className="button primary" href={`#${at(LEVELS, 0).name}`}>
+            Play level 1
+          </a>
+          <a className="button" href={`#${FIGURE_8_NAME}`}>
+            Solve Figure 8 together
+          </a>
+        </nav>
       </>
     );
   }

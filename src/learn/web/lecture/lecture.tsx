@@ -1,10 +1,12 @@
-/** The lecture: the essay as slides for a projector, through which one key leads. */
+/** The lecture: slides for a projector, through which one key leads. */
 import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
+import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { findSlideIndex, formatSlideFragment, listSlides, type Slide } from '../../lessons/slides.ts';
 import { Icon } from '../pictures/glyphs.tsx';
 import { rememberLecturePlace } from './lecture-address.ts';
 import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './lecture-class.tsx';
+import { PrintedSlides } from './lecture-print.tsx';
 import { SlideView, useSlideFigure } from './lecture-slide.tsx';
 
 const SLIDES_WITH_CLASSROOM = listSlides(true);
@@ -17,6 +19,7 @@ type Panel = 'join' | 'progress';
 export function Lecture(props: { initialFragment: string; token: string }): ReactNode {
   const [place, setPlace] = useState({ fragment: props.initialFragment, isReachedForwards: false });
   const [panel, setPanel] = useState<Panel>();
+  const [isBlank, setBlank] = useState(false);
   const placedSlide = at(SLIDES_WITH_CLASSROOM, findSlideIndex(SLIDES_WITH_CLASSROOM, place.fragment));
   const lectureClass = useLectureClass(props.token, placedSlide);
   const { summary, obstacle } = lectureClass;
@@ -29,54 +32,77 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
   // The address follows the slide, so that a reload and Back return to it. That also removes the teacher's token,
   // which the class could read on the projector.
   useEffect(() => history.replaceState(null, '', `#${place.fragment}`), [place.fragment]);
+  useEffect(() => rememberLecturePlace(place.fragment), [place.fragment]);
 
+  const uncover = (): void => {
+    setPanel(undefined);
+    setBlank(false);
+  };
   const goTo = (newIndex: number): void => {
     const newSlide = slides[newIndex];
-    setPanel(undefined);
+    uncover();
     if (newSlide === undefined) return;
-    setPlace({ fragment: formatSlideFragment(newSlide), isReachedForwards: newIndex > index });
+    setPlace({ fragment: formatSlideFragment(newSlide), isReachedForwards: newIndex === index + 1 });
   };
-  // While a panel hides the slide, the first key only closes it.
-  const turn = (direction: -1 | 1): void => (panel === undefined ? goTo(index + direction) : setPanel(undefined));
+  // While a panel or the blank screen hides the slide, the first key only uncovers it.
+  const turn = (direction: -1 | 1): void => (panel === undefined && !isBlank ? goTo(index + direction) : uncover());
+  const toggleBlank = (): void => setBlank(!isBlank);
   const togglePanel = (name: Panel): void => setPanel(name === panel || summary === undefined ? undefined : name);
   useLectureKeys(obstacle === undefined, turn, {
     q: () => togglePanel('join'),
     p: () => togglePanel('progress'),
-    Escape: () => setPanel(undefined),
+    b: toggleBlank,
+    '.': toggleBlank,
+    Home: () => goTo(0),
+    End: () => goTo(slides.length - 1),
+    Escape: uncover,
   });
 
   if (obstacle !== undefined) return <Obstacle text={obstacle} alert={lectureClass.alert} />;
   return (
-    <div className="lecture">
-      <title>{`Raft lecture · ${slide.chapter.title}`}</title>
-      <header>
-        <ChapterChooser slides={slides} slide={slide} onChoose={goTo} />
-        {lectureClass.alert !== undefined && <p role="alert">{lectureClass.alert}</p>}
-        <TakeOver slide={slide} fragment={figure.fragment} />
-        {summary !== undefined && <PanelButtons panel={panel} onToggle={togglePanel} />}
-        <a className="button quiet" href={`#${slide.chapter.section?.name ?? 'five-servers'}`}>
-          Essay
-        </a>
-        <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => turn(-1)}>
-          <Icon name="back" />
-        </button>
-        <button className="quiet" aria-label="Next" aria-disabled={index === slides.length - 1} onClick={() => turn(1)}>
-          <Icon name="step" />
-        </button>
-      </header>
-      {panel === undefined ? (
-        <SlideView {...{ slide, figure, lectureClass }} />
-      ) : (
-        <PanelView {...{ panel, lectureClass }} />
-      )}
-    </div>
+    <>
+      <div className="lecture">
+        <title>{`Raft lecture · ${slide.chapter.title}`}</title>
+        <header>
+          <ChapterChooser slides={slides} slide={slide} onChoose={goTo} />
+          {lectureClass.alert !== undefined && <p role="alert">{lectureClass.alert}</p>}
+          {figure.fragment !== undefined && (
+            <a className="button quiet" href={`#${figure.fragment}`}>
+              Take over
+            </a>
+          )}
+          {summary !== undefined && <PanelButtons panel={panel} onToggle={togglePanel} />}
+          <a className="button quiet" href={`#${slide.chapter.section?.name ?? ESSAY_FRAGMENT}`}>
+            Essay
+          </a>
+          <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => turn(-1)}>
+            <Icon name="back" />
+          </button>
+          <span className="lecture-counter">{`${index + 1} / ${slides.length}`}</span>
+          <button
+            className="quiet"
+            aria-label="Next"
+            aria-disabled={index === slides.length - 1}
+            onClick={() => turn(1)}
+          >
+            <Icon name="step" />
+          </button>
+        </header>
+        {panel === undefined ? (
+          <SlideView {...{ slide, figure, lectureClass }} />
+        ) : (
+          <PanelView {...{ panel, lectureClass }} />
+        )}
+        {isBlank && <button className="lecture-blank" aria-label="Show the slide again" onClick={uncover} />}
+      </div>
+      <PrintedSlides slides={slides} />
+    </>
   );
 }
 
 /**
  * Listens for the keys that turn the slides, and for `otherKeys`. A presenter's remote must work wherever the last
- * click has left the focus, so these keys never reach a control. Enter presses a button, and ↑ and ↓ move through the
- * list.
+ * click has left the focus, so these keys never reach a control. Enter presses a button, or opens the list.
  */
 function useLectureKeys(
   isActive: boolean,
@@ -84,8 +110,8 @@ function useLectureKeys(
   otherKeys: Readonly<Record<string, () => void>>,
 ): void {
   const handlers = new Map([
-    ...['PageDown', 'ArrowRight', ' '].map((key) => [key, () => turn(1)] as const),
-    ...['PageUp', 'ArrowLeft'].map((key) => [key, () => turn(-1)] as const),
+    ...['PageDown', 'ArrowRight', 'ArrowDown', ' '].map((key) => [key, () => turn(1)] as const),
+    ...['PageUp', 'ArrowLeft', 'ArrowUp'].map((key) => [key, () => turn(-1)] as const),
     ...Object.entries(otherKeys),
   ]);
   const onKey = useEffectEvent((event: KeyboardEvent) => {
@@ -126,16 +152,6 @@ function ChapterChooser(props: {
   );
 }
 
-/** Opens the moment that the figure shows in free play. */
-function TakeOver({ slide, fragment }: { slide: Slide; fragment: string | undefined }): ReactNode {
-  if (fragment === undefined) return undefined;
-  return (
-    <a className="button quiet" href={`#${fragment}`} onClick={() => rememberLecturePlace(formatSlideFragment(slide))}>
-      Take over
-    </a>
-  );
-}
-
 function PanelButtons({ panel, onToggle }: { panel: Panel | undefined; onToggle: (panel: Panel) => void }): ReactNode {
   return (
     <>
@@ -170,7 +186,7 @@ function Obstacle({ text, alert }: { text: string; alert: string | undefined }):
     <main className="lecture-obstacle">
       <p role="status">{text}</p>
       {alert !== undefined && <p role="alert">{alert}</p>}
-      <a className="button primary" href="#five-servers">
+      <a className="button primary" href={`#${ESSAY_FRAGMENT}`}>
         Go to the essay
       </a>
     </main>

@@ -2,6 +2,7 @@
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState, useSyncExternalStore } from 'react';
 import { previewDelivery } from '../../lessons/delivery-preview.ts';
 import { type DiagramContent, buildDiagramContent } from '../../lessons/diagram-content.ts';
+import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { FIGURE_8_NAME, listFigureSteps } from '../../lessons/figure-8.ts';
 import { runsOnAfterViolation } from '../../lessons/level.ts';
 import { findLeader } from '../../lessons/run-history.ts';
@@ -12,6 +13,7 @@ import { FigureSteps } from './figure-8-logs.tsx';
 import type { Selection } from '../pictures/glyphs.tsx';
 import { Header } from '../common/header.tsx';
 import { Inspector } from '../pictures/inspector.tsx';
+import { getLecturePlace } from '../lecture/lecture-address.ts';
 import { LessonPanel } from './lesson-panel.tsx';
 import { Logs } from '../pictures/logs.tsx';
 import { findFrameIndex } from './playback-speed.ts';
@@ -69,9 +71,10 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     </button>
   );
   const hiddenParts = listHiddenParts(scene).join(' ');
+  const className = getLecturePlace() === undefined ? 'app' : 'app projected';
 
   return (
-    <div className="app" aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
+    <div className={className} aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
       <title>{`${scene.lesson.title} · Oxide-KV`}</title>
       <Header {...panelProps} />
       <LessonPanel key={scene.urlFragment} {...panelProps} diagram={diagram} />
@@ -126,7 +129,7 @@ function Placeholder({ errorMessage }: { errorMessage: string }): ReactNode {
     <main className="placeholder">
       <h1>This link cannot be opened</h1>
       <p role="alert">{errorMessage}</p>
-      <a className="button primary" href="#five-servers">
+      <a className="button primary" href={`#${ESSAY_FRAGMENT}`}>
         Go to the start page
       </a>
     </main>
