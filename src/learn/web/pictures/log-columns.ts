@@ -25,6 +25,17 @@ export function findCompactedIndex({ log, snapshot }: ServerState): number {
 }
 
 /**
+ * Returns the keys in the snapshot of a server, which are those of its state machine when it had applied exactly the
+ * entries that the snapshot replaces. Returns undefined if no frame shows that moment.
+ */
+export function findSnapshotState(trace: Trace, { id, snapshot }: ServerState): string | undefined {
+  if (snapshot === undefined) return undefined;
+  const isAtSnapshot = (server: ServerState): boolean =>
+    server.id === id && server.lastApplied === snapshot.lastIncludedIndex;
+  return trace.findLast(({ servers }) => servers.some(isAtSnapshot))?.servers.find(isAtSnapshot)?.stateMachine;
+}
+
+/**
  * Finds the entries that were removed shortly before a frame. For each server and index, only the most recently removed
  * entry is returned.
  */

@@ -10,6 +10,7 @@ import {
   type Column,
   findCompactedIndex,
   findRemovedEntries,
+  findSnapshotState,
   type RemovedEntry,
 } from './log-columns.ts';
 import { findSplitVote, Votes } from './votes.tsx';
@@ -73,6 +74,7 @@ export function Logs(props: LogsProps): ReactNode {
                 key={server.id}
                 {...{ server, columns, leader, hasStateMachines, onSelect }}
                 isSelected={server === selectedServer}
+                snapshotState={findSnapshotState(trace, server)}
                 removedEntries={removedEntries.filter((entry) => entry.server === server.id)}
                 incomingEntries={selectedMessage?.to === server.id ? selectedMessage.entries : []}
               />
@@ -147,6 +149,8 @@ interface RowProps {
   /** The entries of the selected message, if it is on its way to this server. Their cells are outlined. */
   readonly incomingEntries: readonly LogEntry[];
   readonly hasStateMachines: boolean;
+  /** The keys in the server's snapshot, if the trace tells them. */
+  readonly snapshotState?: string | undefined;
   readonly isSelected: boolean;
   readonly onSelect?: LogsProps['onSelect'];
   /** Replaces the button that names the server. */
@@ -183,16 +187,12 @@ export function Row(props: RowProps): ReactNode {
           </button>
         )}
       </th>
-      {compactedCount > 0 && (
+      {snapshot !== undefined && compactedCount > 0 && (
         <td colSpan={compactedCount} className={getCommitClass(compactedIndex)} data-snapshot={compactedIndex}>
-          <Entry
-            entry={{ index: compactedIndex, term: snapshot?.lastIncludedTerm ?? 0, command: 'snapshot' }}
-            className="snapshot committed"
-            remark="It replaces the log up to here."
-          />
+          <Snapshot {...snapshot} state={props.snapshotState} />
         </td>
       )}
-      {columns.slice(compactedCount).map((column) => (
+      {columns.slice(snapshot === undefined ? 0 : compactedCount).map((column) => (
         <td key={column.first} className={getCommitClass(column.last)} data-compared={describeComparison(column.first)}>
           <Cell {...props} column={column} />
         </td>
@@ -236,6 +236,27 @@ function Cell({ server, column, removedEntries, incomingEntries }: RowProps & { 
         <Entry entry={removedEntry} className="removed" remark={`It was ${removedEntry.cause}.`} />
       )}
     </>
+  );
+}
+
+/** Draws a snapshot with the contents that Figure 12 names: the state, and the last entry that it replaces. */
+function Snapshot(props: NonNullable<ServerState['snapshot']> & { state: string | undefined }): ReactNode {
+  const { lastIncludedIndex: index, lastIncludedTerm: term, state = '' } = props;
+  return (
+    <div
+      className="cell snapshot committed"
+      style={createTermStyle(term)}
+      title={`This snapshot replaces the log up to its last included entry: index ${index}, term ${term}. ${state}`}
+    >
+      <div>
+        <strong>snapshot</strong> <span className="if-wide">{state}</span>
+      </div>
+      <div>
+        <span className="if-widest">last included </span>
+        <span className="if-wide">index {index}, </span>
+        term {term}
+      </div>
+    </div>
   );
 }
 
