@@ -2,8 +2,8 @@
  * The progress that students' browsers report to the classroom server, the counts that the teacher sees, the answers
  * that the teacher has revealed, and the section on the projector.
  */
-import { SECTIONS } from './essay.ts';
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
+import { ALL_SECTIONS } from './parts.ts';
 
 /** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
 export interface ProgressReport {
@@ -90,7 +90,7 @@ export class Classroom {
   /** The lessons whose runs have begun on the projector, so that a vote would no longer be a prediction. */
   readonly #closedLessons: Set<string> = new Set();
   #teacherSection: string | undefined;
-  #withheldLessons: readonly string[] = SECTIONS.flatMap(({ name, question }) => (question ? [name] : []));
+  #withheldLessons: readonly string[] = ALL_SECTIONS.flatMap(({ name, question }) => (question ? [name] : []));
 
   /**
    * Begins the class, and reveals answers for good. From now on, the browser with this id does not count as a student.

@@ -7,7 +7,7 @@ import type { Message } from '../../sim/trace/trace.ts';
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
 type RingPart = 'ring' | 'timers';
-type LogPart = 'logs' | 'commitment' | 'commitIndex' | 'stateMachine' | 'nextIndex';
+type LogPart = 'logs' | 'commitment' | 'commitIndex' | 'stateMachine' | 'nextIndex' | 'history' | 'configurations' | 'partition';
 
 /**
  * What the lecture puts on the wall for a section, besides its question and the captions of its steps. Each text is one
@@ -20,6 +20,15 @@ export interface SlideTexts {
   readonly premise?: string;
   /** The whole rule that the run has shown, in at most three lines. */
   readonly rule: string;
+}
+
+/** The second run of a figure. The first one shows what fails while a rule is off, and this one has the rule on. */
+interface Rerun extends Partial<Pick<LessonSetup, 'prelude' | 'extensions' | 'leaseReads'>> {
+  /** The few words with which the picture marks the rule as off or on. */
+  readonly ruleName: string;
+  /** The first lines of the first run's script, if the rule makes no difference to them. They are not shown again. */
+  readonly skipped?: readonly string[];
+  readonly script: readonly string[];
 }
 
 /** A section has one idea, one figure and one action. Its name is its address, and names its topic. */
@@ -39,6 +48,7 @@ export interface Section extends LessonSetup {
   readonly script: readonly string[];
   /** The step whose picture the lecture shows with the answer, if the run goes on to something else. Default: the last. */
   readonly answerStepIndex?: number;
+  readonly rerun?: Rerun;
   readonly slides: SlideTexts;
 }
 
@@ -48,10 +58,10 @@ export const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } a
  * The essay runs the algorithm of Figure 2, without extensions and without no-op entries. By default, n1 times out
  * first.
  */
-const DEFAULTS = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [], omitsNoop: true } as const;
+export const DEFAULTS: Pick<LessonSetup, keyof typeof NO_TASK | 'nodes' | 'seed' | 'timeoutOrder' | 'extensions' | 'omitsNoop'> = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [], omitsNoop: true };
 
-const ELECTED = ['run until leader n1', 'run 20ms'];
-const WRITTEN = [...ELECTED, 'set x 1 via n1', 'run until ok', 'run until equal'];
+export const ELECTED: readonly string[] = ['run until leader n1', 'run 20ms'];
+export const WRITTEN: readonly string[] = [...ELECTED, 'set x 1 via n1', 'run until ok', 'run until equal'];
 const FIGURE_8_A = [
   'run until leader n5',
   'set y 5 via n5',
@@ -85,7 +95,10 @@ const FIGURE_8_A_TO_C = [
 ];
 const FIGURE_8_C = [...FIGURE_8_A, ...FIGURE_8_A_TO_C.map((line) => line.replace(/ => .*/, ''))];
 
-const CONTENTS: readonly (Omit<Section, keyof typeof DEFAULTS> & Partial<Section>)[] = [
+/** A section that may leave out the fields of `DEFAULTS`. */
+export type SectionContent = Omit<Section, keyof typeof DEFAULTS> & Partial<Section>;
+
+const CONTENTS: readonly SectionContent[] = [
   {
     name: 'one-server',
     title: 'Why servers must agree',

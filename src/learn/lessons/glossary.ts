@@ -20,6 +20,8 @@ export const GLOSSARY: readonly {
       'The request of a candidate. A server votes for at most one candidate per term, whose log must be at least as up-to-date as its own (§5.2, §5.4.1).',
     'split vote': 'An election in which the votes are divided so that no candidate has a majority (§5.2).',
     heartbeat: 'An AppendEntries without entries, which a leader sends periodically to prevent elections (§5.2).',
+    'broadcast time':
+      'The average time to send a request to all servers in parallel and get their replies. It should be far below the election timeout (§5.6).',
     'up-to-date':
       'Of two logs, the one whose last entry has the later term is more up-to-date. If those terms are equal, the longer one is (§5.4.1).',
   },
@@ -37,14 +39,17 @@ export const GLOSSARY: readonly {
     applied: 'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
     overwritten:
       'Deleted by a follower because it, or an entry before it, conflicts with the log of the leader: same index, different term. Only uncommitted entries can be overwritten (§5.3).',
-    snapshot: 'The state of the state machine at an index. It replaces the log up to that index (§7).',
+    snapshot: 'The state of the state machine at an index. It replaces the log up to that index, and keeps the index and term of the last entry that it replaces (§7, Figure 12).',
     InstallSnapshot:
       'The request with which a leader sends its snapshot to a follower that needs discarded entries (§7).',
+    configuration:
+      'The set of servers that vote. It is stored in the log, and a server uses the latest one that it has, committed or not (§6).',
     'joint consensus':
       'The phase of a membership change in which elections and commitment need a majority of the old configuration and one of the new (§6).',
     learner: 'A non-voting member: it receives the log, and counts towards no majority (§6).',
   },
   'Server state (Figure 2)': {
+    'stable storage': 'Storage that survives a crash, such as a disk after a sync.',
     currentTerm: 'The latest term that the server has seen. It is kept on stable storage, like the log.',
     votedFor: 'The candidate that received its vote in the current term, if any. It is kept on stable storage.',
     commitIndex:
@@ -65,14 +70,19 @@ export const GLOSSARY: readonly {
       'If a server has applied an entry at an index, no other server ever applies a different entry at that index (§5.4.3).',
   },
   Clients: {
+    history: 'The operations of all clients, each as an interval from its request to its response.',
     linearizability:
       'Each operation appears to execute instantaneously, exactly once, at some point between its request and its response (§8).',
+    'stale read': 'A read that misses a write which was acknowledged before the read began (§8).',
+    'serial number':
+      'The number that a client gives a command, and repeats in a retry, so that the state machine executes the command only once (§8).',
+    session: 'What the state machine keeps for one client: its latest serial number and the response (thesis §6.3).',
     'acknowledged write':
       'A write for which the client was told that it succeeded. It is committed, and the leader has applied it.',
     'unknown outcome':
       'The client got no definite response. Its write may have taken effect, may still do so, or may never (§8).',
   },
-  'Extensions, off unless a level says so': {
+  'Extensions, off unless a lesson says so': {
     'pre-vote':
       'Before it begins a new term, a server asks whether a majority would vote for it. Servers that still hear from a leader say no (thesis §9.6).',
     'check-quorum': 'A leader steps down if no majority has responded to it for an election timeout (thesis §6.2).',
@@ -81,7 +91,7 @@ export const GLOSSARY: readonly {
   },
   'Where our servers differ from Figure 2': {
     'no-op':
-      'An empty entry that each new leader appends, except in the essay and in some levels. Committing it commits all earlier entries, so the leader then knows which entries are committed (§8).',
+      'An empty entry that each new leader appends, except in most of the essay and in some levels. Committing it commits all earlier entries, so the leader then knows which entries are committed (§8).',
     'short heartbeats':
       'Our heartbeats have no `prevLogIndex` and `prevLogTerm`. A follower therefore commits only entries that have passed a consistency check by the same leader.',
     'faster log repair':

@@ -1,7 +1,7 @@
 /** The lesson names that are used as URL fragments, as in `oxide-kv.html#figure-8`. */
-import { ESSAY } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';
 import { LEVELS } from './levels.ts';
+import { PARTS } from './parts.ts';
 
 /** The URL fragment of free play, in which no lesson is open. */
 export const FREE_PLAY_NAME = 'free';
@@ -10,5 +10,5 @@ export const LINKED_LEVEL_NAME = 'level';
 
 /** Maps each name to its lesson: a section of the essay or a level. */
 export const LESSONS_BY_NAME: ReadonlyMap<string, LessonSetup> = new Map(
-  [...ESSAY, ...LEVELS].map((lesson) => [lesson.name, lesson]),
+  [...PARTS.flatMap(({ lessons }) => lessons), ...LEVELS].map((lesson) => [lesson.name, lesson]),
 );

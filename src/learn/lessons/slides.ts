@@ -2,8 +2,9 @@
  * The order and the addresses of the lecture's slides. A section shows its situation, its question, the tally of the
  * votes, each step of its run, the answer and the rule, in that order, so that nothing tells the ending first.
  */
-import { ESSAY, type Section, SECTIONS } from './essay.ts';
+import type { Section } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';
+import { FIRST_PART, listCaptions, type Part, SECOND_PART } from './parts.ts';
 import { SAFETY_PROPERTIES } from './rules.ts';
 
 /** A part of the lecture to which the teacher can jump: one lesson, or the slide before or after the essay. */
@@ -26,23 +27,21 @@ export interface Slide {
 /** The URL fragment of the lecture, with which that of every slide begins. */
 export const LECTURE_FRAGMENT = 'lecture';
 
-const START: Chapter = { name: 'start', title: 'The Raft consensus algorithm' };
-const END: Chapter = { name: 'levels', title: 'On to the levels' };
 const SAFETY_SITUATION =
   'Together, the rules keep five **safety properties** true at all times (Figure 3). The first four lead to the fifth, on which clients rely.';
 
-/** Lists all slides. Only a class that votes through the classroom server has tallies. */
-export function listSlides(hasClassroom: boolean): readonly Slide[] {
-  const essaySlides = ESSAY.flatMap((lesson, i) => {
+/** Lists all slides of one part. Only a class that votes through the classroom server has tallies. */
+export function listSlides(hasClassroom: boolean, part: Part = FIRST_PART): readonly Slide[] {
+  const essaySlides = part.lessons.flatMap((lesson, i) => {
     const chapter = { name: lesson.name, title: `${i + 1}. ${lesson.title}`, lesson };
-    const section = SECTIONS.find(({ name }) => name === lesson.name);
+    const section = part.sections.find(({ name }) => name === lesson.name);
     return section === undefined ? listEndingSlides(chapter) : listSectionSlides(chapter, section);
   });
 
   const slides = [
-    ...createSlides(START, 'start', ['How can servers keep the same data, although some crash and messages get lost?']),
+    ...createSlides({ name: part.name, title: part.title }, 'start', [part.question]),
     ...essaySlides,
-    ...createSlides(END, 'end', ['In the levels, you cause the faults yourself.']),
+    ...createSlides({ name: part.endName, title: 'On to the levels' }, 'end', ['In the levels, you cause the faults yourself.']),
   ];
   return hasClassroom ? slides : slides.filter(({ kind }) => kind !== 'tally');
 }
@@ -51,7 +50,7 @@ function listSectionSlides(lessonChapter: Chapter, section: Section): readonly S
   const chapter = { ...lessonChapter, section };
   const { situation, rule } = section.slides;
   const question = section.question === undefined ? [] : [section.question.text];
-  const captions = section.script.flatMap((line) => line.split(' => ').slice(1));
+  const captions = listCaptions(section);
   return [
     ...createSlides(chapter, 'situation', situation === undefined ? [] : [situation]),
     ...createSlides(chapter, 'question', question),
@@ -86,6 +85,13 @@ export function tellsAnswer({ kind, chapter }: Slide): boolean {
 /** Returns the URL fragment of a slide, such as `lecture/two-candidates/step-2`. */
 export function formatSlideFragment({ chapter, kind, index }: Slide): string {
   return `${LECTURE_FRAGMENT}/${chapter.name}/${kind}-${index + 1}`;
+}
+
+/** Returns the part to which the URL fragment of a slide belongs. An unknown fragment belongs to the first. */
+export function findLecturePart(fragment: string): Part {
+  const [, chapterName = ''] = fragment.split('/');
+  const { name, endName, lessons } = SECOND_PART;
+  return [name, endName, ...lessons.map((lesson) => lesson.name)].includes(chapterName) ? SECOND_PART : FIRST_PART;
 }
 
 /** Returns the position of the slide that a URL fragment names, or else of the first slide of its chapter, or else 0. */

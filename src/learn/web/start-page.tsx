@@ -2,7 +2,8 @@
 import { flushSync } from 'react-dom';
 import { createRoot } from 'react-dom/client';
 import { defined } from '../../lib/assert.ts';
-import { ESSAY } from '../lessons/essay.ts';
+import { ESSAY_FRAGMENT } from '../lessons/essay.ts';
+import { findPart } from '../lessons/parts.ts';
 import { SHEET_NAME } from '../lessons/sheet.ts';
 import { App } from './play/app.tsx';
 import { Essay } from './essay/essay-page.tsx';
@@ -51,11 +52,12 @@ function openCurrentUrl(): void {
     return;
   }
 
-  const section = ESSAY.find(({ name }) => name === fragment || fragment === '');
-  if (section !== undefined) {
+  const sectionName = fragment || ESSAY_FRAGMENT;
+  const part = findPart(sectionName);
+  if (part !== undefined) {
     rememberLecturePlace(undefined);
-    flushSync(() => root.render(<Essay initialName={section.name} />));
-    document.querySelector(`#${section.name}`)?.scrollIntoView();
+    flushSync(() => root.render(<Essay key={part.name} part={part} initialName={sectionName} />));
+    document.querySelector(`#${sectionName}`)?.scrollIntoView();
     return;
   }
 

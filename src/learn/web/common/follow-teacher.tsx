@@ -3,6 +3,7 @@ import { type ReactNode, useEffectEvent, useLayoutEffect, useRef } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';
 import { ESSAY } from '../../lessons/essay.ts';
+import { findPart } from '../../lessons/parts.ts';
 
 interface FollowTeacherProps {
   readonly classState: ClassState | undefined;
@@ -22,7 +23,7 @@ export function isSectionCentered(name: string): boolean {
  * to the teacher's section. A page that is still at the start of the essay goes to the class when it joins.
  */
 export function FollowTeacher({ classState, place, onFollow }: FollowTeacherProps): ReactNode {
-  const teacherSection = ESSAY.find(({ name }) => name === classState?.teacherSection)?.name;
+  const teacherSection = findPart(classState?.teacherSection) && classState?.teacherSection;
   const previousSection = useRef(at(ESSAY, 0).name);
   const follow = useEffectEvent((name: string) => {
     // `place` lags behind a scrolling student, so the screen decides.

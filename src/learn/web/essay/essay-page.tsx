@@ -1,7 +1,8 @@
 /** The front page: an essay in sections, each with one figure and one action. */
-import { type ReactNode, useEffect, useRef, useState } from 'react';
+import { Fragment, type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
-import { ESSAY, type Section, SECTIONS } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/essay.ts';
+import { FIRST_PART, type Part, PARTS, SECOND_PART } from '../../lessons/parts.ts';
 import type { Question } from '../../lessons/lesson.ts';
 import { LECTURE_FRAGMENT } from '../../lessons/slides.ts';
 import { SHEET_NAME } from '../../lessons/sheet.ts';
@@ -17,22 +18,23 @@ import { Rules } from './sheet-page.tsx';
 
 /** A section counts as the reader's place once it has been in the middle of the screen for this long. */
 const SETTLE_MS = 300;
-const NAMES = ESSAY.map(({ name }) => name);
 
-export function Essay({ initialName }: { readonly initialName: string }): ReactNode {
+/** Shows one part of the essay. */
+export function Essay({ part, initialName }: { readonly part: Part; readonly initialName: string }): ReactNode {
+  const { lessons, sections } = part;
   const [place, setPlace] = useState(initialName);
   const [progress, setProgress] = useState(() => recordProgress(place, false, undefined));
   const [dialog, setDialog] = useState<'levels' | 'contents'>();
   // The essay keeps asking, because a teacher may begin a class or go to another section at any time.
   const { classState, getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
-  const isInClass = NAMES.some((name) => getQuestionState(name).isWithheld);
+  const isInClass = lessons.some(({ name }) => getQuestionState(name).isWithheld);
 
   const onVote = (name: string, key: string): void => setProgress(recordVote(name, key));
   const onUncover = (name: string): void => {
     if (!progress.solvedLessons.includes(name)) setProgress(recordProgress(name, true, undefined));
   };
   const uncoverAll = (): void => {
-    for (const { name } of SECTIONS) onUncover(name);
+    for (const { name } of sections) onUncover(name);
   };
 
   return (
@@ -42,7 +44,7 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
         <span className="grow" />
         <DownloadLink className="button quiet wide-only">Download</DownloadLink>
         {!isInClass && (
-          <a className="button quiet" href={`#${LECTURE_FRAGMENT}`} title="Show the essay as slides for a projector">
+          <a className="button quiet" href={`#${LECTURE_FRAGMENT}/${part.name}`} title="Show the essay as slides for a projector">
             Lecture
           </a>
         )}
@@ -50,11 +52,11 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
       </header>
       <FollowTeacher classState={classState} place={place} onFollow={setPlace} />
       <main>
-        {NAMES.map((name, i) => (
-          <Place key={name} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>
-            {SECTIONS[i] ? (
+        {lessons.map(({ name }, i) => (
+          <Place key={name} part={part} index={i} onEnter={setPlace} onShowContents={() => setDialog('contents')}>
+            {sections[i] ? (
               <Experiment
-                section={SECTIONS[i]}
+                section={sections[i]}
                 vote={progress.answers.get(name)}
                 isUncovered={progress.solvedLessons.includes(name)}
                 isWithheld={getQuestionState(name).isWithheld}
@@ -66,7 +68,7 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
             )}
           </Place>
         ))}
-        <Rules isWithheld={isInClass}>
+        <Rules part={part} isWithheld={isInClass}>
           <h2>The rules on one sheet</h2>
           <a className="button primary" href={`#${SHEET_NAME}`}>
             Open for printing, with exam questions
@@ -95,11 +97,16 @@ export function Essay({ initialName }: { readonly initialName: string }): ReactN
 function Contents({ place }: { readonly place: string }): ReactNode {
   return (
     <nav aria-label="Sections">
-      {ESSAY.map(({ name, title }, i) => (
-        <a key={name} className={name === place ? 'here' : ''} aria-current={name === place} href={`#${name}`}>
-          <small>{i + 1}</small>
-          {title}
-        </a>
+      {PARTS.map(({ title: partTitle, lessons }, partIndex) => (
+        <Fragment key={partTitle}>
+          <h3>{`Part ${partIndex + 1}: ${partTitle}`}</h3>
+          {lessons.map(({ name, title }, i) => (
+            <a key={name} className={name === place ? 'here' : ''} aria-current={name === place} href={`#${name}`}>
+              <small>{i + 1}</small>
+              {title}
+            </a>
+          ))}
+        </Fragment>
       ))}
       <a href={`#${SHEET_NAME}`}>
         <small />
@@ -113,13 +120,15 @@ function Contents({ place }: { readonly place: string }): ReactNode {
  * Draws the frame and the text of a section. The address follows the reader, so that Back returns here from a level.
  */
 function Place(props: {
+  part: Part;
   index: number;
   onEnter: (name: string) => void;
   onShowContents: () => void;
   children: ReactNode;
 }): ReactNode {
-  const { index, onEnter } = props;
-  const { name, title, text } = at(ESSAY, index);
+  const { part, index, onEnter } = props;
+  const { lessons } = part;
+  const { name, title, text } = at(lessons, index);
   const ref = useRef<HTMLElement>(null);
   const isHere = useIsInView(ref, '-50% 0px');
 
@@ -128,21 +137,23 @@ function Place(props: {
       // A link may have been followed a moment ago, before the page has reacted to it.
       if (!isSectionCentered(name)) return;
 
-      const mayRewriteAddress = location.hash === '' ? scrollY > 0 : NAMES.includes(location.hash.slice(1));
+      const isAddressOfPart = lessons.some((lesson) => location.hash === `#${lesson.name}`);
+      const mayRewriteAddress = location.hash === '' ? scrollY > 0 : isAddressOfPart;
       if (mayRewriteAddress) history.replaceState(null, '', `#${name}`);
       onEnter(name);
     };
 
     const timer = isHere ? setTimeout(enter, SETTLE_MS) : undefined;
     return () => clearTimeout(timer);
-  }, [isHere, name, onEnter]);
+  }, [isHere, name, lessons, onEnter]);
 
+  const opening = part === FIRST_PART ? 'An interactive guide to Raft' : `Part 2: ${part.title}`;
   const Title = index === 0 ? 'h1' : 'h2';
   return (
     <section ref={ref} id={name} aria-label={title}>
       <hgroup>
         <p className="eyebrow">
-          {index === 0 ? 'An interactive guide to Raft' : `${index + 1} of ${ESSAY.length}`}
+          {index === 0 ? opening : `${index + 1} of ${lessons.length}`}
           <button className="quiet" aria-haspopup="dialog" onClick={props.onShowContents}>
             Contents
             <Icon name="down" />
@@ -274,6 +285,13 @@ function Ending(): ReactNode {
     <>
       <SafetyProperties />
       <nav className="ways" aria-label="Where to go next">
+        <div>
+          <h3>{SECOND_PART.title}</h3>
+          <p>The rest of the paper: disks and timeouts, retries and reads, snapshots, and changes of members.</p>
+          <a className="button primary" href={`#${at(SECOND_PART.lessons, 0).name}`}>
+            Read part 2
+          </a>
+        </div>
         <div>
           <h3>Break the rules</h3>
           <p>In the levels you cause the faults yourself, and see what goes wrong when a rule is switched off.</p>

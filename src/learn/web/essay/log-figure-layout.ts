@@ -10,7 +10,6 @@ import type { Flight } from '../pictures/causes.ts';
 import type { Point } from '../pictures/glyphs.tsx';
 
 export const HEIGHT = 232;
-export const LINKS_WIDTH = 112;
 export const CLIENT_WIDTH = 28;
 /** The size of a message. One that carries several entries has this height for each. */
 export const MESSAGE_WIDTH = 24;
@@ -25,6 +24,11 @@ const CORNER_SEGMENTS = 6;
 
 /** A line through points, from a sender to a receiver. */
 export type Route = readonly Point[];
+
+/** Returns the room for the lanes of all links, and for a message on the outermost one. */
+export function measureLinks(serverCount: number): number {
+  return LANE_WIDTH * (serverCount - 1) + MESSAGE_WIDTH / 2;
+}
 
 function findRowCenter(server: number): number {
   return HEADING_HEIGHT + (server - 0.5) * ROW_HEIGHT;

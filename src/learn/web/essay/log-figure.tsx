@@ -1,10 +1,10 @@
 /** The logs in a figure of the essay, with the links and their messages to the left, and the client to the right. */
-import type { ReactNode } from 'react';
+import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import { at } from '../../../lib/assert.ts';
-import type { Message, ServerState } from '../../../sim/trace/trace.ts';
+import type { Frame, Message, ServerState } from '../../../sim/trace/trace.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
 import type { Section } from '../../lessons/essay.ts';
-import { findLeader } from '../../lessons/run-history.ts';
+import { findLeader, findLogEnd } from '../../lessons/run-history.ts';
 import {
   type Causes,
   type ClientCall,
@@ -27,13 +27,16 @@ import {
   Term,
   useMedia,
 } from '../pictures/glyphs.tsx';
-import { chooseColumns, findRemovedEntries } from '../pictures/log-columns.ts';
+import { type Column, findRemovedEntries, findSnapshotState } from '../pictures/log-columns.ts';
+import { Paragraphs } from '../common/prose.tsx';
+import { findConfigurations, listTallies, VoterCells } from './configurations.tsx';
+import { History, listIntervals } from './history.tsx';
 import {
   CLIENT_WIDTH,
   followRoute,
   formatPath,
   HEIGHT,
-  LINKS_WIDTH,
+  measureLinks,
   measureRoute,
   MESSAGE_HEIGHT,
   MESSAGE_WIDTH,
@@ -48,8 +51,8 @@ import { Heading, Row } from '../pictures/logs.tsx';
 import { findStepStart, type Recording, type Still } from './recording.ts';
 
 /** Draws one still. If the reader prefers reduced motion, each message stands in the middle of its arrow. */
-export function LogFigure(props: { shows: Section['shows']; recording: Recording; still: Still }): ReactNode {
-  const { shows, recording, still } = props;
+export function LogFigure(props: { shows: Section['shows']; recording: Recording; still: Still; hasFailed: boolean }): ReactNode {
+  const { shows, recording, still, hasFailed } = props;
   const { trace, stills, exchanges } = recording;
   const isStatic = useMedia('(prefers-reduced-motion: reduce)');
   const frame = at(trace, still.frameIndex);
@@ -58,9 +61,9 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
   const call = findClientCall(trace, at(stills, 0).frameIndex, still);
 
   const hasStateMachines = shows.includes('stateMachine');
-  const finalServers = at(trace, trace.length - 1).servers;
-  const columnCount = Math.max(2, ...finalServers.map(({ log }) => log.length));
-  const columns = chooseColumns(finalServers, [], columnCount + 1).slice(0, columnCount);
+  const configurations = useMemo(() => (shows.includes('configurations') ? findConfigurations(trace) : []), [shows, trace]);
+  const counting = { configurations, frame, countsVotes: shows.includes('RequestVote') };
+  const columns = listColumns(recording, configurations.length > 0);
   const table = { columns, hasStateMachines, leader: findLeader(frame) };
   const removedEntries = findRemovedEntries(trace, still.frameIndex);
   const rows = frame.servers.map((server) => (
@@ -73,20 +76,64 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
       comparedCells={causes.comparedCells.filter((each) => each.server === server.id)}
       incomingEntries={[]}
       isSelected={false}
-    />
+      snapshotState={findSnapshotState(trace, server)}
+    >
+      <VoterCells {...counting} server={server} />
+    </Row>
   ));
 
+  // A line between the rows stands for all links that a partition cuts.
+  const partitionRow = shows.includes('partition') ? findPartitionRow(frame) : undefined;
+  const links = listLinks(frame).filter(({ fault }) => partitionRow === undefined || fault !== 'cut');
+  const linksWidth = measureLinks(frame.servers.length);
+  const style: CSSProperties & Record<`--${string}`, number | undefined> = { '--links': linksWidth, '--partition': partitionRow };
+
   return (
-    <div className="log-figure">
-      <Network {...{ flights, shows }} links={listLinks(frame)} />
+    <div className="log-figure" style={style}>
+      <Network {...{ flights, shows, links }} width={linksWidth} />
       <table className="logs">
-        <Heading {...table} />
+        <Heading {...table}>
+          {configurations.map(({ name }) => (
+            <th key={name} className="configuration">
+              {name}
+            </th>
+          ))}
+        </Heading>
         <tbody>{rows}</tbody>
       </table>
       {call && <Client call={call} progress={isStatic ? 0.5 : (still.clientProgress ?? 0)} />}
+      {partitionRow !== undefined && <hr className="partition" />}
+      {shows.includes('history') && <History intervals={listIntervals(trace, still)} hasFailed={hasFailed} />}
+      {configurations.length > 0 && (
+        <div className="tallies">
+          <Paragraphs texts={listTallies(counting)} />
+        </div>
+      )}
       <Legend {...{ causes, shows }} />
     </div>
   );
+}
+
+/**
+ * Gives a column to each index that the run will reach. The configurations need room, so the entries before a change of
+ * members are collapsed.
+ */
+function listColumns({ trace, stills }: Recording, isChangeOfMembers: boolean): readonly Column[] {
+  const findLastIndex = ({ servers }: Frame): number => Math.max(...servers.map((each) => findLogEnd(each).index));
+  const startIndex = findLastIndex(at(trace, at(stills, 0).frameIndex));
+  const count = Math.max(2, startIndex, findLastIndex(at(trace, trace.length - 1)));
+  const columns = Array.from({ length: count }, (_, i) => ({ first: i + 1, last: i + 1, isCollapsed: false }));
+  if (!isChangeOfMembers) return columns;
+  return [{ first: 1, last: startIndex - 1, isCollapsed: true }, ...columns.slice(startIndex - 1)];
+}
+
+/** Returns the last server above a line that no message can cross, if there is such a line. */
+function findPartitionRow({ servers, links }: Frame): number | undefined {
+  const cuts = links.filter(({ fault }) => fault === 'cut');
+  return servers.slice(0, -1).find(({ id }) => {
+    const crossingCuts = cuts.filter(({ from, to }) => from <= id !== to <= id);
+    return crossingCuts.length === 2 * id * (servers.length - id);
+  })?.id;
 }
 
 /**
@@ -113,10 +160,10 @@ function Server({ server, causes }: { server: ServerState; causes: Causes }): Re
   );
 }
 
-function Network(props: { links: readonly Link[]; flights: readonly Flight[]; shows: Section['shows'] }): ReactNode {
-  const { links, flights, shows } = props;
+function Network(props: { links: readonly Link[]; flights: readonly Flight[]; shows: Section['shows']; width: number }): ReactNode {
+  const { links, flights, shows, width } = props;
   return (
-    <svg className="links" viewBox={`${-LINKS_WIDTH} 0 ${LINKS_WIDTH} ${HEIGHT}`}>
+    <svg className="links" viewBox={`${-width} 0 ${width} ${HEIGHT}`}>
       {links.map(({ from, to, fault }) => (
         <Stroke
           key={to}
@@ -208,9 +255,16 @@ function Command({ point, command, term = 0 }: { point: Point; command: string; 
   return (
     <PositionedGroup point={point} term={term}>
       <Box width={MESSAGE_WIDTH} height={MESSAGE_HEIGHT} rx={4} fill="var(--tint)" stroke="var(--c)" />
-      <text className="command">{command}</text>
+      <text className="command">{abbreviate(command)}</text>
     </PositionedGroup>
   );
+}
+
+/** A message has room for three characters. The cell of the sender shows the whole command. */
+function abbreviate(command: string): string {
+  if (command.length <= 3) return command;
+  if (command === 'no-op') return '∅';
+  return command.startsWith('C-') ? 'C' : command.slice(0, 3);
 }
 
 function Client({ call, progress }: { call: ClientCall; progress: number }): ReactNode {
@@ -238,10 +292,16 @@ function Client({ call, progress }: { call: ClientCall; progress: number }): Rea
           <Arrow route={route} term={0} />
         )}
         {phase === 'sending' && <Command {...{ point, command }} />}
-        {phase === 'returning' && <Command point={point} command={kind === 'accepted' ? 'ok' : '?'} />}
+        {phase === 'returning' && <Command point={point} command={chooseResponseLabel(call)} />}
       </svg>
     </>
   );
+}
+
+/** A value fits into the message. Any other response is spelled out beside the client when it has arrived. */
+function chooseResponseLabel({ answer }: ClientCall): string {
+  if (answer?.isOk !== true) return '?';
+  return answer.text.length <= 3 ? answer.text : '…';
 }
 
 /** Names the shapes that are in the picture, and the reason of a refusal that no outlined cell explains. */

@@ -2,11 +2,13 @@
  * Simulates the script of a section once, and cuts the run into the stills that its figure plays. A recording needs no
  * simulator.
  */
-import { at } from '../../../lib/assert.ts';
+import { at, defined } from '../../../lib/assert.ts';
 import { waitForNextLine } from '../../../sim/script/script.ts';
-import type { Trace } from '../../../sim/trace/trace.ts';
+import type { Frame, Trace, Violation } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { parseAction } from '../../lessons/lesson.ts';
+import { listRuns } from '../../lessons/parts.ts';
+import { omitOldConfiguration } from './configurations.tsx';
 import { type Exchange, listExchanges, type Moment } from '../pictures/causes.ts';
 import { listLogMoments } from './log-moments.ts';
 import { Run } from '../play/run.ts';
@@ -15,6 +17,8 @@ import { formatMoment, RUN_SEPARATOR } from '../play/scene.ts';
 /** What a figure shows for `STILL_MS` of real time. */
 export interface Still extends Moment {
   readonly caption: string;
+  /** Whether the still belongs to the second run of its figure. See {@link selectRun}. */
+  readonly isRerun?: true;
 }
 
 /** A caption, then the motion that it announces, and then a rest. The numbers are indexes of stills. */
@@ -36,10 +40,14 @@ export interface Recording {
   readonly exchanges: readonly Exchange[];
   /** The URL fragment that opens the whole run in free play. A recording for print has none. */
   readonly fragment?: string;
+  readonly violation: Violation | undefined;
+  /** The second run. `stills` and `steps` go on into it, while all other fields describe only the first run. */
+  readonly rerun?: Recording;
 }
 
 /** A finished run. The browser compresses its text in the background, for which printing cannot wait. */
 interface Simulation {
+  readonly name: string;
   readonly recording: Recording;
   readonly sharedText: Promise<string>;
 }
@@ -55,23 +63,53 @@ const WORD_MS = 250;
 /** A figure that plays by itself shows the result of a step for this long, before the next caption appears. */
 const REST_MS = 1200;
 
-const simulations = new Map<Section, Promise<Simulation>>();
+const simulations = new Map<string, Promise<Simulation>>();
 
 /** Plays the prelude and the script of a section, once. The first still is the state before the script. */
-export async function recordSection(section: Section): Promise<Recording> {
-  const { recording, sharedText } = await simulateOnce(section);
-  return { ...recording, fragment: [section.name, await sharedText].join(RUN_SEPARATOR) };
+export function recordSection(section: Section): Promise<Recording> {
+  return recordRuns(section, async ({ recording, name, sharedText }) => ({
+    ...recording,
+    fragment: [name, await sharedText].join(RUN_SEPARATOR),
+  }));
 }
 
 /** Returns the recording without its `fragment`. It therefore waits for nothing but `setImmediate` and microtasks. */
-export async function recordSectionForPrint(section: Section): Promise<Recording> {
-  return (await simulateOnce(section)).recording;
+export function recordSectionForPrint(section: Section): Promise<Recording> {
+  return recordRuns(section, ({ recording }) => recording);
+}
+
+async function recordRuns(
+  section: Section,
+  finish: (simulation: Simulation) => Recording | Promise<Recording>,
+): Promise<Recording> {
+  const recordings = await Promise.all(listRuns(section).map((run) => simulateOnce(run).then(finish)));
+  const first = at(recordings, 0);
+  return recordings[1] === undefined ? first : appendRerun(first, recordings[1]);
+}
+
+/** The picture goes back to the start of the second run when the first caption of that run appears. */
+function appendRerun(first: Recording, rerun: Recording): Recording {
+  const firstStills = [...first.stills, ...holdStill(at(first.stills, first.stills.length - 1), REST_MS)];
+  const rerunStills = rerun.stills.slice(1).map((still): Still => ({ ...still, isRerun: true }));
+  const offset = firstStills.length - 1;
+  const rerunSteps = rerun.steps.map(({ caption, firstIndex, motionIndex, restIndex }) => ({
+    caption,
+    firstIndex: firstIndex + offset,
+    motionIndex: motionIndex + offset,
+    restIndex: restIndex + offset,
+  }));
+  return { ...first, stills: [...firstStills, ...rerunStills], steps: [...first.steps, ...rerunSteps], rerun };
+}
+
+/** Returns the recording whose trace a still shows. */
+export function selectRun(recording: Recording, { isRerun }: Still): Recording {
+  return isRerun === true ? defined(recording.rerun, 'second run') : recording;
 }
 
 function simulateOnce(section: Section): Promise<Simulation> {
   // Sections take turns, so that the first one that is asked for is not slowed down by its neighbours.
-  const simulation = simulations.get(section) ?? Promise.allSettled(simulations.values()).then(() => simulate(section));
-  simulations.set(section, simulation);
+  const simulation = simulations.get(section.name) ?? Promise.allSettled(simulations.values()).then(() => simulate(section));
+  simulations.set(section.name, simulation);
   return simulation;
 }
 
@@ -81,10 +119,9 @@ export function computeReadingMs(caption: string): number {
 }
 
 /** Returns the URL fragment that opens free play in the state that a still shows. */
-export function createStillFragment(
-  { trace, stills, fragment }: Recording,
-  { frameIndex, nowMs }: Still,
-): string | undefined {
+export function createStillFragment(recording: Recording, still: Still): string | undefined {
+  const { trace, stills, fragment } = selectRun(recording, still);
+  const { frameIndex, nowMs } = still;
   if (fragment === undefined) return undefined;
   const playedFrames = trace.slice(at(stills, 0).frameIndex + 1, frameIndex + 1);
   const commands = playedFrames.flatMap(({ events }) => events.filter(({ kind }) => kind === 'command'));
@@ -109,7 +146,8 @@ async function simulate(section: Section): Promise<Simulation> {
     await waitForNextLine(action, run.executor.perform(action));
     if (caption !== undefined) stepEnds.push({ end: findPresent(), caption });
   }
-  const trace = [...time.trace()];
+  const trace = section.mutantName === 'new-voters-decide-alone' ? omitOldConfiguration(time.trace()) : [...time.trace()];
+  const violation = time.violation();
   const sharedText = time.share();
   await run.close();
 
@@ -130,7 +168,7 @@ async function simulate(section: Section): Promise<Simulation> {
     stills.push(...moments.map((moment) => ({ ...moment, caption })));
     steps.push({ caption, firstIndex, motionIndex, restIndex: stills.length - 1 });
   }
-  return { recording: { trace, exchanges, stills, steps }, sharedText };
+  return { name: section.name, recording: { trace, exchanges, stills, steps, violation }, sharedText };
 }
 
 function holdStill(still: Still, durationMs: number): Still[] {
@@ -142,9 +180,8 @@ function listTimerMoments(trace: Trace, { shows }: Section, start: Moment, end: 
   const moments: Moment[] = [];
   let { nowMs } = start;
   for (let frameIndex = start.frameIndex; frameIndex <= end.frameIndex; frameIndex++) {
-    const { pending } = at(trace, frameIndex);
     const endMs = frameIndex === end.frameIndex ? end.nowMs : at(trace, frameIndex + 1).atMs;
-    const isBusy = pending.some(({ status, message }) => status === 'inFlight' && shows.includes(message.rpc));
+    const isBusy = hasFastMessage(at(trace, frameIndex), shows);
     // `endMs` belongs to the next frame, which is what free play would show at that time.
     while (nowMs < endMs) {
       moments.push({ frameIndex, nowMs });
@@ -152,4 +189,12 @@ function listTimerMoments(trace: Trace, { shows }: Section, start: Moment, end: 
     }
   }
   return [...moments, end];
+}
+
+/** Whether a message that the figure draws is on its way. One on a slow link can be followed at the speed of the timers. */
+function hasFastMessage({ pending, links }: Frame, shows: Section['shows']): boolean {
+  return pending.some(({ status, message: { rpc, from, to } }) => {
+    const isSlow = links.some((link) => link.from === from && link.to === to && link.fault === 'slow');
+    return status === 'inFlight' && shows.includes(rpc) && !isSlow;
+  });
 }

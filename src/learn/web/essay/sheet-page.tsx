@@ -1,10 +1,10 @@
-/** The sheet to take home: the rules on one printed page, and exam questions with their answers on another. */
+/** The sheet to take home: one printed page of rules for each part, and one of exam questions with their answers. */
 import { type ReactNode, useState } from 'react';
-import { at } from '../../../lib/assert.ts';
-import { ESSAY } from '../../lessons/essay.ts';
+import { at, defined } from '../../../lib/assert.ts';
+import { FIRST_PART, findPart, type Part, SECOND_PART } from '../../lessons/parts.ts';
 import { EXAM_QUESTIONS } from '../../lessons/exam.ts';
 import { LESSONS_BY_NAME } from '../../lessons/lesson-names.ts';
-import { GUARANTEES, RPC_SUMMARIES, RULE_GROUPS, SHEET_NAME, type SheetRule } from '../../lessons/sheet.ts';
+import { GUARANTEES, RPC_SUMMARIES, RULE_GROUPS, SHEET_NAME, type SheetRule, SNAPSHOT_RPC_SUMMARY, STORE_RULE_GROUPS } from '../../lessons/sheet.ts';
 import { useClassroom } from '../common/classroom-client.tsx';
 import { Dialog, LevelList } from '../common/dialogs.tsx';
 import { Navigation, ThemeButton } from '../common/header.tsx';
@@ -23,25 +23,30 @@ export function Sheet(): ReactNode {
   const [isLevelListOpen, setLevelListOpen] = useState(false);
   // The sheet keeps asking, because a teacher may begin a class at any time.
   const { getQuestionState } = useClassroom(progress, () => true);
-  const areRulesWithheld = ESSAY.some(({ name }) => getQuestionState(name).isWithheld);
+  const isWithheld = ({ lessons }: Part): boolean => lessons.some(({ name }) => getQuestionState(name).isWithheld);
   const areAnswersWithheld = LESSON_NAMES.some((name) => getQuestionState(name).isWithheld);
 
   return (
     <div className="sheet">
-      <title>Raft on two pages</title>
+      <title>Raft on three pages</title>
       <header>
         <Navigation current="sheet" onShowLevels={() => setLevelListOpen(true)} />
         <span className="grow" />
         <ThemeButton />
       </header>
       <main>
-        <Rules isWithheld={areRulesWithheld}>
-          <h1>Raft on two pages</h1>
+        <Rules part={FIRST_PART} isWithheld={isWithheld(FIRST_PART)}>
+          <h1>Raft on three pages</h1>
           <button className="primary" onClick={() => print()}>
             Print
           </button>
         </Rules>
-        {!areRulesWithheld && <Exam areAnswersWithheld={areAnswersWithheld} />}
+        {!isWithheld(SECOND_PART) && (
+          <Rules part={SECOND_PART} isWithheld={false}>
+            <h2>{SECOND_PART.title}</h2>
+          </Rules>
+        )}
+        {!isWithheld(FIRST_PART) && <Exam areAnswersWithheld={areAnswersWithheld} />}
       </main>
       {isLevelListOpen && (
         <Dialog name="levels" onClose={() => setLevelListOpen(false)}>
@@ -52,8 +57,9 @@ export function Sheet(): ReactNode {
   );
 }
 
-/** The first page of the sheet, with which the essay ends too. `children` are its heading and its button. */
-export function Rules({ isWithheld, children }: { isWithheld: boolean; children: ReactNode }): ReactNode {
+/** The page of the sheet for one part, with which that part ends too. `children` are its heading and its button. */
+export function Rules(props: { part: Part; isWithheld: boolean; children: ReactNode }): ReactNode {
+  const { part, isWithheld, children } = props;
   return (
     <article className="sheet-page">
       <div className="sheet-title">{children}</div>
@@ -61,29 +67,53 @@ export function Rules({ isWithheld, children }: { isWithheld: boolean; children:
         <p>The rules appear here when your teacher has revealed the essay’s answers.</p>
       ) : (
         <>
-          <div className="sheet-columns">
-            <Group title="The three roles (§5.1, Figure 4)">
-              <RoleDiagram />
-            </Group>
-            {RULE_GROUPS.map(({ title, rules }) => (
-              <Group key={title} title={title}>
-                {rules.map((rule) => (
-                  <Rule key={rule.name} {...rule} />
-                ))}
-              </Group>
-            ))}
-            <Group title="The two messages (Figure 2)">
-              <Paragraphs texts={RPC_SUMMARIES} />
-            </Group>
-            <Group title="What always holds (Figure 3)">
-              <Paragraphs texts={GUARANTEES} />
-            </Group>
-          </div>
+          <div className="sheet-columns">{part === FIRST_PART ? <AlgorithmRules /> : <StoreRules />}</div>
           <PaperReference />
+          <small>
+            From Oxide-KV, a key-value store for learning Raft. <code>npx oxide-kv learn</code> opens its essay.
+          </small>
         </>
       )}
     </article>
   );
+}
+
+function AlgorithmRules(): ReactNode {
+  return (
+    <>
+      <Group title="The three roles (§5.1, Figure 4)">
+        <RoleDiagram />
+      </Group>
+      <RuleGroups groups={RULE_GROUPS} />
+      <Group title="The two messages (Figure 2)">
+        <Paragraphs texts={RPC_SUMMARIES} />
+      </Group>
+      <Group title="What always holds (Figure 3)">
+        <Paragraphs texts={GUARANTEES} />
+      </Group>
+    </>
+  );
+}
+
+function StoreRules(): ReactNode {
+  return (
+    <>
+      <RuleGroups groups={STORE_RULE_GROUPS} />
+      <Group title="The third message (Figure 13)">
+        <Paragraphs texts={[SNAPSHOT_RPC_SUMMARY]} />
+      </Group>
+    </>
+  );
+}
+
+function RuleGroups({ groups }: { groups: typeof RULE_GROUPS }): ReactNode {
+  return groups.map(({ title, rules }) => (
+    <Group key={title} title={title}>
+      {rules.map((rule) => (
+        <Rule key={rule.name} {...rule} />
+      ))}
+    </Group>
+  ));
 }
 
 function Group({ title, children }: { title: string; children: ReactNode }): ReactNode {
@@ -97,18 +127,19 @@ function Group({ title, children }: { title: string; children: ReactNode }): Rea
 
 /** The link to the figure names the number of its section, which is of use on paper too. */
 function Rule({ name, text, sectionName }: SheetRule): ReactNode {
-  const index = ESSAY.findIndex((section) => section.name === sectionName);
+  const part = defined(findPart(sectionName), sectionName);
+  const index = part.lessons.findIndex((section) => section.name === sectionName);
   return (
     <p>
       {formatText(`**${name}.** ${text} `)}
-      <a className="sheet-link" href={`#${sectionName}`} title={at(ESSAY, index).title}>
-        Essay {index + 1}
+      <a className="sheet-link" href={`#${sectionName}`} title={at(part.lessons, index).title}>
+        {part === FIRST_PART ? 'Essay' : 'Part 2, section'} {index + 1}
       </a>
     </p>
   );
 }
 
-/** The second page of the sheet. A student can fold it between the questions and the answers. */
+/** The last page of the sheet. A student can fold it between the questions and the answers. */
 function Exam({ areAnswersWithheld }: { readonly areAnswersWithheld: boolean }): ReactNode {
   return (
     <article className="sheet-page exam">

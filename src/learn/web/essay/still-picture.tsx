@@ -5,7 +5,10 @@ import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { LogFigure } from './log-figure.tsx';
-import type { Recording, Still } from './recording.ts';
+import { type Recording, selectRun, type Still } from './recording.ts';
+import { findConfigurations, listTallies } from './configurations.tsx';
+import { listIntervals } from './history.tsx';
+import { Icon } from '../pictures/glyphs.tsx';
 
 /**
  * Draws the ring or the logs, with only the parts that the section shows. The CSS variable `--picture` sets the height.
@@ -24,15 +27,34 @@ export function StillPicture(props: {
   const attributes = { className: 'picture', role: 'img', 'data-shows': shows.join(' '), 'data-wide': isWide };
   if (recording === undefined || still === undefined) return <div {...attributes} aria-label="Loading" />;
 
+  const run = selectRun(recording, still);
+  const ruleMark = section.rerun && `Rule ${still.isRerun ? 'on' : 'off'}: ${section.rerun.ruleName}`;
+  const verdict = describeViolation(run, still);
+  const label = [ruleMark, describeStill(section, run, still), verdict].filter(Boolean).join('. ');
   return (
-    <div {...attributes} aria-label={describeStill(section, recording, still)} onClick={onClick}>
+    <div {...attributes} aria-label={label} onClick={onClick}>
       {shows.includes('ring') ? (
-        <RingFigure {...{ shows, still, isWide }} trace={recording.trace} />
+        <RingFigure {...{ shows, still, isWide }} trace={run.trace} />
       ) : (
-        <LogFigure {...{ shows, recording, still }} />
+        <LogFigure {...{ shows, still }} recording={run} hasFailed={verdict !== undefined} />
+      )}
+      {ruleMark !== undefined && <b className={`rule-mark ${still.isRerun ? 'on' : 'off'}`}>{ruleMark}</b>}
+      {verdict !== undefined && (
+        <b className="violation-mark">
+          <Icon name="cross" />
+          {verdict}
+        </b>
       )}
     </div>
   );
+}
+
+/** Names the property that the run has violated by now. A wrong response counts once it has reached its client. */
+function describeViolation({ violation }: Recording, { frameIndex, clientProgress }: Still): string | undefined {
+  if (violation === undefined || frameIndex < violation.frameIndex) return undefined;
+  const isTravelling = frameIndex === violation.frameIndex && clientProgress !== undefined;
+  if (isTravelling) return undefined;
+  return violation.property === 'Linearizability' ? 'No single server would answer like this' : `${violation.property} is violated`;
 }
 
 function RingFigure(props: { shows: Section['shows']; trace: Trace; still: Still; isWide: boolean }): ReactNode {
@@ -60,14 +82,23 @@ function describeVote({
 }
 
 /** Gives a screen reader the facts that the picture shows. */
-function describeStill({ shows }: Section, { trace }: Recording, { frameIndex, nowMs }: Still): string {
+function describeStill({ shows }: Section, { trace }: Recording, still: Still): string {
+  const { frameIndex, nowMs } = still;
   const facts = at(trace, frameIndex).servers.map(({ electionTimer: timer, log, ...server }) => [
     `n${server.id} ${server.status === 'crashed' ? 'crashed' : server.role}`,
     shows.includes('terms') && `term ${server.currentTerm}`,
     shows.includes('ring') && shows.includes('RequestVote') && describeVote(server).join(),
     shows.includes('timers') && timer !== undefined && `${Math.round(timer.deadlineMs - nowMs)} ms left`,
+    server.snapshot !== undefined && `snapshot up to index ${server.snapshot.lastIncludedIndex}`,
     shows.includes('logs') && `log: ${log.map((each) => `${each.command} of term ${each.term}`).join(', ') || 'empty'}`,
     shows.includes('commitment') && `knows of ${server.commitIndex} committed`,
   ]);
-  return facts.map((each) => each.filter(Boolean).join(', ')).join('. ');
+  const configurations = shows.includes('configurations') ? findConfigurations(trace) : [];
+  const counting = { configurations, frame: at(trace, frameIndex), countsVotes: shows.includes('RequestVote') };
+  return [
+    ...facts.map((each) => each.filter(Boolean).join(', ')),
+    ...configurations.map(({ name, voters }) => `${name} is n${voters.join(', n')}`),
+    ...(configurations.length > 0 ? listTallies(counting) : []),
+    ...(shows.includes('history') ? listIntervals(trace, still).map(({ label }) => label) : []),
+  ].join('. ');
 }

@@ -1,9 +1,9 @@
 /** What `oxide-kv learn` adds to the lecture: the way to join, the votes, and the progress of the levels. */
 import { type ReactNode, useState } from 'react';
 import { type ClassSummary, isLoopbackUrl } from '../../lessons/classroom.ts';
-import { SECTIONS } from '../../lessons/essay.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { LEVELS } from '../../lessons/levels.ts';
+import type { Part } from '../../lessons/parts.ts';
 import { type Slide, tellsAnswer } from '../../lessons/slides.ts';
 import { hasServer, useClassroom, usePolling, useSectionAnnouncement } from '../common/classroom-client.tsx';
 
@@ -18,7 +18,7 @@ export interface LectureClass {
 }
 
 /** Keeps the class in step with the slide: phones follow its section, and get an answer once a slide has told it. */
-export function useLectureClass(token: string, slide: Slide): LectureClass {
+export function useLectureClass(token: string, part: Part, slide: Slide): LectureClass {
   const [revealedLessons, setRevealedLessons] = useState<readonly string[]>([]);
   const { name, lesson } = slide.chapter;
   if (tellsAnswer(slide) && !revealedLessons.includes(name)) setRevealedLessons([...revealedLessons, name]);
@@ -33,7 +33,7 @@ export function useLectureClass(token: string, slide: Slide): LectureClass {
   const currentLesson = summary === undefined ? FREE_PLAY_NAME : '';
   const report = { currentLesson, solvedLessons: [], answers: new Map<string, string>() };
   const { classState, getQuestionState } = useClassroom(report, () => true);
-  const isWithheld = summary === undefined && SECTIONS.some((section) => getQuestionState(section.name).isWithheld);
+  const isWithheld = summary === undefined && part.sections.some((section) => getQuestionState(section.name).isWithheld);
 
   const obstacle = classState ? 'The lecture opens when your teacher has revealed its answers.' : 'Connecting…';
   const alert = isDenied ? 'Open the teacher’s latest link' : '“oxide-kv learn” does not respond';

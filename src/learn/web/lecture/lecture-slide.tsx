@@ -3,12 +3,13 @@ import { type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useState } 
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import type { ClassSummary } from '../../lessons/classroom.ts';
-import { type Section, SECTIONS } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/essay.ts';
 import type { Question } from '../../lessons/lesson.ts';
 import { FIGURE_8_NAME } from '../../lessons/figure-8.ts';
 import { LEVELS } from '../../lessons/levels.ts';
+import { ALL_SECTIONS, FIRST_PART, SECOND_PART } from '../../lessons/parts.ts';
 import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
-import { findShownStep, type Slide } from '../../lessons/slides.ts';
+import { findShownStep, LECTURE_FRAGMENT, type Slide } from '../../lessons/slides.ts';
 import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
 import { usePlayback } from '../essay/playback.tsx';
 import { formatText } from '../common/prose.tsx';
@@ -56,7 +57,7 @@ function useRecording(section: Section | undefined): { recording?: Recording; er
       );
     }
 
-    const nextSection = SECTIONS[SECTIONS.findIndex((each) => each === section) + 1];
+    const nextSection = ALL_SECTIONS[ALL_SECTIONS.findIndex((each) => each === section) + 1];
     // A failure is reported when the lecture comes to that section.
     if (nextSection !== undefined) recordSection(nextSection).catch(() => undefined);
     return () => {
@@ -119,9 +120,16 @@ function Stage({ slide, figure: { recording, still }, lectureClass }: SlideProps
           <a className="button primary" href={`#${at(LEVELS, 0).name}`}>
             Play level 1
           </a>
-          <a className="button" href={`#${FIGURE_8_NAME}`}>
-            Solve Figure 8 together
-          </a>
+          {slide.chapter.name === FIRST_PART.endName && (
+            <>
+              <a className="button" href={`#${FIGURE_8_NAME}`}>
+                Solve Figure 8 together
+              </a>
+              <a className="button" href={`#${LECTURE_FRAGMENT}/${SECOND_PART.name}`}>
+                Part 2
+              </a>
+            </>
+          )}
         </nav>
       </>
     );

@@ -1,16 +1,14 @@
 /** The lecture: slides for a projector, through which one key leads. */
-import { type ReactNode, useEffect, useEffectEvent, useState } from 'react';
+import { type ReactNode, useEffect, useEffectEvent, useMemo, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
-import { findSlideIndex, formatSlideFragment, listSlides, type Slide } from '../../lessons/slides.ts';
+import { PARTS } from '../../lessons/parts.ts';
+import { findLecturePart, findSlideIndex, formatSlideFragment, LECTURE_FRAGMENT, listSlides, type Slide } from '../../lessons/slides.ts';
 import { Icon } from '../pictures/glyphs.tsx';
 import { rememberLecturePlace } from './lecture-address.ts';
 import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './lecture-class.tsx';
 import { PrintedSlides } from './lecture-print.tsx';
 import { SlideView, useSlideFigure } from './lecture-slide.tsx';
-
-const SLIDES_WITH_CLASSROOM = listSlides(true);
-const SLIDES_WITHOUT_CLASSROOM = listSlides(false);
 
 /** What the teacher of a class can lay over any slide. */
 type Panel = 'join' | 'progress';
@@ -20,11 +18,14 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
   const [place, setPlace] = useState({ fragment: props.initialFragment, isReachedForwards: false });
   const [panel, setPanel] = useState<Panel>();
   const [isBlank, setBlank] = useState(false);
-  const placedSlide = at(SLIDES_WITH_CLASSROOM, findSlideIndex(SLIDES_WITH_CLASSROOM, place.fragment));
-  const lectureClass = useLectureClass(props.token, placedSlide);
+  const part = findLecturePart(place.fragment);
+  const slidesWithClassroom = useMemo(() => listSlides(true, part), [part]);
+  const slidesWithoutClassroom = useMemo(() => listSlides(false, part), [part]);
+  const placedSlide = at(slidesWithClassroom, findSlideIndex(slidesWithClassroom, place.fragment));
+  const lectureClass = useLectureClass(props.token, part, placedSlide);
   const { summary, obstacle } = lectureClass;
 
-  const slides = summary === undefined ? SLIDES_WITHOUT_CLASSROOM : SLIDES_WITH_CLASSROOM;
+  const slides = summary === undefined ? slidesWithoutClassroom : slidesWithClassroom;
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
   const figure = useSlideFigure(slide, place.isReachedForwards);
@@ -43,6 +44,12 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
     uncover();
     if (newSlide === undefined) return;
     setPlace({ fragment: formatSlideFragment(newSlide), isReachedForwards: newIndex === index + 1 });
+  };
+  const openChapter = (name: string): void => {
+    const fragment = `${LECTURE_FRAGMENT}/${name}`;
+    const newSlides = listSlides(false, findLecturePart(fragment));
+    uncover();
+    setPlace({ fragment: formatSlideFragment(at(newSlides, findSlideIndex(newSlides, fragment))), isReachedForwards: false });
   };
   // While a panel or the blank screen hides the slide, the first key only uncovers it.
   const turn = (direction: -1 | 1): void => (panel === undefined && !isBlank ? goTo(index + direction) : uncover());
@@ -64,7 +71,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
       <div className="lecture">
         <title>{`Raft lecture · ${slide.chapter.title}`}</title>
         <header>
-          <ChapterChooser slides={slides} slide={slide} onChoose={goTo} />
+          <ChapterChooser slides={slides} slide={slide} onChoose={openChapter} />
           {lectureClass.alert !== undefined && <p role="alert">{lectureClass.alert}</p>}
           {figure.fragment !== undefined && (
             <a className="button quiet" href={`#${figure.fragment}`}>
@@ -72,7 +79,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
             </a>
           )}
           {summary !== undefined && <PanelButtons panel={panel} onToggle={togglePanel} />}
-          <a className="button quiet" href={`#${slide.chapter.section?.name ?? ESSAY_FRAGMENT}`}>
+          <a className="button quiet" href={`#${slide.chapter.section?.name ?? at(part.lessons, 0).name}`}>
             Essay
           </a>
           <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => turn(-1)}>
@@ -129,23 +136,29 @@ function useLectureKeys(
   }, []);
 }
 
-/** Shows the title of the chapter, and jumps to the first slide of another one. */
+/** Shows the title of the chapter, and jumps to the first slide of another one, or of the other part. */
 function ChapterChooser(props: {
   slides: readonly Slide[];
   slide: Slide;
-  onChoose: (index: number) => void;
+  onChoose: (chapterName: string) => void;
 }): ReactNode {
   const { slides, slide, onChoose } = props;
   const chapters = [...new Set(slides.map(({ chapter }) => chapter))];
+  const otherParts = PARTS.filter(({ name }) => name !== chapters[0]?.name);
   return (
     <select
       aria-label="Section"
       value={slide.chapter.name}
-      onChange={({ target }) => onChoose(slides.findIndex(({ chapter }) => chapter.name === target.value))}
+      onChange={({ target }) => onChoose(target.value)}
     >
       {chapters.map(({ name, title }) => (
         <option key={name} value={name}>
           {title}
+        </option>
+      ))}
+      {otherParts.map((part) => (
+        <option key={part.name} value={part.name}>
+          {`Part ${PARTS.indexOf(part) + 1}: ${part.title}`}
         </option>
       ))}
     </select>

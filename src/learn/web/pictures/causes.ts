@@ -22,7 +22,7 @@ export interface Moment {
 /** A request and what became of it. Indexes are those of frames, and infinite for what does not happen in the trace. */
 export interface Exchange {
   readonly request: Message;
-  /** The reply to a heartbeat is left out, unless it changes the leader. */
+  /** The reply to a heartbeat is left out, unless it changes the leader or confirms a read. */
   readonly reply: Message | undefined;
   /** Whether the request is already on its way when the figure begins. */
   readonly hasHeadStart: boolean;
@@ -78,7 +78,7 @@ export interface ClientCall {
 }
 
 /**
- * Lists the exchanges from frame `firstIndex` on that ask for a vote, carry entries, or change a part of a server that
+ * Lists the exchanges from frame `firstIndex` on that ask for a vote, carry entries, confirm a read, or change a part of a server that
  * the figure shows.
  */
 export function listExchanges(trace: Trace, firstIndex: number, shows: Section['shows']): readonly Exchange[] {
@@ -98,14 +98,15 @@ export function listExchanges(trace: Trace, firstIndex: number, shows: Section['
       const reply = trace[deliveredIndex]?.sent.findLast(
         ({ from, to, kind }) => kind !== 'request' && from === request.to && to === request.from,
       );
-      const hasContent = request.rpc === 'RequestVote' || request.entries.length > 0;
+      const confirmsRead = request.rpc === 'heartbeat' && followsRead(trace, firstIndex + offset);
+      const hasContent = request.rpc === 'RequestVote' || request.entries.length > 0 || confirmsRead;
       if (!hasContent && !changesReceiver(request) && !changesReceiver(reply)) return [];
 
       const receiver = findServer(trace[deliveredIndex - 1], request.to);
       const objection = receiver && findObjection(request, receiver);
       return {
         request,
-        reply: request.rpc !== 'heartbeat' || changesReceiver(reply) ? reply : undefined,
+        reply: request.rpc !== 'heartbeat' || confirmsRead || changesReceiver(reply) ? reply : undefined,
         hasHeadStart: offset === 0,
         sentIndex: firstIndex + offset,
         deliveredIndex,
@@ -114,6 +115,13 @@ export function listExchanges(trace: Trace, firstIndex: number, shows: Section['
       };
     });
   });
+}
+
+/** Whether a frame sends the first messages since the request of a read. */
+function followsRead(trace: Trace, frameIndex: number): boolean {
+  const previousIndex = trace.findLastIndex(({ sent }, i) => i < frameIndex && sent.length > 0);
+  const events = trace.slice(previousIndex + 1, frameIndex + 1).flatMap((frame) => frame.events);
+  return events.some(({ kind, text }) => kind === 'request' && text.startsWith('get '));
 }
 
 /**
@@ -155,7 +163,8 @@ function findComparison(request: Message, receiver: ServerState): Comparison | u
   }
   if (request.rpc !== 'AppendEntries') return undefined;
   const index = readField(request, 'prevLogIndex');
-  const isMatch = (findEntry(receiver, index)?.term ?? 0) === readField(request, 'prevLogTerm');
+  const snapshotTerm = receiver.snapshot?.lastIncludedIndex === index ? receiver.snapshot.lastIncludedTerm : 0;
+  const isMatch = (findEntry(receiver, index)?.term ?? snapshotTerm) === readField(request, 'prevLogTerm');
   return { senderIndex: index, receiverIndex: index, isMatch };
 }
 

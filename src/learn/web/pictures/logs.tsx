@@ -111,7 +111,7 @@ function Title(): ReactNode {
   );
 }
 
-export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines'> & { onExpand?: () => void }): ReactNode {
+export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines' | 'children'> & { onExpand?: () => void }): ReactNode {
   const { columns, hasStateMachines, onExpand } = props;
   return (
     <thead>
@@ -119,16 +119,16 @@ export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines'> & 
         <th>index</th>
         {columns.map(({ first, last, isCollapsed }) => (
           <th key={first} className={isCollapsed ? 'fold' : 'index'}>
-            {isCollapsed ? (
+            {!isCollapsed && first}
+            {isCollapsed && onExpand !== undefined && (
               <button aria-label={`Show indexes ${first} to ${last}`} onClick={onExpand}>
                 ⋯
               </button>
-            ) : (
-              first
             )}
           </th>
         ))}
         {hasStateMachines && <th className="state-machine">state machine</th>}
+        {props.children}
         {['next', 'match'].map((word) => (
           <th key={word} className="leader-progress">
             {word}
@@ -157,6 +157,8 @@ interface RowProps {
   readonly label?: ReactNode;
   /** The cells of this row that a consistency check or a vote compares. */
   readonly comparedCells?: readonly ComparedCell[];
+  /** Further cells, which follow the log and the state machine. */
+  readonly children?: ReactNode;
 }
 
 export function Row(props: RowProps): ReactNode {
@@ -188,7 +190,7 @@ export function Row(props: RowProps): ReactNode {
         )}
       </th>
       {snapshot !== undefined && compactedCount > 0 && (
-        <td colSpan={compactedCount} className={getCommitClass(compactedIndex)} data-snapshot={compactedIndex}>
+        <td colSpan={compactedCount} className={getCommitClass(compactedIndex)} data-snapshot={compactedIndex} data-compared={describeComparison(compactedIndex)}>
           <Snapshot {...snapshot} state={props.snapshotState} />
         </td>
       )}
@@ -202,6 +204,7 @@ export function Row(props: RowProps): ReactNode {
           <div>{stateMachine || <i className="muted">{status === 'crashed' ? 'lost' : 'empty'}</i>}</div>
         </td>
       )}
+      {props.children}
       {[progress?.nextIndex, progress?.matchIndex].map((value, i) => (
         <td key={i} className={value === undefined ? 'leader-progress muted' : 'leader-progress'}>
           {value ?? '–'}

@@ -2,11 +2,12 @@
 import { OxideError } from '../../../lib/errors.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { decodeRun } from '../../../sim/virtual/run-text.ts';
-import { NO_TASK, SECTIONS } from '../../lessons/essay.ts';
+import { NO_TASK } from '../../lessons/essay.ts';
 import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../../lessons/lesson-names.ts';
 import type { LessonSetup } from '../../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../../lessons/level-link.ts';
 import { LEVELS } from '../../lessons/levels.ts';
+import { ALL_SECTIONS, listRuns } from '../../lessons/parts.ts';
 
 /** What the player shows: a level, or free play (`free`), which has no goals. */
 export interface Scene {
@@ -110,7 +111,7 @@ async function findScene(urlFragment: string): Promise<Scene> {
     return { kind: 'level', name: LINKED_LEVEL_NAME, urlFragment, lesson: await parseLevelFragment(urlFragment) };
   }
 
-  const section = SECTIONS.find(({ name }) => name === urlFragment);
+  const section = ALL_SECTIONS.flatMap(listRuns).find(({ name }) => name === urlFragment);
   if (section !== undefined) {
     const { question: _, ...setup } = section;
     const text = `This is the cluster of “${section.title}”. ${FREE_PLAY.text}`;

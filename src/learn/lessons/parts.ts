@@ -1,0 +1,54 @@
+/** The two parts of the essay and the lecture. Each can be read or given alone. */
+import { ESSAY, type Section, SECTIONS } from './essay.ts';
+import type { LessonSetup } from './lesson.ts';
+import { STORE_SECTIONS } from './store-essay.ts';
+
+export interface Part {
+  /** The names of the first and the last slide of the part's lecture, as in `#lecture/part-2`. */
+  readonly name: string;
+  readonly endName: string;
+  readonly title: string;
+  /** What the part sets out to answer, for its first slide. */
+  readonly question: string;
+  /** All sections, in the order of the page. */
+  readonly lessons: readonly LessonSetup[];
+  /** The lessons that have a figure. They come first. */
+  readonly sections: readonly Section[];
+}
+
+export const FIRST_PART: Part = { name: 'start', endName: 'levels', title: 'The Raft consensus algorithm', question: 'How can servers keep the same data, although some crash and messages get lost?', lessons: ESSAY, sections: SECTIONS };
+export const SECOND_PART: Part = {
+  name: 'part-2',
+  endName: 'part-2-levels',
+  title: 'From an algorithm to a store',
+  question: 'Raft elects a leader, which commits each entry of its log on a majority. What else does it take until clients and operators can rely on that?',
+  lessons: STORE_SECTIONS,
+  sections: STORE_SECTIONS,
+};
+export const PARTS: readonly Part[] = [FIRST_PART, SECOND_PART];
+
+/** The sections of both parts that have a figure. */
+export const ALL_SECTIONS: readonly Section[] = PARTS.flatMap(({ sections }) => sections);
+
+/** Returns the part that has a section of this name. */
+export function findPart(name: string | undefined): Part | undefined {
+  return PARTS.find(({ lessons }) => lessons.some((lesson) => lesson.name === name));
+}
+
+/** Returns the second run of a section as a section of its own, which free play can open by its name. */
+function createRerun({ rerun, ...section }: Section): Section | undefined {
+  if (rerun === undefined) return undefined;
+  const { ruleName: _, prelude = section.prelude, skipped = [], ...changes } = rerun;
+  return { ...section, ...changes, name: `${section.name}-rule-on`, mutantName: undefined, prelude: [...prelude, ...skipped] };
+}
+
+/** Lists the one or two runs that the figure of a section plays. */
+export function listRuns(section: Section): readonly Section[] {
+  const rerun = createRerun(section);
+  return rerun === undefined ? [section] : [section, rerun];
+}
+
+/** Lists the captions of all steps of a section's figure. */
+export function listCaptions(section: Section): readonly string[] {
+  return listRuns(section).flatMap(({ script }) => script.flatMap((line) => line.split(' => ').slice(1)));
+}
