@@ -48,23 +48,25 @@ const CHANGE_BEGUN = [
   'partition n1 n2 | n3 n4',
 ];
 
-/** n5 has timed out once, and is about to do so again. */
-const N5_IS_ISOLATED = [...ELECTED, 'isolate n5', 'set x 1 via n1', 'run until not follower n5', 'run 590ms'];
+/** n4 has timed out once, and is about to do so again. */
+const N4_IS_ISOLATED = [...ELECTED, 'isolate n4', 'set x 1 via n1', 'run until not follower n4', 'run 1ms'];
 
 const CONTENTS: readonly SectionContent[] = [
   {
     name: 'figure-7',
-    title: 'What a new leader meets',
-    text: 'Raft keeps one **log** on all servers, but crashes leave the copies different, as in Figure 7. Here n4 lacks an entry, n1 has an extra one, and n5 has four from a term in which it led alone. `z=6` and `z=7` are **committed**.',
+    title: 'Which log wins?',
+    text: 'Crashes leave logs different (Figure 7). n4 lacks an entry, n1 has an extra one, and n5 has four that it never replicated. `z=6` and `z=7` are committed.',
     shows: ['logs', 'terms', 'commitment', 'RequestVote'],
     nodes: 5,
     mutantName: 'longest-log-wins',
     prelude: FIGURE_7,
     caption: 'Nobody leads. Each entry shows its term, and is filled if its server knows it to be committed.',
-    question: createQuestion('Who could lead safely?', 'Only n1', 'n1, n2 or n3 (right)', 'n5'),
+    question: createQuestion('Who could lead safely?', 'Only n1', 'n1 to n3 (right)', 'n5'),
+    answerStepIndex: 2,
     script: [
       'timeout n5',
-      'run until leader n5 => Suppose that the longest log wins. n5 is elected, without the committed `z=6` and `z=7`.',
+      'run until leader n5',
+      'run 2ms => Suppose that the longest log wins. n5 is elected, without the committed `z=6` and `z=7`.',
     ],
     rerun: {
       ruleName: 'last term before length',
@@ -80,7 +82,7 @@ const CONTENTS: readonly SectionContent[] = [
       'n1, n2 and n3 have all committed entries, and only they can get three votes. A log grows long when its leader is cut off, so length proves nothing: voters compare the **last term** first (§5.4.1). The uncommitted `z=8` stays until n2 sends another entry for index 4.',
     slides: {
       situation:
-        'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four from a term in which it led alone.',
+        'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four that it appended as leader of term 2, but never replicated.',
       premise: '`z=6` and `z=7` are committed. Nobody leads, and n5 has the longest log.',
       rule: 'Voters compare the **term of the last entry** first, and the length only if those terms are equal. So whoever wins has every committed entry (§5.4.1).',
     },
@@ -95,8 +97,8 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: [
       'cut n1>n3',
       'cut n3>n1',
-      'hold vote from n1',
-      'hold vote from n3',
+      'hold vote n1>n2',
+      'hold vote n3>n2',
       'run until two candidates in one term',
       'clock n1 slow',
       'clock n2 slow',
@@ -267,7 +269,7 @@ const CONTENTS: readonly SectionContent[] = [
     explanation:
       'No instant inside that read had `x=1`. A leader cannot know by itself that it has been deposed. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8). The alternative is to trust a timed lease, as n1 did at first. That fails if a clock is slow.',
     slides: {
-      premise: 'Leaders answer reads from their own state. The links return, and a client asks n1 for x.',
+      premise: 'Leaders answer reads at once. The links return, and a client asks n1 for x.',
       rule: 'A leader may have been deposed without knowing it. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8).',
     },
   },
@@ -308,7 +310,7 @@ const CONTENTS: readonly SectionContent[] = [
     slides: {
       situation:
         'n1 acknowledged `x=2`, and crashed before it told anybody of the commit. n2 has just won term 2, and has appended an empty **no-op** entry, whose first copy was lost.',
-      premise: 'n2 is the true leader. It answers reads after a round of heartbeats, and waits for nothing else.',
+      premise: 'n2 answers a read as soon as a majority has replied to its heartbeats.',
       rule: 'A new leader has every committed entry, but may not know which ones are committed. So it first commits a **no-op** entry of its own term, and answers no read before that (§8).',
     },
   },
@@ -377,7 +379,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'membership-change',
     title: 'A change in two steps',
-    text: 'Go back to the split, but let n3 go on leading. n4 has already caught up as a member without a vote. n3 has just appended C-old,new. A server uses the latest configuration in its log, committed or not.',
+    text: 'Go back to the split, while n3 still leads. n4 has caught up as a member without a vote, and n3 has just appended C-old,new. A server uses the latest configuration in its log, committed or not.',
     shows: ['logs', 'terms', 'commitment', 'configurations', 'partition'],
     timeoutOrder: [3],
     prelude: CHANGE_BEGUN,
@@ -388,30 +390,30 @@ const CONTENTS: readonly SectionContent[] = [
       'run 12ms => n4 stores C-old,new. That is a majority of C-new, but not of C-old, so n3 must wait.',
       'heal',
       'isolate n1',
-      'run until n3 committed 3 => n3 reaches n2 again, which counts in both. n3 commits C-old,new, and only now appends C-new.',
-      'run until n3 committed 4',
-      'run 6ms => C-new needs only its own majority. Once it is committed, n1 can be switched off.',
+      'run until n2 has entry 3 of term 1 => n3 reaches n2 again, which counts in both. Now each configuration has a majority.',
+      'run until n3 committed 3 => On the reply, n3 commits C-old,new. Only now does it append C-new, and use that alone.',
+      'run until n3 committed 4 => C-new needs only its own majority. Once it is committed, n1 can be switched off.',
     ],
     explanation:
       'Until C-old,new is committed, C-old may still decide alone. C-new can do so only once its own entry exists, which is later. So there is no time at which both can (§6, Figure 11). The cluster serves clients throughout, provided that the majorities can be reached.',
     slides: {
-      premise: 'Back to the split, but n3 still leads. It has just appended C-old,new, and uses it at once.',
+      premise: 'Back to the split, but n3 still leads. It has just appended C-old,new.',
       rule: 'The leader first commits **C-old,new** with majorities of both, and only then appends **C-new**. So there is no time at which C-old and C-new can both decide alone (§6, Figure 11).',
     },
   },
   {
     name: 'pre-vote',
     title: 'Beyond the paper: pre-vote',
-    text: 'One more rule is **not in the paper**, but you will meet it in the dashboard of a real cluster. n5 was cut off, has missed a write, and has raised its term in vain. Its links return just as it times out again.',
+    text: 'One more rule is **not in the paper**, but you will meet it in the dashboard of a real cluster. n4 was cut off, has missed a write, and has raised its term in vain. Its links return just as it times out again.',
     shows: ['ring', 'terms', 'timers', 'RequestVote', 'PreVote'],
     nodes: 5,
-    prelude: N5_IS_ISOLATED,
+    prelude: N4_IS_ISOLATED,
     caption: 'n1 leads the other three without any trouble. Heartbeats are not drawn.',
-    question: createQuestion('n5 cannot win. Does n1 stay leader?', 'Yes', 'No (right)'),
+    question: createQuestion('n4 cannot win. Does n1 stay leader?', 'Yes', 'No (right)'),
     answerStepIndex: 1,
     script: [
       'heal',
-      'run until n5 in term 3 => The links return. n5 times out, and asks for votes in term 3.',
+      'run until n4 in term 3 => The links return. n4 times out, and asks for votes in term 3.',
       'run 12ms => All refuse, but all adopt term 3. n1 steps down, and the cluster has no leader.',
     ],
     rerun: {
@@ -419,14 +421,14 @@ const CONTENTS: readonly SectionContent[] = [
       extensions: ['pre-vote', 'stickiness'],
       script: [
         'heal',
-        'run 2ms => Again, with pre-vote. n5 is still in term 1, and first asks whether the others would vote for it.',
+        'run 2ms => Again, with pre-vote. n4 stays in term 1, and only asks who would vote for it in term 2.',
         'run 10ms => All refuse, and no term changes. n1 goes on leading.',
       ],
     },
     explanation:
       'With **pre-vote**, a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader. That prevents needless elections, and safety does not depend on it (thesis §9.6).',
     slides: {
-      premise: 'n5 was cut off, and has missed a write. Its links return just as it times out again.',
+      premise: 'n4 was cut off, and has missed a write. Its links return just as it times out again.',
       rule: '**Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
     },
   },

@@ -147,7 +147,7 @@ function Place(props: {
     return () => clearTimeout(timer);
   }, [isHere, name, lessons, onEnter]);
 
-  const opening = part === FIRST_PART ? 'An interactive guide to Raft' : `Part 2: ${part.title}`;
+  const opening = part === FIRST_PART ? 'An interactive guide to Raft' : part.title;
   const Title = index === 0 ? 'h1' : 'h2';
   return (
     <section ref={ref} id={name} aria-label={title}>

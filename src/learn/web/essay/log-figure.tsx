@@ -89,7 +89,7 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
   const style: CSSProperties & Record<`--${string}`, number | undefined> = { '--links': linksWidth, '--partition': partitionRow };
 
   return (
-    <div className="log-figure" style={style}>
+    <div className="log-figure" style={style} data-servers={frame.servers.length}>
       <Network {...{ flights, shows, links }} width={linksWidth} />
       <table className="logs">
         <Heading {...table}>
@@ -154,10 +154,16 @@ function Server({ server, causes }: { server: ServerState; causes: Causes }): Re
       <div className={reply?.kind}>
         {badge && !reply && <Icon name={badge} />}
         {reply && <Icon name={reply.kind === 'accepted' ? 'check' : 'cross'} />}
-        {reply ? getLegendLabel(reply) : state}
+        {reply ? describeReply(reply) : state}
       </div>
     </div>
   );
+}
+
+/** A row has room for one word. */
+function describeReply(reply: Message): string {
+  const label = getLegendLabel(reply);
+  return label.endsWith(' reply') ? 'replied' : label;
 }
 
 function Network(props: { links: readonly Link[]; flights: readonly Flight[]; shows: Section['shows']; width: number }): ReactNode {

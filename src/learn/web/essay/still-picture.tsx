@@ -29,7 +29,7 @@ export function StillPicture(props: {
 
   const run = selectRun(recording, still);
   const ruleMark = section.rerun && `Rule ${still.isRerun ? 'on' : 'off'}: ${section.rerun.ruleName}`;
-  const verdict = describeViolation(run, still);
+  const verdict = describeViolation(shows, run, still);
   const label = [ruleMark, describeStill(section, run, still), verdict].filter(Boolean).join('. ');
   return (
     <div {...attributes} aria-label={label} onClick={onClick}>
@@ -50,11 +50,13 @@ export function StillPicture(props: {
 }
 
 /** Names the property that the run has violated by now. A wrong response counts once it has reached its client. */
-function describeViolation({ violation }: Recording, { frameIndex, clientProgress }: Still): string | undefined {
+function describeViolation(shows: Section['shows'], { violation }: Recording, { frameIndex, clientProgress }: Still): string | undefined {
   if (violation === undefined || frameIndex < violation.frameIndex) return undefined;
   const isTravelling = frameIndex === violation.frameIndex && clientProgress !== undefined;
   if (isTravelling) return undefined;
-  return violation.property === 'Linearizability' ? 'No single server would answer like this' : `${violation.property} is violated`;
+  // Linearizability is defined by the history, so a figure without one does not use the word.
+  const isUndefined = violation.property === 'Linearizability' && !shows.includes('history');
+  return isUndefined ? 'No single server would answer like this' : `${violation.property} is violated`;
 }
 
 function RingFigure(props: { shows: Section['shows']; trace: Trace; still: Still; isWide: boolean }): ReactNode {

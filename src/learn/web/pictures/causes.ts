@@ -226,7 +226,8 @@ export function findCauses(
   const answers = current.flatMap(({ reply, objection, deliveredIndex }) =>
     reply !== undefined && deliveredIndex <= frameIndex ? { reply, objection } : [],
   );
-  const checked = current.filter(({ request }) => shows.includes(request.rpc));
+  // A figure of configurations is about who votes, and not about the logs that the voters compare.
+  const checked = shows.includes('configurations') ? [] : current.filter(({ request }) => shows.includes(request.rpc));
   return { flights: listFlights(frame, departed, nowMs), answers, comparedCells: chooseCells(checked, frameIndex) };
 }
 

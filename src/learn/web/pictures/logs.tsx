@@ -127,7 +127,7 @@ export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines' | '
             )}
           </th>
         ))}
-        {hasStateMachines && <th className="state-machine">state machine</th>}
+        {hasStateMachines && <th className="state-machine">state<span> machine</span></th>}
         {props.children}
         {['next', 'match'].map((word) => (
           <th key={word} className="leader-progress">
