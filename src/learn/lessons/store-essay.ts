@@ -49,7 +49,7 @@ const CHANGE_BEGUN = [
 ];
 
 /** n4 has timed out once, and is about to do so again. */
-const N4_IS_ISOLATED = [...ELECTED, 'isolate n4', 'set x 1 via n1', 'run until not follower n4', 'run 1ms'];
+const N4_IS_ISOLATED = [...ELECTED, 'isolate n4', 'set x 1 via n1', 'run until not follower n4', 'run 700.4ms'];
 
 const CONTENTS: readonly SectionContent[] = [
   {

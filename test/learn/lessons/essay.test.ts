@@ -2,8 +2,8 @@
  * Plays each section of the essay, and checks that the state of the servers matches its texts and each of its captions.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { parseAction, startLesson } from '../../../src/learn/lessons/lesson.ts';
+import { ALL_SECTIONS, listRuns, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
@@ -123,6 +123,35 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1-3 log y=5@1 x=7@2 z=1@4, n1 commit 0',
     'n1 commit 3, client ok',
   ],
+  'figure-7': ['n1 log x=1@1 z=6@3 z=7@3 z=8@3, n2-3 log x=1@1 z=6@3 z=7@3, n2 commit 3, n4 log x=1@1 z=6@3, n5 log x=1@1 y=2@2 y=3@2 y=4@2 y=5@2, n1-5 follower 3', 'n5 leader 4, n5 log x=1@1 y=2@2 y=3@2 y=4@2 y=5@2'],
+  'figure-7-rule-on': ['n1 log x=1@1 z=6@3 z=7@3 z=8@3, n2-3 log x=1@1 z=6@3 z=7@3, n2 commit 3, n4 log x=1@1 z=6@3, n5 log x=1@1 y=2@2 y=3@2 y=4@2 y=5@2, n1-5 follower 3', 'n1-4 rejected n5, n5 candidate 4', 'n2 leader 5, n1 rejected n2, n3-5 voted n2', 'n2-5 log x=1@1 z=6@3 z=7@3, n1 log x=1@1 z=6@3 z=7@3 z=8@3, n1 commit 3'],
+  'persistent-state': ['n1 candidate 1, n3 candidate 1, n1>n3 cut, n3>n1 cut, 2 RequestVotes fly', 'n2 voted n1, n1 leader 1', 'n2 follower 1, n2 voted nundefined', 'n2 voted n3, n1 leader 1, n3 leader 1'],
+  'persistent-state-rule-on': ['n2 voted n1, n1 leader 1, n3 candidate 1', 'n2 voted n1, n2 rejected n3, n3 candidate 1'],
+  'timing': ['n1-3 follower 0, n3 times out next, 6 faulty links', 'n1-3 candidate 1, 6 RequestVotes fly', 'n1-2 candidate 2, n3 candidate 3, n1-3 received 0 votes'],
+  'timing-rule-on': ['n1-3 follower 0, 0 faulty links', 'n3 leader 1, n1-2 follower 1'],
+  'serial-numbers': ['n1-3 log x=1@1 session@1 del x@1, n1 commit 2, n1-3 state x=1, n1>n2 cut, client waiting', 'n2 leader 2, n2 log x=1@1 session@1 del x@1 del x@2, n2 state x=1', 'n2 applied 4, n2 state , n2 said not found'],
+  'serial-numbers-rule-on': ['n2 log x=1@1 session@1 del x@1 del x@2, n2 state x=1, client waiting', 'n2 applied 4, n2 state , n2 said deleted'],
+  'linearizability': ['n1 log x=1@1 x=2@1, n2-3 log x=1@1, client waiting', 'n1 said x=1, n1 commit 1', 'n1 commit 2, n1 said ok', 'n1 said x=2'],
+  'stale-read': ['n1 leader 1, n1 state x=1, n1>n2 cut, n2 leader 2, n2 state x=2, client ok', '0 faulty links, n1 leader 1, n1 said x=1, 0 heartbeats fly'],
+  'stale-read-rule-on': ['n1 leader 1, n1 state x=1, n1>n2 cut, n2 leader 2, n2 state x=2, client ok', '2 heartbeats fly, client waiting', 'n2-3 received heartbeat, n1 follower 2, client waiting'],
+  'no-op': ['n1 crashed, n2 leader 2, n2 log no-op@1 x=1@1 x=2@1 no-op@2, n3 log no-op@1 x=1@1 x=2@1, n2 commit 2, client ok', 'n3 received heartbeat, n2 applied 2, n2 said x=1'],
+  'no-op-rule-on': ['n1 crashed, n2 leader 2, n2 log no-op@1 x=1@1 x=2@1 no-op@2, n3 log no-op@1 x=1@1 x=2@1, n2 commit 2, client ok', 'n2-3 log no-op@1 x=1@1 x=2@1 no-op@2, client waiting', 'n2 applied 4, n2 said x=2'],
+  'snapshots': ['n1-2 log x=1@1 y=2@1 x=3@1, n1 state x=3 y=2, n3 crashed, n3 log x=1@1', 'n1 snapshot 3@1, n1 log ', 'n1 log y=4@1, n2 log x=1@1 y=2@1 x=3@1 y=4@1', 'n3 received InstallSnapshot, n3 snapshot 3@1, n3 state x=3 y=2', 'n3 was to continue after 3@1, n3 log y=4@1'],
+  'disjoint-majorities': ['n1-4 follower 1, n1-2 log x=1@1 add n4@1, n3-4 log x=1@1 add n4@1 C-old,new@1, n2>n3 cut', 'n1 leader 2, n2 voted n1, n1 uses 123', 'n1 leader 2, n4 leader 2, n3 voted n4'],
+  'disjoint-majorities-rule-on': ['n1 leader 2, n4 uses 123 and 234', 'n4 candidate 2, n4 has 2 votes, 0 RequestVotes fly'],
+  'membership-change': ['n3 leader 1, n3 uses 123 and 234, n3 commit 2, n4 uses 123, n3>n2 cut', 'n3 knows n4 has 3, n3 commit 2', 'n2-4 uses 123 and 234, n3 commit 2', 'n3 commit 3, n3 log x=1@1 add n4@1 C-old,new@1 C-new@1, n3 uses 234', 'n3 commit 4, n1 log x=1@1 add n4@1'],
+  'pre-vote': ['n1 leader 1, n1 log x=1@1, n4 candidate 2, n4 log , n4>n1 cut', '0 faulty links, n1 leader 1, n4 candidate 3, 4 RequestVotes fly', 'n1-3 rejected n4, n5 rejected n4, n1-3 follower 3, n5 follower 3, n4 candidate 3'],
+  'pre-vote-rule-on': ['n1 leader 1, n4 preCandidate 1, n4>n1 cut', '0 faulty links, n4 preCandidate 1', 'n1-3 received PreVote, n1 leader 1, n2-5 follower 1, n4 got 4 refusals'],
+};
+
+/** The property that a run violates while its rule is off. All other runs violate none. */
+const VIOLATIONS: Readonly<Record<string, string>> = {
+  'figure-7': 'Leader Completeness',
+  'persistent-state': 'Election Safety',
+  'serial-numbers': 'Linearizability',
+  'stale-read': 'Linearizability',
+  'no-op': 'Linearizability',
+  'disjoint-majorities': 'Election Safety',
 };
 
 const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
@@ -139,6 +168,17 @@ const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
   'consistency-check': 'Rejects it',
   'election-restriction': 'No',
   'figure-8-overwritten': 'Yes',
+  'figure-7': 'n1 to n3',
+  'persistent-state': 'Both',
+  'timing': 'None',
+  'serial-numbers': 'Not found',
+  'linearizability': 'Yes',
+  'stale-read': 'No',
+  'no-op': '1',
+  'snapshots': 'Its state',
+  'disjoint-majorities': 'Both',
+  'membership-change': 'No',
+  'pre-vote': 'No',
 };
 
 /** Lists facts about the latest frame, and about the messages that have arrived since the frame at `fromIndex`. */
@@ -156,6 +196,10 @@ function listFacts(fromIndex: number): readonly string[] {
         `log ${server.log.map(({ command, term }) => `${command}@${term}`).join(' ')}`,
         `commit ${server.commitIndex}`,
         `applied ${server.lastApplied}`,
+        `state ${server.stateMachine}`,
+        `snapshot ${server.snapshot?.lastIncludedIndex}@${server.snapshot?.lastIncludedTerm}`,
+        `uses ${server.voterGroups?.map((group) => group.join('')).join(' and ')}`,
+        `got ${received.filter(({ to, kind }) => to === server.id && kind === 'rejected').length} refusals`,
         `voted n${server.votedFor}`,
         `has ${server.votes.length} votes`,
         ...server.progress.map(({ id, nextIndex }) => `sends n${id} index ${nextIndex}`),
@@ -173,6 +217,7 @@ function listFacts(fromIndex: number): readonly string[] {
     }),
     ...voteReplies.filter(({ kind }) => kind === 'rejected').map(({ from, to }) => `n${from} rejected n${to}`),
     ...events.flatMap((each) => (each.kind === 'response' ? `n${each.server} answered ${each.outcome}` : [])),
+    ...events.flatMap((each) => (each.kind === 'response' ? `n${each.server} said ${each.text}` : [])),
     `${links.length} faulty links`,
     `${pending.filter(({ message }) => message.name === 'Heartbeat').length} heartbeats fly`,
     `${pending.filter(({ message }) => message.rpc === 'RequestVote' && message.kind === 'request').length} RequestVotes fly`,
@@ -195,7 +240,7 @@ function expectFacts(text: string, fromIndex: number): void {
   ).toEqual([]);
 }
 
-test.each(SECTIONS)('the texts of the section "$title" agree with the state of the servers', async (section) => {
+test.each(ALL_SECTIONS.flatMap(listRuns))('the texts of $name agree with the state of the servers', async (section) => {
   const [start = '', ...captionFacts] = defined(EXPECTED_FACTS[section.name], section.name);
   await startLesson(section, executor);
   const startIndex = executor.time.trace().length;
@@ -206,8 +251,21 @@ test.each(SECTIONS)('the texts of the section "$title" agree with the state of t
     if (caption !== undefined) expectFacts(defined(captionFacts.shift(), caption), startIndex);
   }
   expect(captionFacts).toEqual([]);
+  expect(executor.time.violation()?.property).toBe(VIOLATIONS[section.name]);
+});
+
+test.each(ALL_SECTIONS)('$name has the answer that its run shows', (section) => {
   expect(section.question?.choices.get(section.question.correctKey)).toBe(CORRECT_ANSWERS[section.name]);
-  expect(executor.time.violation()).toBeUndefined();
   // A section has either a question or a button.
   expect(section.question === undefined).toBe(section.action !== undefined);
+});
+
+test('only n1 to n3 can win with the logs of Figure 7', async () => {
+  const section = at(listRuns(at(SECOND_PART.sections, 0)), 1);
+  const winners: number[] = [];
+  for (const id of [1, 2, 3, 4, 5]) {
+    await startLesson({ ...section, prelude: [...section.prelude, `timeout n${id}`, 'run 15ms'] }, executor);
+    winners.push(executor.cluster.view().leader);
+  }
+  expect(winners).toEqual([1, 2, 3, 0, 0]);
 });

@@ -1,18 +1,20 @@
 /** Checks, without a browser, that the figures of logs draw the cause of every change, and nothing that distracts. */
 import { expect, test } from 'vitest';
-import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
 import { findCauses, findClientCall, listLinks } from '../../../src/learn/web/pictures/causes.ts';
 import { MESSAGE_WIDTH, placeFault, placeMessage } from '../../../src/learn/web/essay/log-figure-layout.ts';
 import { findStepStart, recordSection } from '../../../src/learn/web/essay/recording.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { ServerState } from '../../../src/sim/trace/trace.ts';
 
-const LOG_SECTIONS = SECTIONS.filter(({ shows }) => shows.includes('logs'));
+/** Each run of each figure, as a figure of its own. */
+const RUNS = ALL_SECTIONS.flatMap(listRuns).map(({ rerun: _, ...run }) => run);
+const LOG_SECTIONS = RUNS.filter(({ shows }) => shows.includes('logs'));
 
 /** Returns what each still of a section draws. */
 async function listDrawings(name: string) {
   const section = defined(
-    SECTIONS.find((each) => each.name === name),
+    RUNS.find((each) => each.name === name),
     'section',
   );
   const recording = await recordSection(section);
@@ -45,7 +47,7 @@ async function listMessages(name: string): Promise<string[]> {
   return [...new Set(messages)].map(({ from, to, kind, rpc }) => `${from}>${to} ${kind === 'request' ? rpc : kind}`);
 }
 
-test.each(LOG_SECTIONS)('every change in $title has a cause', async ({ name, shows }) => {
+test.each(LOG_SECTIONS)('every change in $name has a cause', async ({ name, shows }) => {
   const showsNextIndex = shows.includes('nextIndex');
   const drawings = await listDrawings(name);
   const changes = drawings.slice(1).flatMap(({ servers }, i) => {
@@ -65,7 +67,7 @@ test.each(LOG_SECTIONS)('every change in $title has a cause', async ({ name, sho
   expect(changes.filter(({ hasCause }) => !hasCause)).toEqual([]);
 });
 
-test.each(LOG_SECTIONS)('no message in $title covers another one, a mark or a server', async ({ name }) => {
+test.each(LOG_SECTIONS)('no message in $name covers another one, a mark or a server', async ({ name }) => {
   const overlaps = (await listDrawings(name)).flatMap(({ flights, links }, still) => {
     const messages = flights.map((flight) => ({ ...placeMessage(flight), width: MESSAGE_WIDTH }));
     const marks = links.flatMap(({ to, fault }) => (fault ? { center: placeFault(to), width: 30, height: 12 } : []));
@@ -80,7 +82,7 @@ test.each(LOG_SECTIONS)('no message in $title covers another one, a mark or a se
   expect(overlaps.slice(0, 1)).toEqual([]);
 });
 
-test.each(LOG_SECTIONS)('$title outlines one comparison at a time', async ({ name }) => {
+test.each(LOG_SECTIONS)('$name outlines one comparison at a time', async ({ name }) => {
   const counts = (await listDrawings(name)).map(({ comparedCells }) => comparedCells.length);
   expect(counts.find((count) => count !== 0 && count !== 2)).toBeUndefined();
 });

@@ -1,6 +1,7 @@
 /** Checks the pace of the essay's figures, and the runs in which a reader continues them. */
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
 import { CrashRun, describeAvailability } from '../../../src/learn/web/essay/crash-run.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
@@ -8,6 +9,9 @@ import { createStillFragment, recordSection, STILL_MS } from '../../../src/learn
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { closePlayers, openPlayer } from './players.ts';
+
+/** Each run of each figure, as a figure of its own. */
+const RUNS = ALL_SECTIONS.flatMap(listRuns).map(({ rerun: _, ...run }) => run);
 
 afterEach(closePlayers);
 
@@ -19,7 +23,7 @@ function pickState({ servers, pending, links }: Frame): unknown {
   return { servers, pending, links };
 }
 
-test.each(SECTIONS)('nothing moves in "$title" but after a caption, and before a rest', async (section) => {
+test.each(RUNS)('nothing moves in $name but after a caption, and before a rest', async (section) => {
   const { stills, steps } = await recordSection(section);
   // The lines after the last caption would not be played.
   expect(section.script.at(-1)).toContain(' => ');
@@ -43,7 +47,7 @@ test.each(SECTIONS)('nothing moves in "$title" but after a caption, and before a
   }
 });
 
-test.each(SECTIONS)('free play opens in the state of a caption of "$title"', async (section) => {
+test.each(RUNS)('free play opens in the state of a caption of $name', async (section) => {
   const recording = await recordSection(section);
   const { stills, trace } = recording;
   const captionStills = stills.filter(({ caption }, i) => caption !== stills[i - 1]?.caption);
@@ -56,7 +60,7 @@ test.each(SECTIONS)('free play opens in the state of a caption of "$title"', asy
   expect(at(getFrame(player).servers, 2).status).toBe('crashed');
 });
 
-test.each(SECTIONS)('no still of "$title" links to a moment at which the next event has happened', async (section) => {
+test.each(RUNS)('no still of $name links to a moment at which the next event has happened', async (section) => {
   const { stills, trace } = await recordSection(section);
   const lateStills = stills.filter(({ frameIndex, nowMs }) => {
     const next = trace[frameIndex + 1];
