@@ -22,7 +22,7 @@ async function listDrawings(name: string) {
   return stills.map((still) => ({
     ...findCauses(trace, exchanges, still, findStepStart(recording, still), section.shows),
     caption: still.caption,
-    links: listLinks(at(trace, still.frameIndex)),
+    links: listLinks(at(trace, still.frameIndex), section.shows),
     call: findClientCall(trace, at(stills, 0).frameIndex, still),
     servers: at(trace, still.frameIndex).servers,
   }));
@@ -54,7 +54,8 @@ test.each(LOG_SECTIONS)('every change in $name has a cause', async ({ name, show
     const before = at(drawings, i);
     return servers.flatMap((server, row) => {
       const old = at(before.servers, row);
-      const isOwnDoing = server.status !== old.status || server.role === 'candidate';
+      const hasTakenSnapshot = server.role === 'leader' && old.snapshot === undefined && server.snapshot !== undefined;
+      const isOwnDoing = server.status !== old.status || server.role === 'candidate' || hasTakenSnapshot;
       if (isOwnDoing || summarize(server, showsNextIndex) === summarize(old, showsNextIndex)) return [];
       const hasMessage = before.flights.some(({ message, progress }) => message.to === server.id && progress > 0.9);
       const hasCommand = drawings
@@ -63,7 +64,8 @@ test.each(LOG_SECTIONS)('every change in $name has a cause', async ({ name, show
       return { still: i, server: server.id, hasCause: hasMessage || hasCommand };
     });
   });
-  expect(changes).not.toEqual([]);
+  // In these runs, a read is answered and no server changes.
+  expect(changes.length === 0).toBe(name === 'stale-read' || name === 'no-op');
   expect(changes.filter(({ hasCause }) => !hasCause)).toEqual([]);
 });
 

@@ -10,6 +10,7 @@ import {
   type ClientCall,
   findCauses,
   findClientCall,
+  findPartitionRow,
   type Flight,
   type Link,
   listLinks,
@@ -82,9 +83,8 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
     </Row>
   ));
 
-  // A line between the rows stands for all links that a partition cuts.
-  const partitionRow = shows.includes('partition') ? findPartitionRow(frame) : undefined;
-  const links = listLinks(frame).filter(({ fault }) => partitionRow === undefined || fault !== 'cut');
+  const partitionRow = findPartitionRow(frame, shows);
+  const links = listLinks(frame, shows);
   const linksWidth = measureLinks(frame.servers.length);
   const style: CSSProperties & Record<`--${string}`, number | undefined> = { '--links': linksWidth, '--partition': partitionRow };
 
@@ -127,14 +127,6 @@ function listColumns({ trace, stills }: Recording, isChangeOfMembers: boolean): 
   return [{ first: 1, last: startIndex - 1, isCollapsed: true }, ...columns.slice(startIndex - 1)];
 }
 
-/** Returns the last server above a line that no message can cross, if there is such a line. */
-function findPartitionRow({ servers, links }: Frame): number | undefined {
-  const cuts = links.filter(({ fault }) => fault === 'cut');
-  return servers.slice(0, -1).find(({ id }) => {
-    const crossingCuts = cuts.filter(({ from, to }) => from <= id !== to <= id);
-    return crossingCuts.length === 2 * id * (servers.length - id);
-  })?.id;
-}
 
 /**
  * Draws a server in the style of the ring. While it takes part in a round, it says what it did instead of its role,

@@ -170,18 +170,30 @@ function findComparison(request: Message, receiver: ServerState): Comparison | u
 
 /**
  * Lists the links of the first server that sends requests. Followers never talk to each other, and a crashed server
- * needs no cut to explain its silence, so a figure leaves those links out.
+ * needs no cut to explain its silence, so a figure leaves those links out. The line of a partition stands for all links that it cuts.
  */
-export function listLinks({ servers, links }: Frame): readonly Link[] {
+export function listLinks(frame: Frame, shows: Section['shows']): readonly Link[] {
+  const { servers, links } = frame;
   const running = servers.filter(({ status }) => status === 'running');
   const from = running.find(({ role }) => role !== 'follower')?.id;
   if (from === undefined) return [];
   const receivers = running.filter(({ id }) => id !== from);
-  return receivers.map(({ id: to }) => ({
+  const allLinks = receivers.map(({ id: to }) => ({
     from,
     to,
     fault: links.find((link) => link.from === from && link.to === to)?.fault,
   }));
+  return findPartitionRow(frame, shows) === undefined ? allLinks : allLinks.filter(({ fault }) => fault !== 'cut');
+}
+
+/** Returns the last server above a line that no message can cross, if the figure draws such a line. */
+export function findPartitionRow({ servers, links }: Frame, shows: Section['shows']): number | undefined {
+  if (!shows.includes('partition')) return undefined;
+  const cuts = links.filter(({ fault }) => fault === 'cut');
+  return servers.slice(0, -1).find(({ id }) => {
+    const crossingCuts = cuts.filter(({ from, to }) => from <= id !== to <= id);
+    return crossingCuts.length === 2 * id * (servers.length - id);
+  })?.id;
 }
 
 /** Lists the messages of `exchanges` that are on their way. A lost message is left out, since its cut is drawn. */
