@@ -63,6 +63,13 @@ export function layOutRing(ids: readonly number[], isPhone: boolean): Ring {
   return { width, height: top + height, radius, centers, hasSideLabels: false };
 }
 
+/** Lays out up to five servers for a projector. The ring has fewer units, so its text is drawn half as large again. */
+export function layOutProjectedRing(ids: readonly number[]): Ring {
+  if (ids.length > 5) return layOutRing(ids, false);
+  const centers = placeServers(ids, [170, 218], 130, 96);
+  return { width: 340, height: 384, radius: 27, centers, hasSideLabels: false };
+}
+
 /** Lays out the ring of a figure. It is flat, because height is scarce and the size of the text depends on it. */
 export function layOutFigureRing(ids: readonly number[], isWide: boolean): Ring {
   const { width, height, rx, ry, radius } = isWide

@@ -5,6 +5,7 @@ import { Client } from './client-corner.tsx';
 import {
   type Area,
   layOutFigureRing,
+  layOutProjectedRing,
   layOutRing,
   LINE_HEIGHT,
   measureLink,
@@ -32,7 +33,7 @@ interface ClusterProps {
   readonly trace: Trace;
   /** The moment to draw, at or after the time of the frame. */
   readonly nowMs: number;
-  /** Whether the ring of a figure is stretched to fill a projector. */
+  /** Whether the ring is laid out for a projector. That of a figure is stretched to fill it. */
   readonly isWide?: boolean;
   readonly selection?: Selection;
   /** Without this callback, the picture is a figure of the essay: it is compact, and has no buttons and no client. */
@@ -48,7 +49,8 @@ export function Cluster({ frame, trace, nowMs, isWide = false, selection, onSele
   const ids = frame.servers.map(({ id }) => id);
   const isPhone = useIsPhone();
   const isFigure = onSelect === undefined;
-  const ring = isFigure ? layOutFigureRing(ids, isWide) : layOutRing(ids, isPhone);
+  const playRing = isWide && !isPhone ? layOutProjectedRing(ids) : layOutRing(ids, isPhone);
+  const ring = isFigure ? layOutFigureRing(ids, isWide) : playRing;
   const fullArcMs = useMemo(() => findLongestTimeoutMs(trace), [trace]);
 
   const messageId = selection?.kind === 'message' ? selection.id : undefined;

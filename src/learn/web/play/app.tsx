@@ -71,7 +71,8 @@ export function App({ player }: { readonly player: Player }): ReactNode {
     </button>
   );
   const hiddenParts = listHiddenParts(scene).join(' ');
-  const className = getLecturePlace() === undefined ? 'app' : 'app projected';
+  const isProjected = getLecturePlace() !== undefined;
+  const className = isProjected ? 'app projected' : 'app';
 
   return (
     <div className={className} aria-busy={view.isBusy} data-solved={view.isSolved} data-hidden={hiddenParts}>
@@ -83,6 +84,7 @@ export function App({ player }: { readonly player: Player }): ReactNode {
           key={`picture ${scene.urlFragment}`}
           {...panelProps}
           frameIndex={frameIndex}
+          isProjected={isProjected}
           viewToggle={viewToggle}
         />
       ) : (
@@ -153,7 +155,9 @@ function DiagramPane(props: PanelProps & { diagram: DiagramContent; viewToggle: 
 }
 
 /** The cluster and the side panel, which share the selection. */
-function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: ReactNode }): ReactNode {
+function ClusterPane(
+  props: PanelProps & { frameIndex: number; isProjected: boolean; viewToggle: ReactNode },
+): ReactNode {
   const { player, view, scene, frame } = props;
   const { trace, nowMs } = view;
   const isOffered = ({ command }: ToolAction): boolean => isAllowed(scene, command);
@@ -200,7 +204,14 @@ function ClusterPane(props: PanelProps & { frameIndex: number; viewToggle: React
     <>
       <main className="stage">
         {props.viewToggle}
-        <Cluster trace={trace} frame={frame} nowMs={nowMs} selection={selection} onSelect={select} />
+        <Cluster
+          trace={trace}
+          frame={frame}
+          nowMs={nowMs}
+          isWide={props.isProjected}
+          selection={selection}
+          onSelect={select}
+        />
       </main>
       <aside>
         <section aria-label="Logs">
