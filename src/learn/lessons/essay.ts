@@ -7,7 +7,15 @@ import type { Message } from '../../sim/trace/trace.ts';
 import { createQuestion, type LessonSetup } from './lesson.ts';
 
 type RingPart = 'ring' | 'timers';
-type LogPart = 'logs' | 'commitment' | 'commitIndex' | 'stateMachine' | 'nextIndex' | 'history' | 'configurations' | 'partition';
+type LogPart =
+  | 'logs'
+  | 'commitment'
+  | 'commitIndex'
+  | 'stateMachine'
+  | 'nextIndex'
+  | 'history'
+  | 'configurations'
+  | 'partition';
 
 /**
  * What the lecture puts on the wall for a section, besides its question and the captions of its steps. Each text is one
@@ -58,7 +66,10 @@ export const NO_TASK = { goals: [], hints: [], explanation: '', solution: [] } a
  * The essay runs the algorithm of Figure 2, without extensions and without no-op entries. By default, n1 times out
  * first.
  */
-export const DEFAULTS: Pick<LessonSetup, keyof typeof NO_TASK | 'nodes' | 'seed' | 'timeoutOrder' | 'extensions' | 'omitsNoop'> = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [], omitsNoop: true };
+export const DEFAULTS: Pick<
+  LessonSetup,
+  keyof typeof NO_TASK | 'nodes' | 'seed' | 'timeoutOrder' | 'extensions' | 'omitsNoop'
+> = { ...NO_TASK, nodes: 5, seed: 27, timeoutOrder: [1, 2], extensions: [], omitsNoop: true };
 
 export const ELECTED: readonly string[] = ['run until leader n1', 'run 20ms'];
 export const WRITTEN: readonly string[] = [...ELECTED, 'set x 1 via n1', 'run until ok', 'run until equal'];
@@ -119,7 +130,7 @@ const CONTENTS: readonly SectionContent[] = [
       'With one server, one crash stops the whole service, and one broken disk loses the data. So we need copies on several servers. The hard part is to keep them equal.',
     slides: {
       situation:
-        'A store on one server. It records each write in a **log**, and then executes it on its data, the **state machine**.',
+        'A store on one server. It records each write in its **log**, the numbered cells, and then executes it on its data, the **state machine**.',
       rule: 'With one server, one crash stops the service, and one broken disk loses the data. So we need **copies on several servers**.',
     },
   },
@@ -127,12 +138,17 @@ const CONTENTS: readonly SectionContent[] = [
     name: 'copies-disagree',
     title: 'Copies without agreement',
     text: 'Here is a naive design, which is not Raft: a **leader** takes the writes, and answers without waiting for the other copies. The network has cut n1 off. The others take it for dead, and n2 has taken over.',
-    shows: ['logs', 'stateMachine'],
+    shows: ['logs', 'stateMachine', 'partition'],
     nodes: 3,
     mutantName: 'commits-without-majority',
     prelude: [...ELECTED, 'isolate n1', 'run until leader n2', 'run 20ms'],
-    caption: 'The red marks are cut links. n1 does not know that it has been replaced.',
-    question: createQuestion('n1 gets `x=1`, then n2 gets `x=2`. What is `x`?', '1', '2', 'It depends (right)'),
+    caption: 'No message crosses the red line. n1 does not know that it has been replaced.',
+    question: createQuestion(
+      'n1 gets `x=1`, then n2 gets `x=2`. What will a read return?',
+      'Always 1',
+      'Always 2',
+      '1 or 2 (right)',
+    ),
     script: [
       'set x 1 via n1',
       'run until ok => One client writes `x=1` to n1. n1 executes it, and answers.',
@@ -144,9 +160,9 @@ const CONTENTS: readonly SectionContent[] = [
       'Both clients were told “ok”, and now the value of `x` depends on whom you ask. No server can tell a crashed neighbour from a cut link, so copies alone are not enough: the servers must agree on each write before they execute it.',
     slides: {
       situation:
-        'A naive design, not Raft: a **leader** takes the writes, and answers without waiting for the other copies. The network has cut n1 off, so n2 has taken over.',
-      premise: 'n1 is cut off. Both leaders execute a write at once, without asking anybody.',
-      rule: 'Both clients were told “ok”, and **the copies disagree**. A cut link looks just like a crash, so servers must agree on each write before they execute it.',
+        'A naive design, not Raft: a **leader** takes the writes, and answers without waiting for the other copies. The network is cut at the red line, so n2 has taken over.',
+      premise: 'Not Raft: n1 is cut off, and each leader executes a write at once.',
+      rule: '**The copies disagree**, although both clients were told “ok”. A cut link looks just like a crash, so servers must agree on each write before they execute it.',
     },
   },
   {
@@ -160,10 +176,10 @@ const CONTENTS: readonly SectionContent[] = [
     action: 'Write x=1 and x=2',
     script: [
       'set x 1 via n1',
-      'run until ok => `x=1` takes place 1. The leader has it copied before it executes it and answers.',
+      'run until ok => `x=1` gets index 1. The leader waits for a copy, and then executes it and answers.',
       'set x 2 via n1',
       'run until ok',
-      'run 60ms => `x=2` takes place 2 in every log. All execute both writes, in that order.',
+      'run 60ms => `x=2` gets index 2 in every log. On the leader’s word, all execute both, in order.',
     ],
     explanation:
       'The same commands in the same order give the same state: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
@@ -266,6 +282,7 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: ['crash n5', 'run until two candidates in one term', 'run 1ms'],
     caption: 'Four servers are running, and two of them ask for votes.',
     question: createQuestion('Who wins term 1?', 'n1', 'n2', 'Nobody (right)'),
+    answerStepIndex: 1,
     script: [
       'run 4ms => n4 votes for n1, and n3 for n2. All other requests are refused, or reach nobody.',
       'run 5ms => The replies arrive. Each candidate gets two votes, but needs three. Nobody wins.',
@@ -288,6 +305,7 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: ELECTED,
     caption: 'Each follower has an arc: the time until its election timeout.',
     question: createQuestion('What prevents another election?', 'A fixed time in office', 'More messages (right)'),
+    answerStepIndex: 0,
     script: [
       'run 31ms => The arcs run down a little. Then n1 sends a heartbeat to every follower.',
       'run 10ms => Each heartbeat restarts the timer of a follower, which replies.',
@@ -360,8 +378,8 @@ const CONTENTS: readonly SectionContent[] = [
       'An entry is committed once the leader that created it has replicated it on a majority **in that same term**. That commits all entries before it too. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
     slides: {
       situation:
-        'Only n1 has `y=2`, so a crash could still lose it. n1 answers the client once that cannot happen: when the entry is **committed**. Until a server knows that, it is dashed.',
-      premise: 'n1 must not answer while `y=2` can be lost. The links to n4 and n5 are slow.',
+        'Only n1 has `y=2`, so a crash could still lose it. n1 answers once that cannot happen: when the entry is **committed**. An entry is dashed until its server knows that.',
+      premise: 'n1 may answer once `y=2` would survive the loss of any two servers.',
       rule: 'An entry is **committed** once the leader that created it has replicated it on a majority, in that same term. That commits all entries before it too. A slow minority delays nothing (§5.3).',
     },
   },
@@ -405,7 +423,7 @@ const CONTENTS: readonly SectionContent[] = [
     slides: {
       situation:
         'Networks fail too: the red marks are cut links. n1 is isolated, and still acts as the leader of term 1. The others have elected n2 for term 2.',
-      premise: 'n1 leads term 1, and n2 leads term 2. Now the links are repaired.',
+      premise: 'n1 leads term 1, and n2 leads term 2. Next, the links are repaired.',
       rule: 'Every message carries its sender’s term. A server rejects a request from an earlier term. When it sees a later term, it adopts that term and becomes a follower (§5.1).',
     },
   },
@@ -438,7 +456,7 @@ const CONTENTS: readonly SectionContent[] = [
     slides: {
       situation:
         'Clients kept writing while n1 was isolated. One sent `y=2` to n1, and another sent `z=3` to n2. Each leader put its entry at index 2.',
-      premise: 'Only n1 has `y=2`, and the others have `z=3`. Now the links are repaired.',
+      premise: 'Only n1 has `y=2`, and the others have `z=3`. Next, the links are repaired.',
       rule: 'Entries **conflict** if they have the same index and different terms. The follower deletes its own and all after it, and takes the leader’s (§5.3). `y=2` was never committed or acknowledged.',
     },
   },
@@ -496,9 +514,9 @@ const CONTENTS: readonly SectionContent[] = [
       'A server refuses its vote if its own log is more **up-to-date**: the term of the last entry is later, or it is the same and the log is longer. Every majority includes a server with the committed `y=2`, so no candidate without it can win (§5.4.1). n2 or n3 will win a later term.',
     slides: {
       situation:
-        'Followers copy the log of their leader, so it matters who leads. Here `y=2` is committed, but n4 and n5 have missed it. Then n1 has crashed.',
+        'Followers copy their leader’s log, so it matters who leads. `y=2` is committed, but n4 and n5 have missed it. n1 has crashed: it keeps its log, but loses its `commitIndex`.',
       premise: 'n1 is down, and all links work. n5 lacks `y=2`, and times out first.',
-      rule: 'A server refuses its vote if its own log is more **up-to-date**: its last entry has a later term, or the same term and a higher index. So no winner lacks a committed entry (§5.4.1).',
+      rule: 'A server with a more **up-to-date** log refuses its vote: its last entry has a later term, or the same term and a higher index. So no winner lacks a committed entry (§5.4.1).',
     },
   },
   {

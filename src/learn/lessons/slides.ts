@@ -2,6 +2,7 @@
  * The order and the addresses of the lecture's slides. A section shows its situation, its question, the tally of the
  * votes, each step of its run, the answer and the rule, in that order, so that nothing tells the ending first.
  */
+import { defined } from '../../lib/assert.ts';
 import type { Section } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';
 import { FIRST_PART, listCaptions, type Part, SECOND_PART } from './parts.ts';
@@ -12,7 +13,7 @@ export interface Chapter {
   readonly name: string;
   readonly title: string;
   readonly lesson?: LessonSetup;
-  /** The lesson again, if it has a figure. */
+  /** The section whose figure the slide shows. That is the lesson itself, except for a safety property. */
   readonly section?: Section;
 }
 
@@ -29,6 +30,14 @@ export const LECTURE_FRAGMENT = 'lecture';
 
 const SAFETY_SITUATION =
   'Together, the rules keep five **safety properties** true at all times (Figure 3). The first four lead to the fifth, on which clients rely.';
+/** The section whose last picture the slide of each safety property recalls. */
+const SECTION_NAME_BY_PROPERTY: Readonly<Record<string, string>> = {
+  'Election Safety': 'two-candidates',
+  'Leader Append-Only': 'conflicting-entries',
+  'Log Matching': 'consistency-check',
+  'Leader Completeness': 'election-restriction',
+  'State Machine Safety': 'applying',
+};
 
 /** Lists all slides of one part. Only a class that votes through the classroom server has tallies. */
 export function listSlides(hasClassroom: boolean, part: Part = FIRST_PART): readonly Slide[] {
@@ -41,7 +50,9 @@ export function listSlides(hasClassroom: boolean, part: Part = FIRST_PART): read
   const slides = [
     ...createSlides({ name: part.name, title: part.title }, 'start', [part.question]),
     ...essaySlides,
-    ...createSlides({ name: part.endName, title: 'On to the levels' }, 'end', ['In the levels, you cause the faults yourself.']),
+    ...createSlides({ name: part.endName, title: 'On to the levels' }, 'end', [
+      'In the levels, you cause the faults yourself.',
+    ]),
   ];
   return hasClassroom ? slides : slides.filter(({ kind }) => kind !== 'tally');
 }
@@ -62,8 +73,12 @@ function listSectionSlides(lessonChapter: Chapter, section: Section): readonly S
 }
 
 function listEndingSlides(chapter: Chapter): readonly Slide[] {
-  const properties = SAFETY_PROPERTIES.map(([, [paperSection, sentence]]) => `${sentence} (${paperSection})`);
-  return [...createSlides(chapter, 'situation', [SAFETY_SITUATION]), ...createSlides(chapter, 'property', properties)];
+  const propertySlides = SAFETY_PROPERTIES.map(([property, [paperSection, sentence]], index): Slide => {
+    const section = FIRST_PART.sections.find(({ name }) => name === SECTION_NAME_BY_PROPERTY[property]);
+    const text = `**${property}** (${paperSection}). ${sentence}`;
+    return { chapter: { ...chapter, section: defined(section, property) }, kind: 'property', index, text };
+  });
+  return [...createSlides(chapter, 'situation', [SAFETY_SITUATION]), ...propertySlides];
 }
 
 function createSlides(chapter: Chapter, kind: Slide['kind'], texts: readonly string[]): readonly Slide[] {
@@ -74,7 +89,7 @@ function createSlides(chapter: Chapter, kind: Slide['kind'], texts: readonly str
 export function findShownStep<T>({ kind, index, chapter }: Slide, steps: readonly T[]): T | undefined {
   if (kind === 'step') return steps[index];
   if (kind === 'answer') return steps.at(chapter.section?.answerStepIndex ?? -1);
-  return kind === 'rule' ? steps.at(-1) : undefined;
+  return kind === 'rule' || kind === 'property' ? steps.at(-1) : undefined;
 }
 
 /** Whether a slide tells the answer to its lesson's question, so that the students may see that answer too. */

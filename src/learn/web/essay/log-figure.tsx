@@ -52,7 +52,12 @@ import { Heading, Row } from '../pictures/logs.tsx';
 import { findStepStart, type Recording, type Still } from './recording.ts';
 
 /** Draws one still. If the reader prefers reduced motion, each message stands in the middle of its arrow. */
-export function LogFigure(props: { shows: Section['shows']; recording: Recording; still: Still; hasFailed: boolean }): ReactNode {
+export function LogFigure(props: {
+  shows: Section['shows'];
+  recording: Recording;
+  still: Still;
+  hasFailed: boolean;
+}): ReactNode {
   const { shows, recording, still, hasFailed } = props;
   const { trace, stills, exchanges } = recording;
   const isStatic = useMedia('(prefers-reduced-motion: reduce)');
@@ -62,7 +67,10 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
   const call = findClientCall(trace, at(stills, 0).frameIndex, still);
 
   const hasStateMachines = shows.includes('stateMachine');
-  const configurations = useMemo(() => (shows.includes('configurations') ? findConfigurations(trace) : []), [shows, trace]);
+  const configurations = useMemo(
+    () => (shows.includes('configurations') ? findConfigurations(trace) : []),
+    [shows, trace],
+  );
   const counting = { configurations, frame, countsVotes: shows.includes('RequestVote') };
   const columns = listColumns(recording, configurations.length > 0);
   const table = { columns, hasStateMachines, leader: findLeader(frame) };
@@ -86,7 +94,10 @@ export function LogFigure(props: { shows: Section['shows']; recording: Recording
   const partitionRow = findPartitionRow(frame, shows);
   const links = listLinks(frame, shows);
   const linksWidth = measureLinks(frame.servers.length);
-  const style: CSSProperties & Record<`--${string}`, number | undefined> = { '--links': linksWidth, '--partition': partitionRow };
+  const style: CSSProperties & Record<`--${string}`, number | undefined> = {
+    '--links': linksWidth,
+    '--partition': partitionRow,
+  };
 
   return (
     <div className="log-figure" style={style} data-servers={frame.servers.length}>
@@ -158,10 +169,15 @@ function describeReply(reply: Message): string {
   return label.endsWith(' reply') ? 'replied' : label;
 }
 
-function Network(props: { links: readonly Link[]; flights: readonly Flight[]; shows: Section['shows']; width: number }): ReactNode {
+function Network(props: {
+  links: readonly Link[];
+  flights: readonly Flight[];
+  shows: Section['shows'];
+  width: number;
+}): ReactNode {
   const { links, flights, shows, width } = props;
   return (
-    <svg className="links" viewBox={`${-width} 0 ${width} ${HEIGHT}`}>
+    <svg className="links" preserveAspectRatio="xMidYMin slice" viewBox={`${-width} 0 ${width} ${HEIGHT}`}>
       {links.map(({ from, to, fault }) => (
         <Stroke
           key={to}
@@ -283,7 +299,7 @@ function Client({ call, progress }: { call: ClientCall; progress: number }): Rea
       <div className="client">
         <b>client</b> {command}: {states[phase]}
       </div>
-      <svg className="client-link" viewBox={`0 0 ${CLIENT_WIDTH} ${HEIGHT}`}>
+      <svg className="client-link" preserveAspectRatio="xMidYMin slice" viewBox={`0 0 ${CLIENT_WIDTH} ${HEIGHT}`}>
         {phase === 'unanswered' ? (
           <Stroke d={formatPath(route)} stroke="var(--wire)" strokeDasharray="2 4" />
         ) : (

@@ -137,10 +137,8 @@ function Stage({ slide, figure: { recording, still }, lectureClass }: SlideProps
 
   return (
     <ol className="lecture-properties">
-      {SAFETY_PROPERTIES.map(([name], i) => (
-        <li key={name} aria-current={slide.kind === 'property' && i === slide.index}>
-          {name}
-        </li>
+      {SAFETY_PROPERTIES.map(([name]) => (
+        <li key={name}>{name}</li>
       ))}
     </ol>
   );

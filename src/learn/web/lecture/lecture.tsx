@@ -3,7 +3,14 @@ import { type ReactNode, useEffect, useEffectEvent, useMemo, useState } from 're
 import { at } from '../../../lib/assert.ts';
 import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { PARTS } from '../../lessons/parts.ts';
-import { findLecturePart, findSlideIndex, formatSlideFragment, LECTURE_FRAGMENT, listSlides, type Slide } from '../../lessons/slides.ts';
+import {
+  findLecturePart,
+  findSlideIndex,
+  formatSlideFragment,
+  LECTURE_FRAGMENT,
+  listSlides,
+  type Slide,
+} from '../../lessons/slides.ts';
 import { Icon } from '../pictures/glyphs.tsx';
 import { rememberLecturePlace } from './lecture-address.ts';
 import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './lecture-class.tsx';
@@ -49,7 +56,10 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
     const fragment = `${LECTURE_FRAGMENT}/${name}`;
     const newSlides = listSlides(false, findLecturePart(fragment));
     uncover();
-    setPlace({ fragment: formatSlideFragment(at(newSlides, findSlideIndex(newSlides, fragment))), isReachedForwards: false });
+    setPlace({
+      fragment: formatSlideFragment(at(newSlides, findSlideIndex(newSlides, fragment))),
+      isReachedForwards: false,
+    });
   };
   // While a panel or the blank screen hides the slide, the first key only uncovers it.
   const turn = (direction: -1 | 1): void => (panel === undefined && !isBlank ? goTo(index + direction) : uncover());
@@ -143,14 +153,10 @@ function ChapterChooser(props: {
   onChoose: (chapterName: string) => void;
 }): ReactNode {
   const { slides, slide, onChoose } = props;
-  const chapters = [...new Set(slides.map(({ chapter }) => chapter))];
+  const chapters = [...new Map(slides.map(({ chapter }) => [chapter.name, chapter])).values()];
   const otherParts = PARTS.filter(({ name }) => name !== chapters[0]?.name);
   return (
-    <select
-      aria-label="Section"
-      value={slide.chapter.name}
-      onChange={({ target }) => onChoose(target.value)}
-    >
+    <select aria-label="Section" value={slide.chapter.name} onChange={({ target }) => onChoose(target.value)}>
       {chapters.map(({ name, title }) => (
         <option key={name} value={name}>
           {title}

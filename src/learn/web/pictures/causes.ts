@@ -78,8 +78,8 @@ export interface ClientCall {
 }
 
 /**
- * Lists the exchanges from frame `firstIndex` on that ask for a vote, carry entries, confirm a read, or change a part of a server that
- * the figure shows.
+ * Lists the exchanges from frame `firstIndex` on that ask for a vote, carry entries, confirm a read, or change a part
+ * of a server that the figure shows.
  */
 export function listExchanges(trace: Trace, firstIndex: number, shows: Section['shows']): readonly Exchange[] {
   const arrivals = new Map(trace.flatMap(({ received }, i) => received.map(({ id }) => [id, i] as const)));
@@ -143,7 +143,7 @@ function findServer(frame: Frame | undefined, id: number): ServerState | undefin
 
 /** Returns what a figure shows of a server, as a text that can be compared. */
 function summarize(server: ServerState | undefined, shows: Section['shows']): string {
-  const commitIndex = shows.includes('commitment') && server?.commitIndex;
+  const commitIndex = (shows.includes('commitment') || shows.includes('stateMachine')) && server?.commitIndex;
   const nextIndex = shows.includes('nextIndex') && server?.progress.at(-1)?.nextIndex;
   return JSON.stringify([server?.role, server?.currentTerm, server?.log, commitIndex, nextIndex]);
 }
