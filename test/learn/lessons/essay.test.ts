@@ -25,6 +25,17 @@ afterAll(async () => {
  * hold before the script, and each further one at the rest of the next step. `n2-5` stands for each of those servers.
  */
 const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
+  'one-server': ['n1 log , n1 applied 0', 'n1 log x=1@1, n1 state x=1, client ok', 'n1 crashed, n1 log x=1@1'],
+  'copies-disagree': [
+    'n1 leader 1, n2 leader 2, n1>n2 cut, n1>n3 cut, n1-3 log ',
+    'n1 state x=1, n2-3 log , n1 said ok',
+    'n1 state x=1, n2-3 state x=2, n2 said ok',
+  ],
+  'one-log': [
+    'n1 leader 1, n1-3 log , 0 faulty links',
+    'n1-3 log x=1@1, n1 state x=1, client ok',
+    'n1-3 log x=1@1 x=2@1, n1-3 applied 2, n1-3 state x=2',
+  ],
   'five-servers': ['n1 leader 1', 'n1 crashed, n2-5 follower 1', 'n2 leader 2'],
   'election-timeout': ['n1-5 follower 0, n1 times out next', 'n1 candidate 1, n1 voted n1, n2-5 follower 0'],
   'request-vote': [
@@ -146,6 +157,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
 
 /** The property that a run violates while its rule is off. All other runs violate none. */
 const VIOLATIONS: Readonly<Record<string, string>> = {
+  'copies-disagree': 'State Machine Safety',
   'figure-7': 'Leader Completeness',
   'persistent-state': 'Election Safety',
   'serial-numbers': 'Linearizability',
@@ -155,6 +167,7 @@ const VIOLATIONS: Readonly<Record<string, string>> = {
 };
 
 const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
+  'copies-disagree': '1 or 2',
   'election-timeout': 'n1',
   'request-vote': 'Three',
   'two-candidates': 'No',

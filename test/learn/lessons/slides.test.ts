@@ -1,22 +1,25 @@
 import { expect, test } from 'vitest';
-import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { ALL_SECTIONS, PARTS } from '../../../src/learn/lessons/parts.ts';
 import { findSlideIndex, formatSlideFragment, listSlides, tellsAnswer } from '../../../src/learn/lessons/slides.ts';
 
-const SLIDES = listSlides(true);
+const SLIDES = PARTS.flatMap((part) => listSlides(true, part));
 
-test.each(SECTIONS)('$name sets the scene before its run, and tells the answer and the rule after it', (section) => {
-  const slides = SLIDES.filter(({ chapter }) => chapter.name === section.name);
-  const order = slides.map(({ kind }) => kind).join(' ');
+test.each(ALL_SECTIONS)(
+  '$name sets the scene before its run, and tells the answer and the rule after it',
+  (section) => {
+    const slides = SLIDES.filter(({ chapter }) => chapter.name === section.name);
+    const order = slides.map(({ kind }) => kind).join(' ');
 
-  expect(order).toMatch(
-    section.question ? /^(situation )?question tally (step )+answer rule$/ : /^situation (step )+rule$/,
-  );
-  expect(section.slides.premise === undefined).toBe(section.question === undefined);
-  expect(slides.find(tellsAnswer)?.kind).toBe(section.question && 'answer');
-});
+    expect(order).toMatch(
+      section.question ? /^(situation )?question tally (step )+answer rule$/ : /^situation (step )+rule$/,
+    );
+    expect(section.slides.premise === undefined).toBe(section.question === undefined);
+    expect(slides.find(tellsAnswer)?.kind).toBe(section.question && 'answer');
+  },
+);
 
 test('only a class with a server has tallies', () => {
-  expect(listSlides(false)).toEqual(SLIDES.filter(({ kind }) => kind !== 'tally'));
+  expect(PARTS.flatMap((part) => listSlides(false, part))).toEqual(SLIDES.filter(({ kind }) => kind !== 'tally'));
 });
 
 test('every slide has an address of its own, and an unknown address leads to a beginning', () => {
@@ -25,4 +28,9 @@ test('every slide has an address of its own, and an unknown address leads to a b
     findSlideIndex(SLIDES, 'lecture/two-candidates/question-1'),
   );
   expect(findSlideIndex(SLIDES, 'lecture/nowhere')).toBe(0);
+});
+
+test('no slide speaks of the page, or of its sections', () => {
+  const texts = SLIDES.flatMap(({ text, chapter }) => [text, chapter.section?.slides.premise ?? '']);
+  expect(texts.filter((text) => /\b(page|essay|sections?)\b/i.test(text))).toEqual([]);
 });

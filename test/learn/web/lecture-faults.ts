@@ -47,3 +47,20 @@ export function listSlideFaults(): string[] {
   }
   return [...new Set(faults)];
 }
+
+/** Lists the texts of free play or a level that are smaller than those of a slide. */
+export function listSmallTexts(): string[] {
+  const texts: string[] = [];
+  const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  for (let node = walker.nextNode(); node !== null; node = walker.nextNode()) {
+    const element = node.parentElement;
+    const text = node.textContent?.trim() ?? '';
+    if (element === null || text === '' || !element.checkVisibility()) continue;
+
+    const matrix = element instanceof SVGGraphicsElement ? element.getScreenCTM() : null;
+    const scale = matrix === null ? 1 : Math.hypot(matrix.a, matrix.b);
+    const sizePx = Number.parseFloat(getComputedStyle(element).fontSize) * scale;
+    if (sizePx + 0.05 < (20 * innerWidth) / 1280) texts.push(`"${text}" has ${sizePx.toFixed(1)} px`);
+  }
+  return texts;
+}

@@ -1,12 +1,17 @@
 /** Gives the lecture with the keys of a presenter's remote. The votes are tested in classroom.long.test.ts. */
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { FIRST_PART, PARTS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { formatSlideFragment, listSlides, type Slide } from '../../../src/learn/lessons/slides.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
-import { listSlideFaults } from './lecture-faults.ts';
+import { listSlideFaults, listSmallTexts } from './lecture-faults.ts';
 
 const FILE_URL = new URL('../../../dist/oxide-kv.html', import.meta.url).href;
+const SLIDE_COUNTS_MAX = new Map([
+  [FIRST_PART, 135],
+  [SECOND_PART, 80],
+]);
 
 /** Waits until the figure is at rest, and returns what the slide says and what its picture shows. */
 function readSlide(page: Page): Promise<{ fragment: string; sentence: string | undefined; facts: string | undefined }> {
@@ -81,6 +86,68 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
     expect(faults).toEqual([]);
   });
 
+  test.each(PARTS)('"$title" is short, keeps no picture for more than three slides, and prints', async (part) => {
+    const slides = listSlides(false, part);
+    expect(slides.length).toBeLessThanOrEqual(SLIDE_COUNTS_MAX.get(part) ?? 0);
+
+    // Nothing has been recorded yet, so printing has to do that by itself.
+    const page = await openPage(`${FILE_URL}#lecture/${part.name}`, 'reduce');
+    await page.getByText(`1 / ${slides.length}`).waitFor();
+    await page.evaluate(`addEventListener('afterprint', () => {
+      const stages = document.querySelectorAll('.printed .lecture-stage');
+      window.printedPictures = [...stages].map((stage) => stage.firstElementChild.innerHTML);
+    }, { capture: true })`);
+    const pdf = await page.pdf({ preferCSSPageSize: true });
+    expect(pdf.toString('latin1').match(/\/MediaBox \[0 0 960 540\]/g)).toHaveLength(slides.length);
+
+    const pictures: string[] = await page.evaluate('printedPictures');
+    expect(pictures.filter((picture) => picture !== '')).toHaveLength(slides.length);
+    const fourthSlides = slides.filter((_, i) => i >= 3 && new Set(pictures.slice(i - 3, i + 1)).size === 1);
+    expect(fourthSlides.map(formatSlideFragment)).toEqual([]);
+  });
+
+  test('B and the full stop blank the screen, and Home and End go to the ends', async () => {
+    const page = await openPage(`${FILE_URL}#lecture/conflicting-entries/step-1`, 'reduce');
+    await page.locator('.row-server', { hasText: /^n2.*leader$/ }).waitFor();
+    const slide = await readSlide(page);
+    const blank = page.getByRole('button', { name: 'Show the slide again' });
+    for (const [onKey, offKey] of [
+      ['b', '.'],
+      ['.', 'PageDown'],
+    ] as const) {
+      await page.keyboard.press(onKey);
+      expect(await blank.boundingBox()).toEqual({ x: 0, y: 0, width: 1280, height: 720 });
+      await page.keyboard.press(offKey);
+      await blank.waitFor({ state: 'detached' });
+      expect(await readSlide(page)).toEqual(slide);
+    }
+
+    const { length } = listSlides(false);
+    await page.keyboard.press('End');
+    await page.getByText(`${length} / ${length}`).waitFor();
+    await page.keyboard.press('Home');
+    await page.getByText(`1 / ${length}`, { exact: true }).waitFor();
+  });
+
+  test('free play and a level can be read from afar, if the lecture has opened them', async () => {
+    const page = await openPage(`${FILE_URL}#lecture/conflicting-entries/rule-1`, 'reduce');
+    await page.getByRole('link', { name: 'Take over' }).click();
+    await page.locator('.app[aria-busy=false]').waitFor();
+    expect(await page.evaluate(listSmallTexts)).toEqual([]);
+
+    await page.goto(`${FILE_URL}#lecture/levels`);
+    await page.getByRole('link', { name: 'Solve Figure 8 together' }).click();
+    await page.getByRole('heading', { name: 'Figure 8' }).waitFor();
+    expect(await page.evaluate(listSmallTexts)).toEqual([]);
+    await page.getByRole('button', { name: 'Diagram' }).click();
+    await page.locator('.figure-steps').waitFor();
+    expect(await page.evaluate(listSmallTexts)).toEqual([]);
+
+    await page.goto(`${FILE_URL}#one-server`);
+    await page.getByRole('link', { name: 'Free play' }).click();
+    await page.locator('.app:not(.projected)').waitFor();
+  });
+
   test('it works from the file, plays a step, and keeps its place after a reload and "Take over"', async () => {
     const page = await openPage(FILE_URL, 'no-preference');
     await page.context().setOffline(true);
@@ -91,8 +158,8 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
     await page.getByRole('combobox').selectOption('election-timeout');
     await page.keyboard.press('ArrowRight');
     await page.getByRole('button', { name: 'Previous' }).focus();
-    for (const key of ['Space', 'Space', 'ArrowLeft']) await page.keyboard.press(key);
-    expect((await readSlide(page)).fragment).toBe('lecture/election-timeout/situation-3');
+    for (const key of ['Space', 'ArrowDown', 'ArrowDown', 'ArrowUp', 'ArrowLeft']) await page.keyboard.press(key);
+    expect((await readSlide(page)).fragment).toBe('lecture/election-timeout/step-1');
 
     await page.goto(`${FILE_URL}#lecture/election-timeout/question-1`);
     await page.getByText('show of hands').waitFor();

@@ -147,7 +147,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
         else await section.getByRole('button', { name: 'Next caption' }).tap();
       }
     }
-    expect(shownParts.slice(0, 13)).toEqual([
+    expect(shownParts.slice(0, 16)).toEqual([
+      ...Array.from({ length: 3 }, () => '.logs .state-machine'),
       '.server',
       ...Array.from({ length: 6 }, () => '.server .timer'),
       '.logs',
@@ -204,8 +205,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await section.locator('.is-leader, [data-solved=true]').count()).toBe(0);
   });
 
-  test('lets the reader stop and revive the cluster in the first figure', async () => {
-    const page = await openPage('');
+  test('lets the reader stop and revive the cluster of five servers', async () => {
+    const page = await openPage('five-servers');
+    await page.locator('#five-servers .figure[aria-busy=false]').waitFor();
     await page.clock.install();
     const caption = page.locator('#five-servers figcaption');
     await page.locator('#five-servers .server .big').first().click({ force: true });
@@ -263,7 +265,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     // The page's timers stand still, so that the run cannot end before the test has looked at it.
     await page.evaluate('probe.isFrozen = true');
     const listPending = (): Promise<string> => page.evaluate('[...probe.pending].join()');
-    await page.getByRole('button', { name: 'Crash the leader' }).press('Enter');
+    await page.getByRole('button', { name: at(SECTIONS, 0).action ?? '' }).press('Enter');
     await page.getByRole('button', { name: 'Pause' }).waitFor();
     expect(await page.locator('#applying .figure').getAttribute('aria-busy')).toBe('true');
     await expect.poll(listPending).toContain('requestAnimationFrame');
@@ -271,7 +273,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.keyboard.press('End');
     await expect.poll(listPending).not.toContain('requestAnimationFrame');
     await page.evaluate('probe.isFrozen = false');
-    await page.locator('#five-servers [data-solved=true]').waitFor();
+    await page.locator('#one-server [data-solved=true]').waitFor();
     await expect.poll(listPending).toBe('');
   });
 
