@@ -39,7 +39,8 @@ export const GLOSSARY: readonly {
     applied: 'Executed by the state machine. A server applies only committed entries, in the order of the log (§5.3).',
     overwritten:
       'Deleted by a follower because it, or an entry before it, conflicts with the log of the leader: same index, different term. Only uncommitted entries can be overwritten (§5.3).',
-    snapshot: 'The state of the state machine at an index. It replaces the log up to that index, and keeps the index and term of the last entry that it replaces (§7, Figure 12).',
+    snapshot:
+      'The state of the state machine at an index. It replaces the log up to that index, and keeps the index and term of the last entry that it replaces (§7, Figure 12).',
     InstallSnapshot:
       'The request with which a leader sends its snapshot to a follower that needs discarded entries (§7).',
     configuration:

@@ -16,12 +16,20 @@ export interface Part {
   readonly sections: readonly Section[];
 }
 
-export const FIRST_PART: Part = { name: 'start', endName: 'levels', title: 'The Raft consensus algorithm', question: 'How can servers keep the same data, although some crash and messages get lost?', lessons: ESSAY, sections: SECTIONS };
+export const FIRST_PART: Part = {
+  name: 'start',
+  endName: 'levels',
+  title: 'The Raft consensus algorithm',
+  question: 'How can servers keep the same data, although some crash and messages get lost?',
+  lessons: ESSAY,
+  sections: SECTIONS,
+};
 export const SECOND_PART: Part = {
   name: 'part-2',
   endName: 'part-2-levels',
   title: 'From an algorithm to a store',
-  question: 'Raft elects a leader, which commits each entry of its log on a majority. What else does it take until clients and operators can rely on that?',
+  question:
+    'Raft elects a leader, which replicates its log on a majority. What else does it take to make a store that people can rely on?',
   lessons: STORE_SECTIONS,
   sections: STORE_SECTIONS,
 };
@@ -39,7 +47,13 @@ export function findPart(name: string | undefined): Part | undefined {
 function createRerun({ rerun, ...section }: Section): Section | undefined {
   if (rerun === undefined) return undefined;
   const { ruleName: _, prelude = section.prelude, skipped = [], ...changes } = rerun;
-  return { ...section, ...changes, name: `${section.name}-rule-on`, mutantName: undefined, prelude: [...prelude, ...skipped] };
+  return {
+    ...section,
+    ...changes,
+    name: `${section.name}-rule-on`,
+    mutantName: undefined,
+    prelude: [...prelude, ...skipped],
+  };
 }
 
 /** Lists the one or two runs that the figure of a section plays. */

@@ -116,53 +116,105 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
 
 /** The rules of the second part. */
 export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
-{
-title: 'Leaders, disks and time', rules: [
-{
-name: 'Logs after crashes', text: 'A follower may lack entries of the leader, have extra uncommitted ones, or both. A long log proves nothing: voters compare the term of the last entry first (§5.3, §5.4.1, Figure 7).', sectionName: 'figure-7'},
-{
-name: 'Persistent state', text: '`currentTerm`, `votedFor` and the log are on stable storage before a server responds. A server that forgot its vote could elect two leaders in one term (Figure 2).', sectionName: 'persistent-state'},
-{
-name: 'Timing', text: 'Safety does not depend on timing. Progress needs broadcast time (0.5 to 20 ms) ≪ election timeout (10 to 500 ms) ≪ mean time between failures of one server (months) (§5.6).', sectionName: 'timing'},
-]},
-{
-title: 'Clients', rules: [
-{
-name: 'Linearizability', text: 'Each operation seems to take effect exactly once, at one instant between its request and its response. Operations that overlap may take effect in either order (§8).', sectionName: 'linearizability'},
-{
-name: 'Serial numbers', text: 'A client gives each command a serial number, and keeps it for a retry. The state machine stores the latest number and response of each client, and answers a repeat without executing it (§8).', sectionName: 'serial-numbers'},
-{
-name: 'Heartbeats for reads', text: 'A read needs no log entry. But the leader may have been deposed, so after the read arrives it exchanges heartbeats with a majority before it answers. A lease saves that round, but relies on clocks (§8).', sectionName: 'stale-read'},
-{
-name: 'No-op', text: 'A new leader has all committed entries, but may not know which they are. It commits an empty entry of its own term before it answers any read (§8).', sectionName: 'no-op'},
-]},
-{
-title: 'Snapshots', rules: [
-{
-name: 'Taking a snapshot', text: 'Each server decides by itself to save its state machine, with the **last included index and term** and the configuration as of that index. Then it discards its log up to there. A snapshot covers only committed entries (§7, Figure 12).', sectionName: 'snapshots'},
-{
-name: 'Sending a snapshot', text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the follower has the last included entry, it keeps the entries after it. Otherwise it discards its whole log, and takes its state from the snapshot (§7, Figure 13).', sectionName: 'snapshots'},
-]},
-{
-title: 'Changing the members', rules: [
-{
-name: 'No direct switch', text: 'Servers cannot all switch from C-old to C-new at once, so two disjoint majorities could elect two leaders in one term (§6, Figure 10).', sectionName: 'disjoint-majorities'},
-{
-name: 'Joint consensus', text: 'Under C-old,new, elections and commits need separate majorities of both configurations. The leader appends C-new only once C-old,new is committed (§6, Figure 11).', sectionName: 'membership-change'},
-{
-name: 'Which configuration', text: 'A server uses the latest configuration in its log, committed or not (§6).', sectionName: 'membership-change'},
-{
-name: 'Joining and leaving', text: 'A new server first catches up without a vote. Once C-new is committed, servers outside it can be switched off, and a leader outside it steps down (§6).', sectionName: 'membership-change'},
-]},
-{
-title: 'Not in the paper', rules: [
-{
-name: 'Pre-vote', text: 'A server raises its term only after a majority has said that it would vote for it. So a server that was cut off does not depose a working leader when it returns (thesis §9.6).', sectionName: 'pre-vote'},
-]},
+  {
+    title: 'Leaders, disks and time',
+    rules: [
+      {
+        name: 'Logs after crashes',
+        text: 'A follower may lack entries of the leader, have extra uncommitted ones, or both. A long log proves nothing: voters compare the term of the last entry first (§5.3, §5.4.1, Figure 7).',
+        sectionName: 'figure-7',
+      },
+      {
+        name: 'Persistent state',
+        text: '`currentTerm`, `votedFor` and the log are on stable storage before a server responds. A server that forgot its vote could elect two leaders in one term (Figure 2).',
+        sectionName: 'persistent-state',
+      },
+      {
+        name: 'Timing',
+        text: 'Safety does not depend on timing. Progress needs broadcast time (0.5 to 20 ms) ≪ election timeout (10 to 500 ms) ≪ mean time between failures of one server (months) (§5.6).',
+        sectionName: 'timing',
+      },
+    ],
+  },
+  {
+    title: 'Clients',
+    rules: [
+      {
+        name: 'Linearizability',
+        text: 'Each operation seems to take effect exactly once, at one instant between its request and its response. Operations that overlap may take effect in either order (§8).',
+        sectionName: 'linearizability',
+      },
+      {
+        name: 'Serial numbers',
+        text: 'A client gives each command a serial number, and keeps it for a retry. The state machine stores the latest number and response of each client, and answers a repeat without executing it (§8).',
+        sectionName: 'serial-numbers',
+      },
+      {
+        name: 'Heartbeats for reads',
+        text: 'A read needs no log entry. But the leader may have been deposed, so after the read arrives it exchanges heartbeats with a majority before it answers. A lease saves that round, but relies on clocks (§8).',
+        sectionName: 'stale-read',
+      },
+      {
+        name: 'No-op',
+        text: 'A new leader has all committed entries, but may not know which they are. It commits an empty entry of its own term before it answers any read (§8).',
+        sectionName: 'no-op',
+      },
+    ],
+  },
+  {
+    title: 'Snapshots',
+    rules: [
+      {
+        name: 'Taking a snapshot',
+        text: 'Each server decides by itself to save its state machine, with the **last included index and term** and the configuration as of that index. Then it discards its log up to there. A snapshot covers only committed entries (§7, Figure 12).',
+        sectionName: 'snapshots',
+      },
+      {
+        name: 'Sending a snapshot',
+        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the follower has the last included entry, it keeps the entries after it. Otherwise it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
+        sectionName: 'snapshots',
+      },
+    ],
+  },
+  {
+    title: 'Changing the members',
+    rules: [
+      {
+        name: 'No direct switch',
+        text: 'Servers cannot all switch from C-old to C-new at once, so two disjoint majorities could elect two leaders in one term (§6, Figure 10).',
+        sectionName: 'disjoint-majorities',
+      },
+      {
+        name: 'Joint consensus',
+        text: 'Under C-old,new, elections and commits need separate majorities of both configurations. The leader appends C-new only once C-old,new is committed (§6, Figure 11).',
+        sectionName: 'membership-change',
+      },
+      {
+        name: 'Which configuration',
+        text: 'A server uses the latest configuration in its log, committed or not (§6).',
+        sectionName: 'membership-change',
+      },
+      {
+        name: 'Joining and leaving',
+        text: 'A new server first catches up without a vote. Once C-new is committed, servers outside it can be switched off, and a leader outside it steps down (§6).',
+        sectionName: 'membership-change',
+      },
+    ],
+  },
+  {
+    title: 'Not in the paper',
+    rules: [
+      {
+        name: 'Pre-vote',
+        text: 'A server starts an election only after a majority has said that it would vote for it. So a server that was cut off does not depose a working leader when it returns (thesis §9.6).',
+        sectionName: 'pre-vote',
+      },
+    ],
+  },
 ];
 
 export const SNAPSHOT_RPC_SUMMARY =
- '**InstallSnapshot:** `term`, `leaderId`, `lastIncludedIndex`, `lastIncludedTerm`, `offset`, `data`, `done`. Reply: `term`.';
+  '**InstallSnapshot:** `term`, `leaderId`, `lastIncludedIndex`, `lastIncludedTerm`, `offset`, `data`, `done`. Reply: `term`.';
 
 /** The two RPCs of Figure 2, with the fields of their requests and replies. */
 export const RPC_SUMMARIES: readonly string[] = [

@@ -74,7 +74,7 @@ const CONTENTS: readonly SectionContent[] = [
         'timeout n5',
         'run 15ms => Again, with the rule on. The log of n5 ends in term 2, the others in term 3. All refuse.',
         'timeout n2',
-        'run until leader n2 => n2 times out. n1 has a longer log of the same term, and refuses. The other three elect n2.',
+        'run until leader n2 => n2 times out. n1 refuses: same last term, longer log. The other three vote for n2.',
         'run 25ms => n2 finds where each log matches its own. n4 gets `z=7`, and n5 loses its entries of term 2.',
       ],
     },
@@ -111,6 +111,8 @@ const CONTENTS: readonly SectionContent[] = [
     script: [
       'deliver vote n1>n2',
       'run until leader n1 => n2 votes for n1, which becomes the leader of term 1.',
+      'crash n2',
+      'run 120ms',
       'restart n2',
       'run 60ms => n2 crashes and restarts. It is still in term 1, but has forgotten its vote.',
       'deliver vote n3>n2',
@@ -120,6 +122,8 @@ const CONTENTS: readonly SectionContent[] = [
       ruleName: 'votedFor on disk',
       skipped: FIRST_VOTE,
       script: [
+        'crash n2',
+        'run 120ms',
         'restart n2',
         'run 60ms',
         'deliver vote n3>n2',
@@ -189,7 +193,7 @@ const CONTENTS: readonly SectionContent[] = [
       ruleName: 'serial numbers',
       skipped: ['run until n2 has entry 4 of term 2'],
       script: [
-        'run until ok => Again, with the rule on. Both entries have one **serial number**, so n2 executes only the first: “deleted”.',
+        'run until ok => Again, with the rule on. Both have the same **serial number**, so n2 executes only the first.',
       ],
     },
     explanation:
@@ -197,7 +201,7 @@ const CONTENTS: readonly SectionContent[] = [
     slides: {
       situation:
         'A client opened a session, and sent `del x`. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
-      premise: 'x exists. The client sends `del x` again to the next leader, which takes it for new.',
+      premise: 'The client sends `del x` again to the next leader, which treats it as new.',
       rule: 'Clients give each command a **serial number**. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
     },
   },
@@ -213,7 +217,7 @@ const CONTENTS: readonly SectionContent[] = [
     script: [
       'get x via n1',
       'run until ok',
-      'run 3ms => The read returns 1. It overlaps the write, so it may count as the earlier of the two.',
+      'run 3ms => After a round of heartbeats, the read returns 1. It overlaps the write, so it may come first.',
       'run until n1 committed 2',
       'run 10ms => n1 sends `x=2` again, commits it and answers. That ends the interval of the write.',
       'get x via n1',
@@ -226,7 +230,7 @@ const CONTENTS: readonly SectionContent[] = [
       situation:
         'Clients see no logs, only a **history**: each operation is an interval from its request to its response. The write `x=2` is still open, because its messages were lost.',
       premise: 'The write `x=2` has begun, but has no response yet. Now another client reads x.',
-      rule: 'A history is **linearizable** if each operation seems to take effect exactly once, at one instant inside its interval (§8). So a read sees every write that ended before it began, or a later one.',
+      rule: 'A history is **linearizable** if each operation seems to take effect exactly once, at one instant inside its interval (§8). So a read never misses a write that ended before it began.',
     },
   },
   {
@@ -276,7 +280,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'no-op',
     title: 'The first read of a term',
-    text: 'n1 acknowledged `x=2`, and crashed before it told anybody of the commit. n2 has just won term 2. Like every leader in this run, it began with an empty **no-op** entry, but the first copy was lost. Suppose that n2 answers reads already.',
+    text: 'n1 acknowledged `x=2`, and crashed before it told its followers. n2 has just won term 2. Like every leader in this run, it began with an empty **no-op** entry, but the first copy was lost. Suppose that n2 answers reads already.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'history'],
     omitsNoop: undefined,
     mutantName: 'reads-before-its-no-op',
@@ -302,14 +306,14 @@ const CONTENTS: readonly SectionContent[] = [
       script: [
         'get x via n2',
         'run until n3 has entry 4 of term 2 => Again, with the rule on. The read waits, while n2 sends its no-op once more.',
-        'run until ok => The no-op commits, and `x=2` with it. n2 applies both, and answers 2.',
+        'run until ok => The no-op commits, so n2 knows that `x=2` is committed too. It applies both, and answers 2.',
       ],
     },
     explanation:
       'A new leader has every committed entry, but may not know which ones are committed. It finds out by committing an entry of its own term. So each leader begins with a **no-op**, and answers no read until that is committed (§8).',
     slides: {
       situation:
-        'n1 acknowledged `x=2`, and crashed before it told anybody of the commit. n2 has just won term 2, and has appended an empty **no-op** entry, whose first copy was lost.',
+        'n1 acknowledged `x=2`, and crashed before it told its followers. n2 has just won term 2, and has appended an empty **no-op** entry, whose first copy was lost.',
       premise: 'n2 answers a read as soon as a majority has replied to its heartbeats.',
       rule: 'A new leader has every committed entry, but may not know which ones are committed. So it first commits a **no-op** entry of its own term, and answers no read before that (§8).',
     },
@@ -321,7 +325,7 @@ const CONTENTS: readonly SectionContent[] = [
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'AppendEntries'],
     prelude: [...WRITTEN, 'crash n3', 'set y 2 via n1', 'run until ok', 'set x 3 via n1', 'run until ok', 'run 60ms'],
     caption: 'Three entries have led to a state of two keys.',
-    question: createQuestion('What will n1 send to n3?', 'Entries 2 and 3', 'Its state (right)'),
+    question: createQuestion('What will n1 send to n3?', 'Entries 2 and 3', 'Its snapshot (right)'),
     answerStepIndex: 2,
     script: [
       'snapshot n1',
@@ -345,12 +349,12 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'disjoint-majorities',
     title: 'Replacing a server',
-    text: 'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. Suppose that each server switches as soon as it has that entry. Only n3 and n4 got it before the network split.',
+    text: 'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. Suppose that each server switches as soon as it has that entry. The network splits, and only n3 and n4 get it.',
     shows: ['logs', 'terms', 'commitment', 'configurations', 'partition', 'RequestVote'],
     timeoutOrder: [3],
     mutantName: 'new-voters-decide-alone',
     prelude: [...CHANGE_BEGUN, 'run until n4 has entry 3 of term 1', 'crash n3', 'run 10ms', 'restart n3', 'run 60ms'],
-    caption: 'The boxes mark the voters of each configuration. n3 has restarted, so nobody leads.',
+    caption: 'The red line is the split. The leader n3 has restarted, so nobody leads.',
     question: createQuestion('Which side can elect a leader?', 'n1 and n2', 'n3 and n4', 'Both (right)'),
     answerStepIndex: 1,
     script: [
@@ -371,7 +375,7 @@ const CONTENTS: readonly SectionContent[] = [
       'Servers cannot all switch at once, and a majority of C-old need not overlap one of C-new (Figure 10). So Raft goes through **joint consensus**: a server that has the entry C-old,new needs separate majorities of both, to be elected and to commit (§6).',
     slides: {
       situation:
-        'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. Only n3 and n4 got that entry before the network split.',
+        'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. The network splits, and only n3 and n4 get that entry.',
       premise: 'Nobody leads. n1 and n2 still use C-old, while n3 and n4 use C-new alone.',
       rule: 'A majority of C-old need not overlap one of C-new (Figure 10). So Raft goes through **joint consensus**, in which elections and commits need separate majorities of both (§6).',
     },
@@ -413,7 +417,8 @@ const CONTENTS: readonly SectionContent[] = [
     answerStepIndex: 1,
     script: [
       'heal',
-      'run until n4 in term 3 => The links return. n4 times out, and asks for votes in term 3.',
+      'run until n4 in term 3',
+      'run 1.5ms => The links return. n4 times out, and asks for votes in term 3.',
       'run 12ms => All refuse, but all adopt term 3. n1 steps down, and the cluster has no leader.',
     ],
     rerun: {
@@ -426,10 +431,10 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'With **pre-vote**, a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader. That prevents needless elections, and safety does not depend on it (thesis §9.6).',
+      'With **pre-vote**, a server starts an election only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader. That prevents needless elections (thesis §9.6). The paper has only the last check, and applies it to RequestVote (§6).',
     slides: {
       premise: 'n4 was cut off, and has missed a write. Its links return just as it times out again.',
-      rule: '**Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
+      rule: '**Pre-vote** is not in the paper: a server starts an election only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
     },
   },
 ];

@@ -25,14 +25,17 @@ test('the lecture has at most 80 slides, whose addresses all open the second par
   expect(new Set(parts)).toEqual(new Set([SECOND_PART]));
 });
 
-test.each(SECOND_PART.sections)('each step of $name rests at its caption, and links to its own run', async (section) => {
-  const rests = await listRests(section.name);
-  expect(rests.map(({ still }) => still.caption)).toEqual(listCaptions(section));
-  const firstRunCount = section.script.filter((line) => line.includes(' => ')).length;
-  expect(rests.map(({ fragment }) => fragment?.split('&')[0])).toEqual(
-    rests.map((_, i) => (i < firstRunCount ? section.name : `${section.name}-rule-on`)),
-  );
-});
+test.each(SECOND_PART.sections)(
+  'each step of $name rests at its caption, and links to its own run',
+  async (section) => {
+    const rests = await listRests(section.name);
+    expect(rests.map(({ still }) => still.caption)).toEqual(listCaptions(section));
+    const firstRunCount = section.script.filter((line) => line.includes(' => ')).length;
+    expect(rests.map(({ fragment }) => fragment?.split('&')[0])).toEqual(
+      rests.map((_, i) => (i < firstRunCount ? section.name : `${section.name}-rule-on`)),
+    );
+  },
+);
 
 test.each([
   ['linearizability', 0, ['x=1: ok', 'x=2 …', 'get x: 1 overlaps']],

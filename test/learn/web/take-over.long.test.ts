@@ -2,6 +2,7 @@
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
+import { omitOldConfiguration } from '../../../src/learn/web/essay/configurations.tsx';
 import { CrashRun, describeAvailability } from '../../../src/learn/web/essay/crash-run.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
@@ -54,7 +55,9 @@ test.each(RUNS)('free play opens in the state of a caption of $name', async (sec
   const still = at(captionStills, Math.floor(captionStills.length / 2));
   const player = await openPlayer(defined(createStillFragment(recording, still), 'fragment'));
   expect(player.view).toMatchObject({ notice: '', isPlaying: false, scene: { kind: 'free' } });
-  expect(pickState(getFrame(player))).toEqual(pickState(at(trace, still.frameIndex)));
+  // Free play shows the entry that was written, and this figure the part of it that its servers use.
+  const frames = section.name === 'disjoint-majorities' ? omitOldConfiguration([getFrame(player)]) : [getFrame(player)];
+  expect(frames.map(pickState)).toEqual([pickState(at(trace, still.frameIndex))]);
 
   await player.runCommand('crash n3');
   expect(at(getFrame(player).servers, 2).status).toBe('crashed');

@@ -9,7 +9,7 @@ import { createTermStyle } from '../pictures/glyphs.tsx';
 const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
 const THESIS = { href: 'https://github.com/ongardie/dissertation', title: 'Consensus: Bridging Theory and Practice' };
 const MARKUP =
-  /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b|(?:thesis )?§\d+(?:\.\d+)*|Figure \d+|In Search of [\w ]+ Algorithm)/;
+  /(`[^`]+`|\*\*[^*]+\*\*|\b[Tt]erm \d+\b|(?:thesis )?§\d+(?:\.\d+)*|Figure \d+|\bC-(?:old,new|old|new)\b|In Search of [\w ]+ Algorithm)/;
 
 /** Names the paper that the page cites. */
 export function PaperReference(): ReactNode {
@@ -26,6 +26,13 @@ export function formatText(text: string): ReactNode {
     if (i % 2 === 0) return part;
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
+    // A line must not break at the hyphen in the name of a configuration.
+    if (part.startsWith('C-'))
+      return (
+        <span key={i} style={{ whiteSpace: 'nowrap' }}>
+          {part}
+        </span>
+      );
     if (!/^term/i.test(part)) {
       return (
         <a key={i} target="_blank" rel="noreferrer" {...(part.startsWith('thesis') ? THESIS : PAPER)}>

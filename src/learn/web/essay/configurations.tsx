@@ -80,7 +80,7 @@ export function VoterCells(props: CountingProps & { server: ServerState }): Reac
     const isCounted = contender !== undefined && uses(contender, configuration);
     return (
       <td key={configuration.name} className="configuration">
-        {configuration.voters.includes(server.id) && <div data-counted={isCounted}>{isCounted && mark}</div>}
+        {configuration.voters.includes(server.id) && <div data-counted={isCounted}>{isCounted ? mark : 'voter'}</div>}
       </td>
     );
   });

@@ -44,7 +44,11 @@ export function Essay({ part, initialName }: { readonly part: Part; readonly ini
         <span className="grow" />
         <DownloadLink className="button quiet wide-only">Download</DownloadLink>
         {!isInClass && (
-          <a className="button quiet" href={`#${LECTURE_FRAGMENT}/${part.name}`} title="Show the essay as slides for a projector">
+          <a
+            className="button quiet"
+            href={`#${LECTURE_FRAGMENT}/${part.name}`}
+            title="Show the essay as slides for a projector"
+          >
             Lecture
           </a>
         )}

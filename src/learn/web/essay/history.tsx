@@ -23,7 +23,9 @@ const OPEN_OFFSET = 0.5;
 export function listIntervals(trace: Trace, { frameIndex, clientProgress }: Moment): readonly Interval[] {
   const events = trace.slice(0, frameIndex + 1).flatMap((frame, i) => {
     const isTravelling = i === frameIndex && clientProgress !== undefined;
-    return frame.events.filter((each) => each.kind !== 'command').filter(({ kind }) => kind === 'request' || !isTravelling);
+    return frame.events
+      .filter((each) => each.kind !== 'command')
+      .filter(({ kind }) => kind === 'request' || !isTravelling);
   });
 
   return events.flatMap(({ kind, id, text }, start) => {

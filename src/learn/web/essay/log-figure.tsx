@@ -138,13 +138,13 @@ function listColumns({ trace, stills }: Recording, isChangeOfMembers: boolean): 
   return [{ first: 1, last: startIndex - 1, isCollapsed: true }, ...columns.slice(startIndex - 1)];
 }
 
-
 /**
  * Draws a server in the style of the ring. While it takes part in a round, it says what it did instead of its role,
  * unless it leads.
  */
 function Server({ server, causes }: { server: ServerState; causes: Causes }): ReactNode {
-  const role = describeRole(server);
+  // `membership` is the view of the latest leader, which a server beyond a partition need not share.
+  const role = describeRole({ ...server, membership: 'voter' });
   const badge = chooseBadge(server);
   const answer = causes.answers.findLast((each) => each.reply.from === server.id);
   const reply = role === 'leader' ? undefined : answer?.reply;

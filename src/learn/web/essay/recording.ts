@@ -108,7 +108,8 @@ export function selectRun(recording: Recording, { isRerun }: Still): Recording {
 
 function simulateOnce(section: Section): Promise<Simulation> {
   // Sections take turns, so that the first one that is asked for is not slowed down by its neighbours.
-  const simulation = simulations.get(section.name) ?? Promise.allSettled(simulations.values()).then(() => simulate(section));
+  const simulation =
+    simulations.get(section.name) ?? Promise.allSettled(simulations.values()).then(() => simulate(section));
   simulations.set(section.name, simulation);
   return simulation;
 }
@@ -146,7 +147,8 @@ async function simulate(section: Section): Promise<Simulation> {
     await waitForNextLine(action, run.executor.perform(action));
     if (caption !== undefined) stepEnds.push({ end: findPresent(), caption });
   }
-  const trace = section.mutantName === 'new-voters-decide-alone' ? omitOldConfiguration(time.trace()) : [...time.trace()];
+  const trace =
+    section.mutantName === 'new-voters-decide-alone' ? omitOldConfiguration(time.trace()) : [...time.trace()];
   const violation = time.violation();
   const sharedText = time.share();
   await run.close();

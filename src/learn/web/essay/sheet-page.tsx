@@ -4,7 +4,15 @@ import { at, defined } from '../../../lib/assert.ts';
 import { FIRST_PART, findPart, type Part, SECOND_PART } from '../../lessons/parts.ts';
 import { EXAM_QUESTIONS } from '../../lessons/exam.ts';
 import { LESSONS_BY_NAME } from '../../lessons/lesson-names.ts';
-import { GUARANTEES, RPC_SUMMARIES, RULE_GROUPS, SHEET_NAME, type SheetRule, SNAPSHOT_RPC_SUMMARY, STORE_RULE_GROUPS } from '../../lessons/sheet.ts';
+import {
+  GUARANTEES,
+  RPC_SUMMARIES,
+  RULE_GROUPS,
+  SHEET_NAME,
+  type SheetRule,
+  SNAPSHOT_RPC_SUMMARY,
+  STORE_RULE_GROUPS,
+} from '../../lessons/sheet.ts';
 import { useClassroom } from '../common/classroom-client.tsx';
 import { Dialog, LevelList } from '../common/dialogs.tsx';
 import { Navigation, ThemeButton } from '../common/header.tsx';

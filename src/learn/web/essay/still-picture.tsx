@@ -50,7 +50,11 @@ export function StillPicture(props: {
 }
 
 /** Names the property that the run has violated by now. A wrong response counts once it has reached its client. */
-function describeViolation(shows: Section['shows'], { violation }: Recording, { frameIndex, clientProgress }: Still): string | undefined {
+function describeViolation(
+  shows: Section['shows'],
+  { violation }: Recording,
+  { frameIndex, clientProgress }: Still,
+): string | undefined {
   if (violation === undefined || frameIndex < violation.frameIndex) return undefined;
   const isTravelling = frameIndex === violation.frameIndex && clientProgress !== undefined;
   if (isTravelling) return undefined;

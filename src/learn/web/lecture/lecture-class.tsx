@@ -33,7 +33,8 @@ export function useLectureClass(token: string, part: Part, slide: Slide): Lectur
   const currentLesson = summary === undefined ? FREE_PLAY_NAME : '';
   const report = { currentLesson, solvedLessons: [], answers: new Map<string, string>() };
   const { classState, getQuestionState } = useClassroom(report, () => true);
-  const isWithheld = summary === undefined && part.sections.some((section) => getQuestionState(section.name).isWithheld);
+  const isWithheld =
+    summary === undefined && part.sections.some((section) => getQuestionState(section.name).isWithheld);
 
   const obstacle = classState ? 'The lecture opens when your teacher has revealed its answers.' : 'Connecting…';
   const alert = isDenied ? 'Open the teacher’s latest link' : '“oxide-kv learn” does not respond';

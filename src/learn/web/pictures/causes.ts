@@ -170,7 +170,8 @@ function findComparison(request: Message, receiver: ServerState): Comparison | u
 
 /**
  * Lists the links of the first server that sends requests. Followers never talk to each other, and a crashed server
- * needs no cut to explain its silence, so a figure leaves those links out. The line of a partition stands for all links that it cuts.
+ * needs no cut to explain its silence, so a figure leaves those links out. The line of a partition stands for all links
+ * that it cuts.
  */
 export function listLinks(frame: Frame, shows: Section['shows']): readonly Link[] {
   const { servers, links } = frame;
@@ -201,7 +202,10 @@ export function listFlights(frame: Frame, exchanges: readonly Exchange[], nowMs:
   return frame.pending.flatMap(({ message, status }) => {
     const { id, sentMs, dueMs } = message;
     const isDrawn = exchanges.some(({ request, reply }) => request.id === id || reply?.id === id);
-    const canArrive = status !== 'lost' && findServer(frame, message.to)?.status === 'running';
+    const isCut = frame.links.some(
+      ({ from, to, fault }) => from === message.from && to === message.to && fault === 'cut',
+    );
+    const canArrive = status !== 'lost' && !isCut && findServer(frame, message.to)?.status === 'running';
     if (!isDrawn || !canArrive || dueMs === undefined) return [];
 
     // A message that is due waits at a busy receiver.
@@ -266,15 +270,17 @@ export function hasClientMessage(frame: Frame): boolean {
   return frame.events.some((each) => each.kind !== 'command' && findServer(frame, each.server)?.status === 'running');
 }
 
-/** Returns the latest request up to a moment, apart from those that were answered by frame `firstIndex`. */
+/**
+ * Returns the request that was last sent or answered by a moment, apart from those that were answered by frame
+ * `firstIndex`.
+ */
 export function findClientCall(trace: Trace, firstIndex: number, moment: Moment): ClientCall | undefined {
   const events = trace
     .slice(0, moment.frameIndex + 1)
     .flatMap((frame, index) => frame.events.flatMap((each) => (each.kind === 'command' ? [] : { ...each, index })));
   const responses = new Map(events.filter((each) => each.kind === 'response').map((each) => [each.id, each]));
-  const request = events.findLast(
-    ({ kind, id }) => kind === 'request' && (responses.get(id)?.index ?? Infinity) > firstIndex,
-  );
+  const latest = events.findLast(({ id }) => (responses.get(id)?.index ?? Infinity) > firstIndex);
+  const request = events.find(({ id }) => id === latest?.id);
   if (request === undefined) return undefined;
 
   const { server, text, id } = request;

@@ -111,7 +111,9 @@ function Title(): ReactNode {
   );
 }
 
-export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines' | 'children'> & { onExpand?: () => void }): ReactNode {
+export function Heading(
+  props: Pick<RowProps, 'columns' | 'hasStateMachines' | 'children'> & { onExpand?: () => void },
+): ReactNode {
   const { columns, hasStateMachines, onExpand } = props;
   return (
     <thead>
@@ -127,7 +129,11 @@ export function Heading(props: Pick<RowProps, 'columns' | 'hasStateMachines' | '
             )}
           </th>
         ))}
-        {hasStateMachines && <th className="state-machine">state<span> machine</span></th>}
+        {hasStateMachines && (
+          <th className="state-machine">
+            state<span> machine</span>
+          </th>
+        )}
         {props.children}
         {['next', 'match'].map((word) => (
           <th key={word} className="leader-progress">
@@ -190,7 +196,12 @@ export function Row(props: RowProps): ReactNode {
         )}
       </th>
       {snapshot !== undefined && compactedCount > 0 && (
-        <td colSpan={compactedCount} className={getCommitClass(compactedIndex)} data-snapshot={compactedIndex} data-compared={describeComparison(compactedIndex)}>
+        <td
+          colSpan={compactedCount}
+          className={getCommitClass(compactedIndex)}
+          data-snapshot={compactedIndex}
+          data-compared={describeComparison(compactedIndex)}
+        >
           <Snapshot {...snapshot} state={props.snapshotState} />
         </td>
       )}
