@@ -90,7 +90,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'persistent-state',
     title: 'What must be on disk',
-    text: 'Writing to disk is slow, so what may a server keep only in memory? Suppose its vote. n1 and n3 are candidates in term 1, and cannot reach each other. n2 will vote for n1, restart, and then get the request of n3.',
+    text: 'Disks are slow, so suppose that a server keeps its vote only in memory. n1 and n3 are candidates in term 1, and cannot reach each other. n2 will vote for n1, restart, and then get the request of n3.',
     shows: ['ring', 'terms', 'timers', 'RequestVote'],
     timeoutOrder: [1, 3],
     mutantName: 'forgets-its-vote',
@@ -169,7 +169,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'serial-numbers',
     title: 'A client tries again',
-    text: 'A client has opened a session, and has sent `del x`. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, so it will send `del x` again, to the next leader.',
+    text: 'A client has opened a session, and has sent `del x`. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send `del x` to the next leader, which treats it as new.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'partition'],
     mutantName: 'applies-retries-twice',
     prelude: [
@@ -193,7 +193,7 @@ const CONTENTS: readonly SectionContent[] = [
       ruleName: 'serial numbers',
       skipped: ['run until n2 has entry 4 of term 2'],
       script: [
-        'run until ok => Again, with the rule on. Both have the same **serial number**, so n2 executes only the first.',
+        'run until ok => Again, with the rule on. Both deletes have the same **serial number**, so n2 executes only the first.',
       ],
     },
     explanation:
@@ -217,7 +217,7 @@ const CONTENTS: readonly SectionContent[] = [
     script: [
       'get x via n1',
       'run until ok',
-      'run 3ms => After a round of heartbeats, the read returns 1. It overlaps the write, so it may come first.',
+      'run 3ms => After a round of heartbeats, the read returns `x=1`. It overlaps the write, so it may come first.',
       'run until n1 committed 2',
       'run 10ms => n1 sends `x=2` again, commits it and answers. That ends the interval of the write.',
       'get x via n1',
@@ -280,7 +280,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'no-op',
     title: 'The first read of a term',
-    text: 'n1 acknowledged `x=2`, and crashed before it told its followers. n2 has just won term 2. Like every leader in this run, it began with an empty **no-op** entry, but the first copy was lost. Suppose that n2 answers reads already.',
+    text: 'n1 acknowledged `x=2`, and crashed before it told its followers of the commit. n2 has just won term 2. It began with an empty **no-op** entry, whose first copy was lost. Suppose that n2 answers reads already.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'history'],
     omitsNoop: undefined,
     mutantName: 'reads-before-its-no-op',
@@ -313,7 +313,7 @@ const CONTENTS: readonly SectionContent[] = [
       'A new leader has every committed entry, but may not know which ones are committed. It finds out by committing an entry of its own term. So each leader begins with a **no-op**, and answers no read until that is committed (§8).',
     slides: {
       situation:
-        'n1 acknowledged `x=2`, and crashed before it told its followers. n2 has just won term 2, and has appended an empty **no-op** entry, whose first copy was lost.',
+        'n1 acknowledged `x=2`, and crashed before it told its followers of the commit. n2 has just won term 2, and has appended an empty **no-op** entry, whose first copy was lost.',
       premise: 'n2 answers a read as soon as a majority has replied to its heartbeats.',
       rule: 'A new leader has every committed entry, but may not know which ones are committed. So it first commits a **no-op** entry of its own term, and answers no read before that (§8).',
     },

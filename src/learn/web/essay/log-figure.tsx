@@ -148,7 +148,8 @@ function Server({ server, causes }: { server: ServerState; causes: Causes }): Re
   const badge = chooseBadge(server);
   const answer = causes.answers.findLast((each) => each.reply.from === server.id);
   const reply = role === 'leader' ? undefined : answer?.reply;
-  const hasJustTimedOut = role === 'candidate' && causes.answers.length === 0;
+  const isAsking = causes.flights.some(({ message }) => message.from === server.id);
+  const hasJustTimedOut = role === 'candidate' && isAsking && causes.answers.length === 0;
   const state = hasJustTimedOut ? 'timed out' : role;
   return (
     <div className={`row-server is-${role}`} style={createTermStyle(server.currentTerm)}>

@@ -38,7 +38,7 @@ export interface PlacedMessage extends PendingMessage {
 export const MESSAGE_SPACING = 22;
 export const LINE_HEIGHT = 15;
 const MESSAGES_PER_LINK_MAX = 4;
-/** The room that a label needs beside its server. It does not depend on the text, so that no label changes its side. */
+/** The room that a label needs beside its server. It fits every role of Figure 4, so that those labels keep their side. */
 const SIDE_LABEL_WIDTH = 90;
 
 /** The alternative positions of a message, nearest first, as offsets along its link and to the right of it. */
@@ -98,7 +98,7 @@ export function measureLink(ring: Ring, from: number, to: number): { center: Poi
 export function placeLabel(ring: Ring, id: number, halfWidth: number, lineCount: number): Area {
   const [x, y] = ring.centers.get(id) ?? [0, 0];
   const halfHeight = (lineCount * LINE_HEIGHT) / 2;
-  const hasRoomBeside = Math.min(x, ring.width - x) >= ring.radius + SIDE_LABEL_WIDTH;
+  const hasRoomBeside = Math.min(x, ring.width - x) >= ring.radius + Math.max(SIDE_LABEL_WIDTH, 2 * halfWidth);
   if (ring.hasSideLabels && hasRoomBeside) {
     const side = x < ring.width / 2 ? -1 : 1;
     // The label of the server at the top stays above the links that leave it.
