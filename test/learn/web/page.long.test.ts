@@ -9,6 +9,7 @@ import { checkProgram } from '../../../src/lab/search/search.ts';
 import { ESSAY, SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { ALL_SECTIONS, listCaptions } from '../../../src/learn/lessons/parts.ts';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../../lab/fixtures.ts';
@@ -117,7 +118,8 @@ describe('the page', NEEDS_CHROMIUM, () => {
     const page = await openPage('', { ...PHONE, viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
     const inspect = (): Promise<{ faults: string[]; shown: string }> => page.evaluate(INSPECT_SECTION_SCRIPT);
     const shownParts: string[] = [];
-    for (const [i, { name, title, question, action = '', caption, script, explanation }] of SECTIONS.entries()) {
+    for (const [i, content] of ALL_SECTIONS.entries()) {
+      const { name, title, question, action = '', caption, explanation } = content;
       await page.goto(`${PAGE.href}#${name}`);
       const section = page.getByRole('region', { name: title });
       await section.locator('.figure[aria-busy=false]').waitFor();
@@ -140,7 +142,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
       const slider = section.getByRole('slider');
       await slider.press('Home');
-      for (const expected of [caption, ...script.flatMap((line) => line.split(' => ').slice(1))]) {
+      for (const expected of [caption, ...listCaptions(content)]) {
         await expect.poll(() => section.locator('figcaption').innerText()).toBe(removeMarkup(expected));
         expect(await inspect(), expected).toEqual(before);
         if (i % 2 === 0) await slider.press('ArrowRight');
@@ -160,6 +162,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     ]);
 
     const { name: lastName } = at(ESSAY, ESSAY.length - 1);
+    await page.goto(`${PAGE.href}#${at(ESSAY, 0).name}`);
     await page.locator(`#${lastName}`).evaluate((section) => section.scrollIntoView());
     await page.waitForURL(`**#${lastName}`);
     expect(await page.getByRole('listitem').count()).toBe(5);

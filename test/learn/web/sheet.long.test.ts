@@ -3,6 +3,7 @@ import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { EXAM_QUESTIONS } from '../../../src/learn/lessons/exam.ts';
+import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
@@ -27,13 +28,13 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
   });
   afterAll(() => browser.close());
 
-  test('the essay leads to the sheet, which fits a phone, prints on two pages and links back', async () => {
+  test('the essay leads to the sheet, which fits a phone, prints on three pages and links back', async () => {
     await page.goto(`${PAGE.href}#safety-properties`);
     await page.getByRole('link', { name: 'Open for printing' }).press('Enter');
-    await page.getByRole('heading', { name: 'Raft on two pages' }).waitFor();
+    await page.getByRole('heading', { name: 'Raft on three pages' }).waitFor();
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
-    expect(await countPrintedPages(page, 'A4')).toBe(2);
-    expect(await countPrintedPages(page, 'Letter')).toBe(2);
+    expect(await countPrintedPages(page, 'A4')).toBe(3);
+    expect(await countPrintedPages(page, 'Letter')).toBe(3);
 
     await page.locator('p', { hasText: 'Election restriction.' }).getByRole('link', { name: 'Essay' }).press('Enter');
     await page.locator('#election-restriction .figure[aria-busy=false]').waitFor();
@@ -74,6 +75,10 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     expect(await page.locator('.sheet-columns').count()).toBe(0);
 
     await reveal(SECTIONS);
+    await page.getByText('Election restriction.').waitFor();
+    expect(await page.getByText('Joint consensus.').count()).toBe(0);
+    await reveal(ALL_SECTIONS);
+    await page.getByText('Serial numbers.').first().waitFor();
     await page.getByText('Election restriction.').waitFor();
     const answers = page.getByRole('region', { name: 'Answers' }).getByRole('listitem');
     await answers.nth(EXAM_QUESTIONS.length - 1).waitFor();
