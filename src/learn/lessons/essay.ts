@@ -185,7 +185,7 @@ const CONTENTS: readonly SectionContent[] = [
       'The same commands in the same order give the same state: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
     slides: {
       situation:
-        'The same two writes, now with Raft. A server executes a write only when its place in the log has been agreed.',
+        'The same two writes, with Raft and working links. A server executes a write only when its place in the log is agreed, so a leader that is cut off would have to wait.',
       rule: 'The same commands in the same order give the same state: a **replicated state machine** (§2). **Consensus** is agreeing on that one log, although servers crash and links fail.',
     },
   },
