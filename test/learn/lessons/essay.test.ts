@@ -230,7 +230,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
 
 /** The property that a run violates while its rule is off. All other runs violate none. */
 const VIOLATIONS: Readonly<Record<string, string>> = {
-  'copies-disagree': 'State Machine Safety',
+  'copies-disagree': 'Leader Completeness',
   'figure-7': 'Leader Completeness',
   'persistent-state': 'Election Safety',
   'serial-numbers': 'Linearizability',

@@ -1,7 +1,7 @@
 /** Tests the classroom mode with a teacher and two students, each in a separate browser context. */
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import type { Slide } from '../../../src/learn/lessons/slides.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
@@ -9,7 +9,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
 const SECTION = defined(
-  SECTIONS.find(({ name }) => name === 'election-timeout'),
+  ALL_SECTIONS.find(({ name }) => name === 'election-timeout'),
   'section',
 );
 const QUESTION = defined(SECTION.question, 'question');
@@ -231,7 +231,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await wayBack.waitFor();
     expect(await readPlace()).toBe('replicated-log');
 
-    await announce(SECTIONS.map(({ name }) => `reveal=${name}`).join('&'));
+    await announce(ALL_SECTIONS.map(({ name }) => `reveal=${name}`).join('&'));
     await wayBack.waitFor({ state: 'detached' });
   });
 

@@ -6,7 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
@@ -15,7 +15,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { requireLinux } from '../../support/requirements.ts';
 import { blockPorts } from '../../support/blocked-ports.ts';
 
-const QUESTIONS = SECTIONS.flatMap(({ name, question }) =>
+const QUESTIONS = ALL_SECTIONS.flatMap(({ name, question }) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],
 );
 const { name: SECTION_NAME, keys } = at(QUESTIONS, 0);

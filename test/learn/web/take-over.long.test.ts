@@ -59,8 +59,9 @@ test.each(RUNS)('free play opens in the state of a caption of $name', async (sec
   const frames = section.name === 'disjoint-majorities' ? omitOldConfiguration([getFrame(player)]) : [getFrame(player)];
   expect(frames.map(pickState)).toEqual([pickState(at(trace, still.frameIndex))]);
 
-  await player.runCommand('crash n3');
-  expect(at(getFrame(player).servers, 2).status).toBe('crashed');
+  const id = Math.min(3, section.nodes);
+  await player.runCommand(`crash n${id}`);
+  expect(at(getFrame(player).servers, id - 1).status).toBe('crashed');
 });
 
 test.each(RUNS)('no still of $name links to a moment at which the next event has happened', async (section) => {
