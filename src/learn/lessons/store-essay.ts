@@ -193,7 +193,7 @@ const CONTENTS: readonly SectionContent[] = [
       ruleName: 'serial numbers',
       skipped: ['run until n2 has entry 4 of term 2'],
       script: [
-        'run until ok => Again, with the rule on. Both deletes have the same **serial number**, so n2 executes only the first.',
+        'run until ok => Again, with the rule on. Both have the same **serial number**, so n2 executes only the first.',
       ],
     },
     explanation:

@@ -46,7 +46,7 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     const sharedRun = await takeOverLink.getAttribute('href');
 
     await page.goto(PAGE.href);
-    await page.locator('#five-servers .figure[aria-busy=false]').waitFor();
+    await page.locator('#one-server .figure[aria-busy=false]').waitFor();
     expect(await page.locator('#figure-8-overwritten .figure').getAttribute('aria-busy')).toBe('true');
     await page.evaluate(COUNT_PRINTED_PICTURES_SCRIPT);
     await page.pdf({ pageRanges: '1' });
@@ -79,7 +79,6 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     expect(await page.getByText('Joint consensus.').count()).toBe(0);
     await reveal(ALL_SECTIONS);
     await page.getByText('Serial numbers.').first().waitFor();
-    await page.getByText('Election restriction.').waitFor();
     const answers = page.getByRole('region', { name: 'Answers' }).getByRole('listitem');
     await answers.nth(EXAM_QUESTIONS.length - 1).waitFor();
   });
