@@ -56,7 +56,7 @@ export interface Section extends LessonSetup {
   readonly script: readonly string[];
   /** The step whose picture the lecture shows with the answer, if the run goes on to something else. Default: the last. */
   readonly answerStepIndex?: number;
-  readonly rerun?: Rerun;
+  readonly rerun?: Rerun | undefined;
   readonly slides: SlideTexts;
 }
 

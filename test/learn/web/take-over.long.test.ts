@@ -12,7 +12,7 @@ import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { closePlayers, openPlayer } from './players.ts';
 
 /** Each run of each figure, as a figure of its own. */
-const RUNS = ALL_SECTIONS.flatMap(listRuns).map(({ rerun: _, ...run }) => run);
+const RUNS = ALL_SECTIONS.flatMap(listRuns).map((run) => ({ ...run, rerun: undefined }));
 
 afterEach(closePlayers);
 

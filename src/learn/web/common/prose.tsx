@@ -27,12 +27,13 @@ export function formatText(text: string): ReactNode {
     if (part.startsWith('`')) return <code key={i}>{part.slice(1, -1)}</code>;
     if (part.startsWith('**')) return <b key={i}>{formatText(part.slice(2, -2))}</b>;
     // A line must not break at the hyphen in the name of a configuration.
-    if (part.startsWith('C-'))
+    if (part.startsWith('C-')) {
       return (
         <span key={i} style={{ whiteSpace: 'nowrap' }}>
           {part}
         </span>
       );
+    }
     if (!/^term/i.test(part)) {
       return (
         <a key={i} target="_blank" rel="noreferrer" {...(part.startsWith('thesis') ? THESIS : PAPER)}>

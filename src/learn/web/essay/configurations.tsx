@@ -33,12 +33,15 @@ export function findConfigurations(trace: Trace): readonly Configuration[] {
  * configurations into the entry, but they use only the new one, so to them the entry is C-new.
  */
 export function omitOldConfiguration(trace: Trace): Trace {
-  const convert = (server: ServerState): ServerState => ({
+  return trace.map((frame) => ({ ...frame, servers: frame.servers.map(keepNewConfiguration) }));
+}
+
+function keepNewConfiguration(server: ServerState): ServerState {
+  return {
     ...server,
     voterGroups: server.voterGroups?.slice(-1) ?? [],
     log: server.log.map((entry) => (entry.command === 'C-old,new' ? { ...entry, command: 'C-new' } : entry)),
-  });
-  return trace.map((frame) => ({ ...frame, servers: frame.servers.map(convert) }));
+  };
 }
 
 function listContenders({ servers }: Frame): readonly ServerState[] {

@@ -39,21 +39,7 @@ export function Essay({ part, initialName }: { readonly part: Part; readonly ini
 
   return (
     <div className="essay">
-      <header>
-        <Navigation current="essay" onShowLevels={() => setDialog('levels')} />
-        <span className="grow" />
-        <DownloadLink className="button quiet wide-only">Download</DownloadLink>
-        {!isInClass && (
-          <a
-            className="button quiet"
-            href={`#${LECTURE_FRAGMENT}/${part.name}`}
-            title="Show the essay as slides for a projector"
-          >
-            Lecture
-          </a>
-        )}
-        <ThemeButton />
-      </header>
+      <Header part={part} isInClass={isInClass} onShowLevels={() => setDialog('levels')} />
       <FollowTeacher classState={classState} place={place} onFollow={setPlace} />
       <main>
         {lessons.map(({ name }, i) => (
@@ -95,6 +81,27 @@ export function Essay({ part, initialName }: { readonly part: Part; readonly ini
         </Dialog>
       )}
     </div>
+  );
+}
+
+function Header(props: { part: Part; isInClass: boolean; onShowLevels: () => void }): ReactNode {
+  const { part, isInClass, onShowLevels } = props;
+  return (
+    <header>
+      <Navigation current="essay" onShowLevels={onShowLevels} />
+      <span className="grow" />
+      <DownloadLink className="button quiet wide-only">Download</DownloadLink>
+      {!isInClass && (
+        <a
+          className="button quiet"
+          href={`#${LECTURE_FRAGMENT}/${part.name}`}
+          title="Show the essay as slides for a projector"
+        >
+          Lecture
+        </a>
+      )}
+      <ThemeButton />
+    </header>
   );
 }
 

@@ -130,7 +130,6 @@ export function LogFigure(props: {
  * members are collapsed.
  */
 function listColumns({ trace, stills }: Recording, isChangeOfMembers: boolean): readonly Column[] {
-  const findLastIndex = ({ servers }: Frame): number => Math.max(...servers.map((each) => findLogEnd(each).index));
   const startIndex = findLastIndex(at(trace, at(stills, 0).frameIndex));
   const count = Math.max(2, startIndex, findLastIndex(at(trace, trace.length - 1)));
   const columns = Array.from({ length: count }, (_, i) => ({ first: i + 1, last: i + 1, isCollapsed: false }));
@@ -317,6 +316,10 @@ function Client({ call, progress }: { call: ClientCall; progress: number }): Rea
 function chooseResponseLabel({ answer }: ClientCall): string {
   if (answer?.isOk !== true) return '?';
   return answer.text.length <= 3 ? answer.text : '…';
+}
+
+function findLastIndex({ servers }: Frame): number {
+  return Math.max(...servers.map((each) => findLogEnd(each).index));
 }
 
 /** Names the shapes that are in the picture, and the reason of a refusal that no outlined cell explains. */

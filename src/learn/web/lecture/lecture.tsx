@@ -2,7 +2,7 @@
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
-import { PARTS } from '../../lessons/parts.ts';
+import { type Part, PARTS } from '../../lessons/parts.ts';
 import {
   findLecturePart,
   findSlideIndex,
@@ -25,14 +25,9 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
   const [place, setPlace] = useState({ fragment: props.initialFragment, isReachedForwards: false });
   const [panel, setPanel] = useState<Panel>();
   const [isBlank, setBlank] = useState(false);
-  const part = findLecturePart(place.fragment);
-  const slidesWithClassroom = useMemo(() => listSlides(true, part), [part]);
-  const slidesWithoutClassroom = useMemo(() => listSlides(false, part), [part]);
-  const placedSlide = at(slidesWithClassroom, findSlideIndex(slidesWithClassroom, place.fragment));
-  const lectureClass = useLectureClass(props.token, part, placedSlide);
+  const { part, slides, lectureClass } = useSlides(place.fragment, props.token);
   const { summary, obstacle } = lectureClass;
 
-  const slides = summary === undefined ? slidesWithoutClassroom : slidesWithClassroom;
   const index = findSlideIndex(slides, place.fragment);
   const slide = at(slides, index);
   const figure = useSlideFigure(slide, place.isReachedForwards);
@@ -53,13 +48,8 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
     setPlace({ fragment: formatSlideFragment(newSlide), isReachedForwards: newIndex === index + 1 });
   };
   const openChapter = (name: string): void => {
-    const fragment = `${LECTURE_FRAGMENT}/${name}`;
-    const newSlides = listSlides(false, findLecturePart(fragment));
     uncover();
-    setPlace({
-      fragment: formatSlideFragment(at(newSlides, findSlideIndex(newSlides, fragment))),
-      isReachedForwards: false,
-    });
+    setPlace({ fragment: findChapterStart(name), isReachedForwards: false });
   };
   // While a panel or the blank screen hides the slide, the first key only uncovers it.
   const turn = (direction: -1 | 1): void => (panel === undefined && !isBlank ? goTo(index + direction) : uncover());
@@ -92,18 +82,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
           <a className="button quiet" href={`#${slide.chapter.section?.name ?? at(part.lessons, 0).name}`}>
             Essay
           </a>
-          <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => turn(-1)}>
-            <Icon name="back" />
-          </button>
-          <span className="lecture-counter">{`${index + 1} / ${slides.length}`}</span>
-          <button
-            className="quiet"
-            aria-label="Next"
-            aria-disabled={index === slides.length - 1}
-            onClick={() => turn(1)}
-          >
-            <Icon name="step" />
-          </button>
+          <PageButtons index={index} count={slides.length} onTurn={turn} />
         </header>
         {panel === undefined ? (
           <SlideView {...{ slide, figure, lectureClass }} />
@@ -113,6 +92,42 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
         {isBlank && <button className="lecture-blank" aria-label="Show the slide again" onClick={uncover} />}
       </div>
       <PrintedSlides slides={slides} />
+    </>
+  );
+}
+
+/** Returns the slides of the part that a fragment names. They have tallies only if there is a class. */
+function useSlides(
+  fragment: string,
+  token: string,
+): { part: Part; slides: readonly Slide[]; lectureClass: LectureClass } {
+  const part = findLecturePart(fragment);
+  const slidesWithClassroom = useMemo(() => listSlides(true, part), [part]);
+  const slidesWithoutClassroom = useMemo(() => listSlides(false, part), [part]);
+  const placedSlide = at(slidesWithClassroom, findSlideIndex(slidesWithClassroom, fragment));
+  const lectureClass = useLectureClass(token, part, placedSlide);
+  const slides = lectureClass.summary === undefined ? slidesWithoutClassroom : slidesWithClassroom;
+  return { part, slides, lectureClass };
+}
+
+/** Returns the URL fragment of the first slide of a chapter, in either part. */
+function findChapterStart(name: string): string {
+  const fragment = `${LECTURE_FRAGMENT}/${name}`;
+  const slides = listSlides(false, findLecturePart(fragment));
+  return formatSlideFragment(at(slides, findSlideIndex(slides, fragment)));
+}
+
+function PageButtons(props: { index: number; count: number; onTurn: (direction: -1 | 1) => void }): ReactNode {
+  const { index, count, onTurn } = props;
+  return (
+    <>
+      <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => onTurn(-1)}>
+        <Icon name="back" />
+      </button>
+      <span className="lecture-counter">{`${index + 1} / ${count}`}</span>
+      <button className="quiet" aria-label="Next" aria-disabled={index === count - 1} onClick={() => onTurn(1)}>
+        <Icon name="step" />
+      </button>
     </>
   );
 }
