@@ -2,7 +2,7 @@
  * Pauses the simulation of a level when the student may want to act, so that no level needs quick reactions. This
  * module also chooses the feedback on the commands that the student has executed.
  */
-import { at } from '../../lib/assert.ts';
+import { at, unreachable } from '../../lib/assert.ts';
 import { formatAction } from '../../sim/script/action.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { TimedCommand } from '../../sim/virtual/api.ts';
@@ -152,6 +152,8 @@ function chooseAdvice({ kind }: PauseReason, { text, actions }: Feedback): strin
     case 'feedback':
     case 'noEvent':
       return hasOwnAdvice || actions === undefined ? '' : RETRY_HINT;
+    default:
+      return unreachable(kind);
   }
 }
 
@@ -173,6 +175,8 @@ export function formatPauseReason(reason: PauseReason): string {
       const names = new Intl.ListFormat('en-GB').format(reason.candidates.map((id) => `n${id}`));
       return `${names} cannot get votes from a majority, so every election fails. ${DEAD_END_REASON}`;
     }
+    default:
+      return unreachable(reason);
   }
 }
 
