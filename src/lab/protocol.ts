@@ -24,6 +24,11 @@ export interface NodeState {
    * student's class has no `matchIndex` field.
    */
   readonly matchIndex?: Readonly<Record<number, number>>;
+  /**
+   * The last entry that the node's snapshot covers, if it has a snapshot. `term` is absent if the node does not show
+   * it. A program returns in `log` only the entries after this one, and `SafetyChecker.expand` puts the others back.
+   */
+  readonly snapshot?: { readonly index: number; readonly term?: number };
 }
 
 /**
@@ -34,7 +39,16 @@ export type NodeEvent =
   | { readonly kind: 'start'; readonly peers: readonly number[]; readonly savedState: string | undefined }
   | { readonly kind: 'timer'; readonly name: string }
   | { readonly kind: 'message'; readonly from: number; readonly json: string }
-  | { readonly kind: 'command'; readonly command: string };
+  | { readonly kind: 'command'; readonly command: string }
+  /** The state machine offers its state up to `index`, which counts from 1. */
+  | { readonly kind: 'snapshot'; readonly index: number; readonly data: string }
+  | { readonly kind: 'read'; readonly id: number };
+
+/** A call that concerns the node's state machine. `data` is empty if the node has passed nothing to `io.restore`. */
+export type StateMachineCall =
+  | { readonly kind: 'apply'; readonly command: string | null }
+  | { readonly kind: 'restore'; readonly data: string }
+  | { readonly kind: 'answer'; readonly id: number };
 
 /** A call that a node made while it handled an event. */
 export type Effect =
@@ -42,8 +56,12 @@ export type Effect =
   | { readonly kind: 'setTimer'; readonly name: string; readonly delayMs: number }
   | { readonly kind: 'clearTimer'; readonly name: string }
   | { readonly kind: 'persist'; readonly json: string }
-  | { readonly kind: 'apply'; readonly command: string | null }
+  | StateMachineCall
   | { readonly kind: 'print'; readonly text: string };
+
+export function isStateMachineCall(effect: Effect): effect is StateMachineCall {
+  return effect.kind === 'apply' || effect.kind === 'restore' || effect.kind === 'answer';
+}
 
 /**
  * A programming error, as opposed to a violation of Raft's rules. For example, the code does not load, throws, never
@@ -61,7 +79,13 @@ export interface CodeError {
 
 /** The result of handling an event: the node's effects, and either its new state or an error. */
 export type EventResult =
-  | { readonly kind: 'ok'; readonly effects: readonly Effect[]; readonly state: NodeState }
+  | {
+      readonly kind: 'ok';
+      readonly effects: readonly Effect[];
+      readonly state: NodeState;
+      /** The optional stages whose methods the node has. Only the result of `start` needs to list them. */
+      readonly optionalStages?: readonly Stage[];
+    }
   | { readonly kind: 'error'; readonly effects: readonly Effect[]; readonly error: CodeError };
 
 /** The student's code. It keeps one instance of the student's class for each instance id. */
@@ -80,9 +104,13 @@ export interface StudentProgram {
   setMuted?(isMuted: boolean): void;
 }
 
-/** A stage of the exercise: 1 is election, 2 is replication, 3 is commit and apply, and 4 is crash and restart. */
+/**
+ * A stage of the exercise: 1 is election, 2 is replication, 3 is commit and apply, and 4 is crash and restart. The
+ * optional stages are 5, snapshots, and 6, reads.
+ */
 export type Stage = (typeof STAGES)[number];
-export const STAGES = [1, 2, 3, 4] as const;
+export const REQUIRED_STAGES = [1, 2, 3, 4] as const;
+export const STAGES = [1, 2, 3, 4, 5, 6] as const;
 
 /** A message of a failing run. Its id is unique in the run. */
 export interface SentMessage {
@@ -103,6 +131,7 @@ export interface FailureStep {
     | { readonly kind: 'timer'; readonly name: string; readonly earlierName?: string }
     | { readonly kind: 'message'; readonly id: number; readonly isRepeated: boolean }
     | { readonly kind: 'command'; readonly command: string; readonly isRepeated?: boolean }
+    | Extract<NodeEvent, { kind: 'snapshot' | 'read' }>
     /**
      * `isTorn` is true if the crash came before a `persist()` of the node's last step, which was therefore lost. The
      * crash came after the last `send()` of that step, unless `cutAfter` names another call, such as
@@ -113,6 +142,8 @@ export interface FailureStep {
   readonly state: NodeState;
   readonly sent: readonly SentMessage[];
   readonly applied: readonly string[];
+  /** All calls to the state machine in their order. They are listed only if the step does more than apply commands. */
+  readonly stateMachineCalls?: readonly StateMachineCall[];
   readonly printed: readonly string[];
   /**
    * The virtual time of a step in the fault-free phase of a run, in which liveness is checked. Other steps have no
@@ -136,6 +167,8 @@ export interface Failure {
   readonly index?: number;
   /** The command that did not reach a node or was not applied, if that is the failure. */
   readonly command?: string;
+  /** The id of the read that was answered wrongly or not at all, if that is the failure. */
+  readonly read?: number;
   /** The state of each node after its constructor, with what the constructor sent and printed. */
   readonly start: readonly Pick<FailureStep, 'node' | 'state' | 'sent' | 'printed'>[];
   readonly steps: readonly FailureStep[];
@@ -151,7 +184,7 @@ export interface Failure {
    * there. The text never reveals the fix.
    */
   readonly cause?: { readonly text: string; readonly node?: number; readonly step?: number };
-  /** The rules of Figure 2 that the student should read again. The name `reread` is part of `--json`. */
+  /** The rules of the paper that the student should read again. The name `reread` is part of `--json`. */
   readonly reread: readonly string[];
   readonly error?: CodeError;
 }
@@ -181,6 +214,13 @@ export interface Situations {
   readonly commitsAcrossTerms: number;
   /** How often a node that had a vote or a log was restarted, and sent a message afterwards. */
   readonly restartsWithState: number;
+  /** How often a node discarded entries for a snapshot of its own state machine. */
+  readonly snapshotsTaken: number;
+  /** How often a running node replaced its state machine with a snapshot. */
+  readonly snapshotsInstalled: number;
+  readonly readsAnswered: number;
+  /** How often a read reached a leader after a leader of a later term had been elected. */
+  readonly readsAtDeposedLeaders: number;
 }
 
 /** A stage in which no violation was found, with its number of runs and the faults that were injected in those runs. */
@@ -193,6 +233,8 @@ export interface StageResult {
 
 export interface LabResult {
   readonly seed: number;
+  /** The stages that the node attempts: the required ones, and the optional ones whose methods it has. */
+  readonly attempted: readonly Stage[];
   readonly passed: readonly StageResult[];
   /** The stages whose runs reached too few situations for a pass. */
   readonly untested: readonly (StageResult & { readonly reason: string })[];

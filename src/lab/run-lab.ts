@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { resolvePackageFile } from '../cluster/package-files.ts';
 import { unreachable } from '../lib/assert.ts';
 import { truncateAndSanitize } from './load/code-error.ts';
-import type { CodeError, LabResult, Stage } from './protocol.ts';
+import { type CodeError, type LabResult, type Stage, REQUIRED_STAGES } from './protocol.ts';
 import type { Progress, WorkerReport } from './worker.ts';
 
 export const HEAP_MIB_MAX = 256;
@@ -68,6 +68,7 @@ export async function runLab(
   const worker = startWorker(path, seed, firstStage);
   const files = new Set([resolve(path)]);
   let result: LabResult | undefined;
+  let attempted: LabResult['attempted'] = REQUIRED_STAGES;
   let passed: LabResult['passed'] = [];
   let untested: LabResult['untested'] = [];
   let exceededLimit: CodeError | undefined;
@@ -102,7 +103,7 @@ export async function runLab(
         files.add(report.path);
         return;
       case 'progress':
-        ({ passed, untested } = report.progress);
+        ({ attempted, passed, untested } = report.progress);
         return onProgress?.(report.progress);
       case 'heartbeat':
         slowLoopLocation = report.loop;
@@ -134,7 +135,7 @@ export async function runLab(
     ...(exceededLimit ?? explainExit(stderr)),
   };
   return {
-    ...(result ?? { seed, passed, untested, notes: [], outcome: { kind: 'error', error } }),
+    ...(result ?? { seed, attempted, passed, untested, notes: [], outcome: { kind: 'error', error } }),
     files: [...files],
   };
 }

@@ -137,3 +137,42 @@ export default class Raft {
   }
 }
 `;
+
+/** What `oxide-kv lab conventions` prints. The skeleton leaves it out, so that a beginner does not meet it. */
+export const OPTIONAL_CONVENTIONS: string = `Stages 5 and 6 are optional. Each runs only if your class has its method, and either can be
+done without the other. All earlier conventions and properties still hold, under crashes too.
+
+Stage 5, snapshots (§7, Figures 12 and 13)
+
+  onSnapshot(index: number, data: string): void   // add this method to your class
+  snapshotIndex = 0;                              // and this public field
+  restore(data: string): void;                    // add this to the interface Io
+
+* onSnapshot offers the state of the node's state machine after the entry at index. The node may
+  then discard its log up to that entry. Any node may get an offer, in any role. The index may be
+  behind lastApplied, and even behind the snapshot that the node already has. data is opaque.
+* snapshotIndex is the last index that the snapshot covers. log[0] stands for that entry and has
+  its term, so log[1] is the entry at snapshotIndex + 1. All other indexes, such as commitIndex
+  and matchIndex, still count from the beginning of the whole log.
+* If your log has no placeholder, it holds only the entries after snapshotIndex. If you count from
+  0, so does onSnapshot, and snapshotIndex starts at -1. If there is a field snapshotTerm, the lab
+  reads the term of the last covered entry there, and not in log[0].
+* io.restore(data) replaces the state machine with a snapshot. The next command to apply is the
+  first one after that snapshot. After a crash, the state machine is empty.
+* A snapshot survives a crash only as a part of what you pass to io.persist.
+* InstallSnapshot and its reply are messages of your own design. A snapshot travels in one
+  message, so Figure 13's offset, done and steps 2 to 4 do not apply.
+
+Stage 6, reads (§8)
+
+  onRead(id: number): void                        // add this method to your class
+  answer(id: number): void;                       // add this to the interface Io
+
+* The lab calls onRead only on a node whose role is 'leader'. Call io.answer(id), in that call or
+  a later one, when the node's state machine may be read. The lab reads it at that very moment.
+* The answer must cover every command that any node had applied when onRead was called.
+* Without faults, every read must be answered, even if no command follows, and while more reads
+  arrive. A node that stops being the leader, or crashes, may drop its reads.
+* A read adds no entry to the log. One no-op for each term, { term, command: null }, is fine.
+* You may add fields to your messages, or add messages. Several reads may share them.
+* Leases, which §8 also allows, cannot pass, because the nodes share no clock.`;

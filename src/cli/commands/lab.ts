@@ -5,9 +5,10 @@ import { Argument, type Command } from '@commander-js/extra-typings';
 import { deleteFailurePage, writeFailurePage } from '../../lab/report/failure-page.ts';
 import { LiveSource } from '../../lab/live/source.ts';
 import { type LabResult, type Stage, STAGES } from '../../lab/protocol.ts';
-import { formatReport, type ReportOptions, STAGE_NAMES } from '../../lab/report/report.ts';
+import { formatReport, formatStages, type ReportOptions, STAGE_NAMES } from '../../lab/report/report.ts';
 import { runLab } from '../../lab/run-lab.ts';
-import { SKELETON } from '../../lab/skeleton.ts';
+import { OPTIONAL_CONVENTIONS, SKELETON } from '../../lab/skeleton.ts';
+import type { Progress } from '../../lab/worker.ts';
 import { createLinePrinter } from '../../dashboard/plain.ts';
 import { withAlternateScreen } from '../../dashboard/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
@@ -31,16 +32,19 @@ const SPINNER_INTERVAL_MS = 250;
 const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
 const DESCRIPTION = joinParagraphs([
-  'Without ACTION: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. A failure is reported as the shortest failing run that was found, with the rule of Figure 2 to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
-  'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
+  'Without ACTION: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. Two more, snapshots and reads, run only if your node has their methods. A failure is reported as the shortest failing run that was found, with the rule of the paper to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
+  'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages that apply passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
 ]);
 const INIT_DESCRIPTION =
   'Writes the skeleton of a Raft node in TypeScript to FILE, for you to complete with Figure 2 of the paper. It never replaces a file.';
 const RUN_DESCRIPTION =
   'Starts five of your nodes for real, in worker threads, and shows them in the dashboard of "oxide-kv demo". Stage 1 is enough: crash the leader with c, and watch your election. Press w to send commands. Without a terminal, it prints events as lines. It exits with 1 if it saw a violation or an error in your code.';
+const CONVENTIONS_DESCRIPTION =
+  'Prints what your node needs for the optional stages: 5, snapshots, and 6, reads. The conventions of the first four stages are in the skeleton.';
 
 const INIT_EXAMPLES = { 'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}` };
 const RUN_EXAMPLES = { 'oxide-kv lab run': `Run five nodes of ${DEFAULT_FILE} in the dashboard` };
+const CONVENTIONS_EXAMPLES = { 'oxide-kv lab conventions': 'Read how to go on after stage 4' };
 const EXAMPLES = {
   ...INIT_EXAMPLES,
   'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
@@ -90,6 +94,13 @@ export function defineCommand(command: Command, context: CommandContext): void {
       rejectMissingFile(path);
       context.exitCode = await runLive(path, context);
     });
+
+  command
+    .command('conventions')
+    .summary('Print the conventions of the optional stages')
+    .description(CONVENTIONS_DESCRIPTION)
+    .addHelpText('after', formatExamples(CONVENTIONS_EXAMPLES))
+    .action(() => context.out.line(OPTIONAL_CONVENTIONS));
 }
 
 function parseNodeFilePath(path: string): string {
@@ -241,17 +252,26 @@ async function checkAtEverySave(checkOptions: CheckOptions, stopSignal: AbortSig
 }
 
 /** Says which stages were run and how they ended, such as `Stage 3 failed. Not run: 1, 2, 4.` */
-function summarizeStages({ passed, untested, outcome }: LabResult): string {
-  if (outcome.kind !== 'failed') return `${passed.length} of ${STAGES.length} stages passed.`;
+function summarizeStages({ attempted, passed, untested, outcome }: LabResult): string {
+  if (outcome.kind !== 'failed') return `${passed.length} of ${attempted.length} stages passed.`;
   const stagesRun = new Set([...passed, ...untested, outcome.failure].map(({ stage }) => stage));
-  const otherStages = STAGES.filter((stage) => !stagesRun.has(stage));
+  const otherStages = attempted.filter((stage) => !stagesRun.has(stage));
   const passedText = passed.map(({ stage }) => `Stage ${stage} passed. `).join('');
   return `${passedText}Stage ${outcome.failure.stage} failed.${otherStages.length > 0 ? ` Not run: ${otherStages.join(', ')}.` : ''}`;
 }
 
+/** Offers the optional stages that a node has not attempted, once it has passed all others. */
+function offerNextStages({ attempted, outcome }: LabResult, { out }: Context): void {
+  const names = STAGES.filter((stage) => !attempted.includes(stage)).map(
+    (stage) => `${STAGE_NAMES[stage]} (stage ${stage})`,
+  );
+  if (outcome.kind !== 'passed' || names.length === 0) return;
+  out.line(`  If you want more, go on to ${names.join(' or ')}: oxide-kv lab conventions`);
+}
+
 /**
- * Checks the student's node once, and prints the report. Returns undefined, and prints nothing, if `signal` aborts the
- * check.
+ * Checks the student's node once. It prints each stage when it ends, and then the rest of the report. Returns undefined
+ * if `signal` aborts the check.
  */
 async function checkAndPrint(
   { path, firstStage, flags, context }: CheckOptions,
@@ -265,8 +285,14 @@ async function checkAndPrint(
     progress.show(`${SPINNER_FRAMES.charAt(spinnerFrame % SPINNER_FRAMES.length)} ${activity}`);
     spinnerFrame += 1;
   }, SPINNER_INTERVAL_MS);
-  const onProgress = ({ stage }: { readonly stage: Stage }): void => {
-    activity = `Checking stage ${stage} of 4, ${STAGE_NAMES[stage]}`;
+  const printedStages = new Set<Stage>();
+  const onProgress = ({ stage, passed, untested }: Progress): void => {
+    activity = `Checking stage ${stage}, ${STAGE_NAMES[stage]}`;
+    const endedStages = [...passed, ...untested].filter((each) => !printedStages.has(each.stage));
+    if (flags.json || endedStages.length === 0) return;
+    progress.clear();
+    out.write(formatStages(endedStages, getReportOptions(context)));
+    for (const each of endedStages) printedStages.add(each.stage);
   };
 
   try {
@@ -277,11 +303,12 @@ async function checkAndPrint(
     if (flags.json) {
       out.json({ ok: result.outcome.kind === 'passed', ...result, link });
     } else {
-      out.write(formatReport(result, getReportOptions(context)));
+      out.write(formatReport(result, getReportOptions(context), printedStages));
       if (result.passed.length > 0) {
         out.line('');
         out.line(`  Crash your own leader, and watch your election: ${formatLabCommand('lab run', path)}`);
       }
+      offerNextStages(result, context);
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
     if (problem !== undefined) context.err.line(problem);

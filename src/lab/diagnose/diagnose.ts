@@ -4,7 +4,7 @@
  */
 import { at, unreachable } from '../../lib/assert.ts';
 import { detectCommitByRestart, findCommitIndexFall } from './commit-index.ts';
-import { RULES } from './figure2.ts';
+import { OPTIONAL_RULES, RULES } from './figure2.ts';
 import {
   detectWinWithoutMajority,
   detectMissedStepDown,
@@ -20,6 +20,8 @@ import {
   detectWrongFollowerLog,
   detectWrongVote,
 } from './mistakes.ts';
+import { explainStaleRead, explainUnansweredRead } from './reads.ts';
+import { addSnapshotContext, findSnapshotMistake } from './snapshots.ts';
 import type { Failure } from '../protocol.ts';
 import type { Property, Violation } from '../search/safety.ts';
 import { explainUnappliedCommand, explainLostLeader, explainNoLeader, explainMessageStorm } from './stalls.ts';
@@ -43,11 +45,14 @@ const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {
   'Committed is stored': [RULES.conflict, RULES.leaderCommit],
   'matchIndex is true': [RULES.replicate, RULES.leaderState],
   'Apply in order': [RULES.apply],
+  'Snapshot is true': [OPTIONAL_RULES.takeSnapshot, OPTIONAL_RULES.snapshotArguments],
+  'Reads are fresh': [OPTIONAL_RULES.newLeaderRead, OPTIONAL_RULES.deposedLeaderRead],
   'Terms only grow': [RULES.higherTerm, RULES.staleMessage],
   'A leader is elected': [RULES.campaign, RULES.grantVote, RULES.electionTimer],
   'A leader stays': [RULES.heartbeat, RULES.electionTimer, RULES.candidateStepDown],
   'Commands arrive': [RULES.clientCommand, RULES.replicate, RULES.consistencyCheck],
   'Commands are applied': [RULES.leaderCommit, RULES.followerCommit, RULES.apply],
+  'Reads are answered': [OPTIONAL_RULES.readWithoutEntry],
   'No storm': [RULES.heartbeat, RULES.replicate],
   'No exception': [],
 };
@@ -137,6 +142,11 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
       );
     case 'No storm':
       return lastStep.atMs === undefined ? undefined : explainMessageStorm(trace);
+    case 'Reads are fresh':
+      return explainStaleRead(trace, violation);
+    case 'Reads are answered':
+      return explainUnansweredRead(trace, violation);
+    case 'Snapshot is true':
     case 'No exception':
       return undefined;
     default:
@@ -146,7 +156,11 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
 
 /** Diagnoses a run that has ended with a violation. `cause.step` in the result is an index into `simulation.steps`. */
 export function diagnose(simulation: LabSimulation, violation: Violation): Pick<Failure, 'cause' | 'reread'> {
-  const finding = findCause(createTrace(simulation), violation);
+  const trace = createTrace(simulation);
+  // A mistake with a snapshot makes the steps of Figure 2 look wrong, so it is looked for first.
+  const finding = simulation.hasSnapshots
+    ? (findSnapshotMistake(trace, violation) ?? addSnapshotContext(findCause(trace, violation)))
+    : findCause(trace, violation);
   if (finding === undefined) return { reread: RULES_BY_PROPERTY[violation.property] };
   const { step, rulesToReread } = finding;
   const hasRepeat = simulation.steps.some(({ input }) => input.kind === 'command' && input.isRepeated);

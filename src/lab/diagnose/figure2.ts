@@ -34,3 +34,23 @@ export const RULES = {
   earlierTermEntries: 'Leaders, last rule, and §5.4.2 with Figure 8: entries of earlier terms',
   staleMessage: '§5.1, on terms: a message may arrive after its term has ended',
 } as const;
+
+/** The parts of the paper, and the conventions, to which the reports of the optional stages refer. */
+export const OPTIONAL_RULES = {
+  takeSnapshot: '§7, Figure 12: which entries a snapshot replaces, and what it keeps of the last one',
+  offer: '"oxide-kv lab conventions": which index onSnapshot may offer',
+  indexes: '§7, Figure 12: the indexes of the entries that remain after a snapshot',
+  persistSnapshot: '§7: what a snapshot consists of, and that it is written to stable storage',
+  sendSnapshot: '§7: when a leader sends a snapshot instead of entries',
+  coveredEntries: '§7: the consistency check of AppendEntries when a snapshot has replaced entries',
+  snapshotArguments: 'Figure 13, InstallSnapshot RPC, arguments',
+  snapshotResponse: 'Figure 13, InstallSnapshot RPC: when the receiver replies, and what its reply proves',
+  olderSnapshot: 'Figure 13, InstallSnapshot RPC, receiver step 5: which of two snapshots is kept',
+  matchingSuffix: 'Figure 13, InstallSnapshot RPC, receiver step 6: when entries are retained',
+  conflictingSuffix: 'Figure 13, InstallSnapshot RPC, receiver steps 6 and 7: when the log is discarded',
+  restore: 'Figure 13, InstallSnapshot RPC, receiver step 8: the state machine, which a restart resets too',
+  newLeaderRead: '§8, read-only operations, first precaution: what a new leader knows about committed entries',
+  deposedLeaderRead: '§8, read-only operations, second precaution: how a leader learns that it has not been deposed',
+  readState: '§8, read-only operations: which state an answer must reflect',
+  readWithoutEntry: '§8, read-only operations: what they need instead of an entry in the log',
+} as const;

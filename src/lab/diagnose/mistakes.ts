@@ -27,7 +27,8 @@ import {
 const PERSISTENT_FIELD_FORMATTERS: readonly ((state: NodeState) => string)[] = [
   (state) => `currentTerm ${state.currentTerm}`,
   (state) => `votedFor ${state.votedFor === null ? 'null' : `n${state.votedFor}`}`,
-  (state) => `log ${formatLog(state)}`,
+  // A node that loses only a snapshot, and gets the entries back, has lost nothing.
+  ({ log }) => `log ${formatLog({ log })}`,
 ];
 
 /**

@@ -25,7 +25,7 @@ import { NODE_IDS } from './protocol.ts';
  */
 export class LiveCluster {
   /** The latest state, which is replaced ten times per second. It has no nodes before `started` has resolved. */
-  view: LiveView = { nodes: [], leader: 0, committedCount: 0, stepCount: 0, violation: undefined };
+  view: LiveView = { nodes: [], leader: 0, committedCount: 0, stepCount: 0, optionalStages: [], violation: undefined };
   /** Cuts and heals links. */
   readonly network: NetworkFaults;
   /** Resolves when all nodes have run their constructors, or when the cluster has ended. */
@@ -83,6 +83,16 @@ export class LiveCluster {
    */
   submit(command: string, node: number): void {
     this.#send({ kind: 'command', command, node });
+  }
+
+  /** Offers a node a snapshot of all that it has applied. */
+  offerSnapshot(node: number): void {
+    this.#send({ kind: 'snapshot', node });
+  }
+
+  /** Hands a read to a node. It may be lost like a command. If the node answers it, an event gives the key's value. */
+  read(key: string, node: number): void {
+    this.#send({ kind: 'read', key, node });
   }
 
   async close(): Promise<void> {

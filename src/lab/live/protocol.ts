@@ -4,7 +4,7 @@
  */
 import type { LinkView } from '../../cluster/view.ts';
 import type { EventLine } from '../../dashboard/dashboard-state.ts';
-import type { CodeError, NodeState } from '../protocol.ts';
+import type { CodeError, NodeState, Stage } from '../protocol.ts';
 import type { Property } from '../search/safety.ts';
 
 export const NODE_IDS: readonly number[] = [1, 2, 3, 4, 5];
@@ -21,7 +21,7 @@ export interface LiveNodeView extends Omit<NodeState, 'log' | 'matchIndex'> {
   /** The first entry of each term in the log. */
   readonly terms: readonly { readonly index: number; readonly term: number }[];
   /**
-   * The number of commands that the node has applied since it started, and their result. The command `x=3` sets x to 3.
+   * The number of commands in the node's state machine, and their result. The command `x=3` sets x to 3.
    */
   readonly appliedCount: number;
   readonly values: ReadonlyMap<string, string>;
@@ -34,6 +34,8 @@ export interface LiveView {
   /** The highest number of commands that any node has applied. */
   readonly committedCount: number;
   readonly stepCount: number;
+  /** The optional stages whose methods the nodes have. */
+  readonly optionalStages: readonly Stage[];
   /**
    * The first violation. The nodes run on, but nothing more is checked, because later violations may only be its
    * effects.
@@ -47,6 +49,8 @@ export type LiveEvent = Omit<EventLine, 'atMs'>;
 export type SupervisorInput =
   | { readonly kind: 'act'; readonly action: NodeAction; readonly node: number }
   | { readonly kind: 'command'; readonly command: string; readonly node: number }
+  | { readonly kind: 'snapshot'; readonly node: number }
+  | { readonly kind: 'read'; readonly key: string; readonly node: number }
   | { readonly kind: 'links'; readonly faultyLinks: readonly LinkView[] };
 
 export interface SupervisorOutput {

@@ -20,6 +20,7 @@ import type { KeyspaceView, KeyspaceWindow } from '../../dashboard/keyspace.ts';
 import type { DashboardSource } from '../../dashboard/source.ts';
 import { clip, makePrintable } from '../../dashboard/text.ts';
 import { Timeline } from '../../dashboard/timeline.ts';
+import type { Stage } from '../protocol.ts';
 import { LiveCluster } from './cluster.ts';
 import type { LiveNodeView } from './protocol.ts';
 
@@ -33,7 +34,11 @@ export class LiveSource implements DashboardSource {
   readonly controls: Controls = {
     unavailableKeys: ['Enter', 'm', 't'],
     commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
-    commandHelp: STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|crash|partition|cut|slow|lossy) /.test(syntax)),
+    commandHelp: [
+      ...STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|crash|partition|cut|slow|lossy) /.test(syntax)),
+      ['snapshot n1', 'needs stage 5'],
+      ['get x', 'needs stage 6'],
+    ],
   };
   readonly timeline: Timeline = new Timeline();
   readonly cluster: LiveCluster;
@@ -101,19 +106,40 @@ export class LiveSource implements DashboardSource {
     if (kind === 'link') return network.link(this.#getNode(action.from).id, this.#getNode(action.to).id, action.faults);
     if (kind === 'heal') return network.heal();
     if (kind === 'workload') return this.#setLoad(action.isOn ? (action.rate ?? 20) : 0);
-    if (kind !== 'request' || action.request.kind !== 'set') {
+    if (kind === 'change' && action.change.kind === 'snapshot')
+      return this.#offerSnapshot(this.#getNode(action.change.node));
+    if (kind !== 'request' || (action.request.kind !== 'set' && action.request.kind !== 'get')) {
       throw new Error('the lab has no such command. Press ? for a list');
     }
 
+    if (action.request.kind === 'get') this.#requireStage(6, 'onRead');
     const node = view.nodes[(action.via || view.leader) - 1];
     if (node?.role !== 'leader' || node.status === 'crashed') {
       throw new Error(
         `only a leader takes commands, and ${node === undefined ? 'there is none' : `n${node.id} is not one`}`,
       );
     }
-    this.cluster.submit(`${action.request.key}=${action.request.value}`, node.id);
-    this.#appendTimer ??= setTimeout(() => this.#warnOfEmptyLog(node), APPEND_MS_MAX);
+    if (action.request.kind === 'set') {
+      this.cluster.submit(`${action.request.key}=${action.request.value}`, node.id);
+      this.#appendTimer ??= setTimeout(() => this.#warnOfEmptyLog(node), APPEND_MS_MAX);
+    } else {
+      this.cluster.read(action.request.key, node.id);
+    }
     return `sent to n${node.id}`;
+  }
+
+  #offerSnapshot({ id, status, appliedCount }: LiveNodeView): string {
+    this.#requireStage(5, 'onSnapshot');
+    if (status === 'crashed') throw new Error(`n${id} is down. Restart it with r`);
+    if (appliedCount === 0) throw new Error(`n${id} has applied nothing yet. Press w to send commands`);
+    if (this.cluster.view.violation !== undefined) throw new Error('after a violation, no state is known to be right');
+    this.cluster.offerSnapshot(id);
+    return `offered to n${id}`;
+  }
+
+  #requireStage(stage: Stage, method: string): void {
+    if (this.cluster.view.optionalStages.includes(stage)) return;
+    throw new Error(`your node has no method ${method} (stage ${stage})`);
   }
 
   /** Crashes all nodes that are up, or restarts all that are down. */
@@ -219,7 +245,7 @@ export class LiveSource implements DashboardSource {
       faults: faults.filter((fault) => fault !== false),
       term: currentTerm,
       votedFor: votedFor ?? 0,
-      firstIndex: 1,
+      firstIndex: (node.snapshot?.index ?? 0) + 1,
     };
   }
 

@@ -10,13 +10,14 @@ import { NODE_ACTION_TEXTS } from '../../cluster/action-texts.ts';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import type { LinkView } from '../../cluster/view.ts';
 import { at, unreachable } from '../../lib/assert.ts';
+import { sanitize } from '../../lib/text.ts';
 import { LinkFaultTable } from '../../net/faults/faults.ts';
 import { discardPath } from '../../storage/fs.ts';
 import type { Location } from '../load/code-error.ts';
 import { LATENCY_MS } from '../search/liveness.ts';
-import type { CodeError, NodeState } from '../protocol.ts';
+import type { CodeError, NodeState, Stage, StateMachineCall } from '../protocol.ts';
 import { EVENT_SECONDS_MAX, EVENT_TIMEOUT_ERROR, explainExit, HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
-import { SafetyChecker, Violation } from '../search/safety.ts';
+import { countCommonEntries, SafetyChecker, Violation } from '../search/safety.ts';
 import { INITIAL_STATE } from '../search/simulation.ts';
 import type { SourceSnapshot } from '../load/sources.ts';
 import type { LiveEvent, LiveNodeView, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
@@ -34,6 +35,8 @@ const EVENTS_PER_TICK_MAX = 100;
 class LiveNode {
   readonly id: number;
   state: NodeState = INITIAL_STATE;
+  /** The log as the thread has reported it, without the entries that a snapshot covers. */
+  reportedLog: NodeState['log'] = [];
   worker: Worker | undefined;
   cells: Int32Array = new Int32Array(CELL.queued);
   /**
@@ -54,6 +57,27 @@ class LiveNode {
 
   constructor(id: number) {
     this.id = id;
+  }
+
+  /** Applies a command such as `x=3` to the node's state machine. */
+  apply(command: string): void {
+    const [key = '', ...value] = command.split('=');
+    this.values.set(key, value.join('='));
+    this.appliedCount += 1;
+  }
+
+  /** Replaces the node's state machine with the result of these commands. */
+  restore(commands: readonly string[]): void {
+    this.values.clear();
+    this.appliedCount = 0;
+    for (const command of commands) this.apply(command);
+  }
+
+  /** Hands an event to the node's thread, unless the node is down or does not keep up. */
+  send(event: Extract<ThreadInput, { kind: string }>): void {
+    if (this.worker === undefined || Atomics.load(this.cells, CELL.queued) >= QUEUED_KIB_MAX) return;
+    Atomics.add(this.cells, CELL.queued, 1);
+    this.worker.postMessage(event);
   }
 
   toView(): LiveNodeView {
@@ -79,6 +103,8 @@ export class Supervisor {
   /** Each command and each election may add an entry to a correct log. */
   #entryCount = 0;
   #committedCount = 0;
+  #optionalStages: readonly Stage[] = [];
+  readonly #keyByRead = new Map<number, string>();
   readonly #events: LiveEvent[] = [];
   #violation: LiveView['violation'];
   #failure: CodeError | undefined;
@@ -106,9 +132,18 @@ export class Supervisor {
         return;
       case 'command':
         this.#countEntry();
-        if (node.worker === undefined || Atomics.load(node.cells, CELL.queued) >= QUEUED_KIB_MAX) return;
-        Atomics.add(node.cells, CELL.queued, 1);
-        return node.worker.postMessage({ command: input.command } satisfies ThreadInput);
+        return node.send({ kind: 'command', command: input.command });
+      case 'snapshot': {
+        // Until the first step of a new thread is checked, `appliedCount` is that of the previous thread.
+        const hasState = node.checkedCount > node.earlierStepCount && node.appliedCount > 0;
+        if (hasState && this.#violation === undefined) node.send(this.#safety.offerSnapshot(node.appliedCount));
+        return;
+      }
+      case 'read': {
+        const event = this.#safety.beginRead();
+        this.#keyByRead.set(event.id, input.key);
+        return node.send(event);
+      }
       default:
         return unreachable(input);
     }
@@ -170,6 +205,7 @@ export class Supervisor {
       }
       if ('snapshot' in output) {
         this.#snapshot = output.snapshot;
+        this.#optionalStages = output.optionalStages;
         // Node.js has queued the inputs that arrived before this moment.
         process.on('message', (input: SupervisorInput) => this.#receive(input));
         return this.#nodes.forEach((each) => this.#start(each));
@@ -205,27 +241,43 @@ export class Supervisor {
   #checkStep(node: LiveNode, { isStart, fields, keptCount, newEntries, effects, timerCount }: StepReport): void {
     const { id, state: before } = node;
     node.timerCount = timerCount;
-    const isLogKept = keptCount === before.log.length && newEntries.length === 0;
-    node.state = { ...fields, log: isLogKept ? before.log : before.log.slice(0, keptCount).concat(newEntries) };
+    const isLogKept = keptCount === node.reportedLog.length && newEntries.length === 0;
+    if (!isLogKept) node.reportedLog = node.reportedLog.slice(0, keptCount).concat(newEntries);
+    node.state = this.#safety.expand({ ...fields, log: node.reportedLog });
     if (isStart) this.#describeStart(node, before);
-    else this.#describeStep(node, before, keptCount);
+    else this.#describeStep(node, before);
     this.#check(() => this.#safety.checkState(node, isStart ? undefined : before));
     for (const effect of effects) {
       if (effect.kind === 'print') this.#log(id, effect.text, 'muted');
-      if (effect.kind === 'print' || effect.command === null) continue;
-      const { command } = effect;
-      this.#check(() => this.#safety.checkApply(id, command, node.appliedCount));
-      const [key = '', ...value] = command.split('=');
-      node.values.set(key, value.join('='));
-      this.#committedCount = Math.max(this.#committedCount, ++node.appliedCount);
+      else this.#executeCall(node, effect);
+    }
+    this.#committedCount = Math.max(this.#committedCount, node.appliedCount);
+  }
+
+  #executeCall(node: LiveNode, call: StateMachineCall): void {
+    this.#check(() => this.#safety.checkCall(node, call, node.appliedCount));
+    switch (call.kind) {
+      case 'apply':
+        if (call.command !== null) node.apply(call.command);
+        return;
+      case 'restore':
+        return node.restore(this.#safety.listSnapshotCommands(call.data) ?? []);
+      case 'answer': {
+        const key = this.#keyByRead.get(call.id);
+        if (key === undefined) return;
+        const value = node.values.get(key);
+        const text = value === undefined ? `${key} is not set` : `${key}=${value}`;
+        return this.#log(node.id, `answers read ${call.id}: ${sanitize(text)}`, 'good');
+      }
+      default:
+        return unreachable(call);
     }
   }
 
   /** Losing state is not a violation in itself, because a node need not persist what it has told nobody. */
   #describeStart(node: LiveNode, before: NodeState): void {
     const { currentTerm, votedFor, log } = node.state;
-    node.values.clear();
-    node.appliedCount = 0;
+    node.restore([]);
     const losses = [
       currentTerm < before.currentTerm && `term ${before.currentTerm}`,
       currentTerm <= before.currentTerm && before.votedFor !== null && votedFor !== before.votedFor && 'its vote',
@@ -237,7 +289,11 @@ export class Supervisor {
     this.#lossText = ` Earlier, n${node.id} ${text} in a restart: only what it gives to io.persist survives (stage 4).`;
   }
 
-  #describeStep({ id, state: { role, currentTerm } }: LiveNode, before: NodeState, keptCount: number): void {
+  #describeStep({ id, state: { role, currentTerm, log, snapshot } }: LiveNode, before: NodeState): void {
+    if (snapshot !== undefined && snapshot.index !== before.snapshot?.index) {
+      this.#log(id, `has a snapshot up to index ${snapshot.index}`, 'plain');
+    }
+    const keptCount = countCommonEntries(before.log, log);
     if (keptCount < before.log.length) this.#log(id, `overwrites its log from index ${keptCount + 1}`, 'warning');
     if (role === before.role) return;
     if (before.role === 'leader') this.#log(id, `steps down in term ${currentTerm}`, 'warning');
@@ -299,7 +355,14 @@ export class Supervisor {
     const leaders = nodes.filter(({ status, role }) => status !== 'crashed' && role === 'leader');
     const leader = leaders.toSorted((a, b) => b.currentTerm - a.currentTerm)[0]?.id ?? 0;
     const stepCount = this.#nodes.reduce((sum, { checkedCount }) => sum + checkedCount, 0);
-    const view = { nodes, leader, stepCount, committedCount: this.#committedCount, violation: this.#violation };
+    const view = {
+      nodes,
+      leader,
+      stepCount,
+      committedCount: this.#committedCount,
+      optionalStages: this.#optionalStages,
+      violation: this.#violation,
+    };
     const output: SupervisorOutput = { view, events: this.#events.splice(0), failure: this.#failure };
     this.#isSending = true;
     // After a failure, the process ends without waiting for the parent, which may be suspended.

@@ -10,7 +10,18 @@ import { LinkFaultTable } from '../../net/faults/faults.ts';
 import { type File, NodeFileSystem } from '../../storage/fs.ts';
 import type { Location } from '../load/code-error.ts';
 import { loadProgram } from '../load/load-program.ts';
-import type { CodeError, Effect, Entry, NodeEvent, NodeState, StudentProgram } from '../protocol.ts';
+import type {
+  CodeError,
+  Effect,
+  Entry,
+  EventResult,
+  NodeEvent,
+  NodeState,
+  Stage,
+  StateMachineCall,
+  StudentProgram,
+} from '../protocol.ts';
+import { isStateMachineCall } from '../protocol.ts';
 import { HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
 import { countCommonEntries } from '../search/safety.ts';
 import type { SourceSnapshot } from '../load/sources.ts';
@@ -61,7 +72,7 @@ export interface ThreadConfig {
 }
 
 export type ThreadInput =
-  | { readonly command: string }
+  | Extract<NodeEvent, { kind: 'command' | 'snapshot' | 'read' }>
   | { readonly peer: number; readonly port: MessagePort; readonly peerCells: Int32Array };
 
 export interface StepReport {
@@ -73,12 +84,12 @@ export interface StepReport {
   /** The log consists of the first `keptCount` entries of the log that this thread last reported, and `newEntries`. */
   readonly keptCount: number;
   readonly newEntries: readonly Entry[];
-  readonly effects: readonly Extract<Effect, { kind: 'apply' | 'print' }>[];
+  readonly effects: readonly (StateMachineCall | Extract<Effect, { kind: 'print' }>)[];
 }
 
 export type ThreadOutput =
   | StepReport
-  | { readonly snapshot: SourceSnapshot }
+  | { readonly snapshot: SourceSnapshot; readonly optionalStages: readonly Stage[] }
   | { readonly slowLoop: Location }
   | { readonly error: CodeError };
 
@@ -124,8 +135,8 @@ export class NodeThread {
     const peers = NODE_IDS.filter((peer) => peer !== id);
     const isSnapshotMissing = snapshot.textByPath.size === 0;
     // The loader infers from the first object how the log is indexed, and that object must have no saved state.
-    this.#execute({ kind: 'start', peers, savedState: undefined });
-    if (isSnapshotMissing) return this.#report({ snapshot });
+    const { optionalStages = [] } = this.#execute({ kind: 'start', peers, savedState: undefined });
+    if (isSnapshotMissing) return this.#report({ snapshot, optionalStages });
     const [header, savedState] = decodeUtf8Lossy(this.#stateFile.read(0, this.#stateFile.size())).split('\n');
     // The constructor may already send messages, so the ports are taken first.
     for (let queued; (queued = receiveMessageOnPort(this.#supervisor));) this.#receive(queued.message);
@@ -150,7 +161,7 @@ export class NodeThread {
     return process.exit();
   }
 
-  #execute(event: NodeEvent): { readonly effects: readonly Effect[]; readonly state: NodeState } {
+  #execute(event: NodeEvent): EventResult & { kind: 'ok' } {
     this.#slowAtMs = performance.now() + SLOW_STEP_MS;
     Atomics.store(this.#cells, CELL.isBusy, 1);
     const result = this.#program.handle(this.#config.id, event, this.#random.fraction());
@@ -193,7 +204,7 @@ export class NodeThread {
     // match-index.ts).
     const { log, matchIndex: _, ...fields } = newState;
     const keptCount = countCommonEntries(this.#state?.log ?? [], log);
-    const shownEffects = effects.filter((effect) => effect.kind === 'apply' || effect.kind === 'print');
+    const shownEffects = effects.filter((effect) => isStateMachineCall(effect) || effect.kind === 'print');
     const step = { cause, isStart: event.kind === 'start', timerCount: this.#timers.size };
     this.#report({ ...step, fields, keptCount, newEntries: log.slice(keptCount), effects: shownEffects });
     this.#state = newState;
@@ -232,8 +243,9 @@ export class NodeThread {
   }
 
   #receive(input: ThreadInput): void {
-    if ('command' in input) {
-      return this.#enqueue(0, 1, () => this.#state?.role === 'leader' && this.#handle({ kind: 'command', ...input }));
+    if ('kind' in input) {
+      const canTake = (): boolean => input.kind === 'snapshot' || this.#state?.role === 'leader';
+      return this.#enqueue(0, 1, () => canTake() && this.#handle(input));
     }
     const { peer: from, port } = input;
     // The peer's previous thread may have counted messages that it did not live to send.

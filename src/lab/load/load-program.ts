@@ -13,7 +13,7 @@ import {
   formatValue,
 } from './code-error.ts';
 import { LoopCounter } from './loops.ts';
-import type { CodeError, NodeEvent, NodeState, StudentProgram, EventResult } from '../protocol.ts';
+import type { CodeError, NodeEvent, NodeState, Stage, StudentProgram, EventResult } from '../protocol.ts';
 import { Sandbox } from './sandbox.ts';
 import { Sources, type SourceSnapshot } from './sources.ts';
 import { type StudentNode, StateReader } from './state-reader.ts';
@@ -81,7 +81,8 @@ class LoadedProgram implements StudentProgram {
       if (sandbox.firstError !== undefined) throw sandbox.firstError;
       this.#stateReader ??= new StateReader(instance.studentNode, this.#sources);
       instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state, limitFactor);
-      return { kind: 'ok', effects: sandbox.effects, state: instance.state };
+      const result = { kind: 'ok', effects: sandbox.effects, state: instance.state } as const;
+      return event.kind === 'start' ? { ...result, optionalStages: listOptionalStages(instance.studentNode) } : result;
     } catch (thrown) {
       const error = this.#toCodeError(sandbox.firstError ?? thrown, this.#instances[instanceId]?.studentNode);
       return { kind: 'error', effects: sandbox.effects, error };
@@ -132,6 +133,12 @@ class LoadedProgram implements StudentProgram {
       case 'command':
         this.#callMethod(studentNode, 'onCommand', [event.command]);
         return checkCommandField(studentNode['log'], event.command);
+      case 'snapshot': {
+        const { indexOffset } = defined(this.#stateReader, 'the state reader of a started node');
+        return this.#callMethod(studentNode, 'onSnapshot', [event.index - indexOffset, event.data]);
+      }
+      case 'read':
+        return this.#callMethod(studentNode, 'onRead', [event.id]);
       default:
         return unreachable(event);
     }
@@ -185,6 +192,13 @@ class LoadedProgram implements StudentProgram {
       ...(studentNode && { fields: formatFields(studentNode) }),
     };
   }
+}
+
+function listOptionalStages({ onSnapshot, onRead }: StudentNode): readonly Stage[] {
+  const stages: Stage[] = [];
+  if (typeof onSnapshot === 'function') stages.push(5);
+  if (typeof onRead === 'function') stages.push(6);
+  return stages;
 }
 
 /**

@@ -3,7 +3,7 @@
  * against mistakes but not against malice, because the code runs with the rights of the user.
  */
 import { formatWithOptions } from 'node:util';
-import { isObject } from '../../lib/validate.ts';
+import { isNatural, isObject } from '../../lib/validate.ts';
 import { INSPECT_OPTIONS, CodeErrorException, truncateAndSanitize, formatValue } from './code-error.ts';
 import type { CodeError, Effect } from '../protocol.ts';
 import { ASYNC_REMEDY } from './sources.ts';
@@ -157,6 +157,19 @@ export class Sandbox {
           this.#reject(`io.apply got ${formatValue(command)}.`, 'Pass only the command of the entry.');
         }
         this.#record({ kind: 'apply', command: readCommand(command) });
+      },
+      restore: (data: unknown) => {
+        const text = data ?? '';
+        if (typeof text !== 'string') {
+          this.#reject(`io.restore got ${formatValue(data)}.`, 'Pass only the data, as onSnapshot got it.');
+        }
+        this.#record({ kind: 'restore', data: truncateAndSanitize(text) });
+      },
+      answer: (readId: unknown) => {
+        if (!isNatural(readId)) {
+          this.#reject(`io.answer got ${formatValue(readId)}.`, 'Pass only the id, as onRead got it.');
+        }
+        this.#record({ kind: 'answer', id: readId });
       },
     };
   }

@@ -34,7 +34,8 @@ export class StateReader {
    * Adding this offset to one of the student's log indexes gives the 1-based index of the paper. The offset is 1 if the
    * student's log is indexed from 0, which the lab recognizes by an initial commitIndex of -1.
    */
-  readonly #indexOffset: number;
+  readonly indexOffset: number;
+  readonly #hasSnapshots: boolean;
 
   /** @param node an object that was constructed without saved state */
   constructor(node: StudentNode, sources: Sources) {
@@ -50,8 +51,15 @@ export class StateReader {
     const { log, commitIndex } = node;
     this.#placeholderCount = Array.isArray(log) ? Math.min(log.length, 1) : 0;
     this.#placeholderTerm = Array.isArray(log) ? getValueAtPath(log[0], 'term') : undefined;
-    this.#indexOffset = commitIndex === -1 && this.#placeholderCount === 0 ? 1 : 0;
+    this.indexOffset = commitIndex === -1 && this.#placeholderCount === 0 ? 1 : 0;
     this.#checkRoleSpellings();
+
+    this.#hasSnapshots = typeof node['onSnapshot'] === 'function';
+    const initialIndex = this.indexOffset === 0 ? 0 : -1;
+    if (this.#hasSnapshots && node['snapshotIndex'] !== initialIndex) {
+      const remedy = `A class with onSnapshot needs the public field snapshotIndex. Start it at ${initialIndex}.`;
+      throw this.#createFieldError('snapshotIndex', node['snapshotIndex'], remedy);
+    }
   }
 
   /** @param previousState the node's last state, whose unchanged log entries are reused */
@@ -72,16 +80,32 @@ export class StateReader {
       throw this.#createFieldError('votedFor', votedFor, 'Keep it the id of a node, or null.');
     }
 
+    const entriesMax = LOG_ENTRIES_MAX * limitFactor;
+    const snapshot = this.#hasSnapshots ? this.#readSnapshot(node, entriesMax) : undefined;
     const state = {
       role: this.#readRole(role),
       currentTerm,
       // Ids start at 1, so 0 and -1 also mean that the node has not voted.
       votedFor: vote > 0 ? vote : null,
-      log: this.#readLog(log, previousState?.log ?? [], LOG_ENTRIES_MAX * limitFactor),
-      commitIndex: Math.max(0, commitIndex + this.#indexOffset),
+      log: this.#readLog(log, previousState?.log ?? [], entriesMax, snapshot !== undefined),
+      commitIndex: Math.max(0, commitIndex + this.indexOffset),
     };
+    if (snapshot !== undefined) Object.assign(state, { snapshot });
     const matchIndexByPeer = this.#readMatchIndex(matchIndex, peers);
     return matchIndexByPeer === undefined ? state : Object.assign(state, { matchIndex: matchIndexByPeer });
+  }
+
+  #readSnapshot({ snapshotIndex, snapshotTerm, log }: StudentNode, entriesMax: number): NodeState['snapshot'] {
+    const index = typeof snapshotIndex === 'number' ? snapshotIndex + this.indexOffset : undefined;
+    if (!isNatural(index) || index > entriesMax) {
+      const remedy = 'Keep it the index of the last entry that the snapshot covers.';
+      throw this.#createFieldError('snapshotIndex', snapshotIndex, remedy);
+    }
+    if (index === 0) return undefined;
+
+    const placeholder: unknown = this.#placeholderCount > 0 && Array.isArray(log) ? log[0] : undefined;
+    const term = snapshotTerm ?? getValueAtPath(placeholder, 'term');
+    return isNatural(term) ? { index, term } : { index };
   }
 
   #readRole(role: unknown): NodeState['role'] {
@@ -121,7 +145,7 @@ export class StateReader {
     }
   }
 
-  #readLog(log: unknown, previousLog: readonly Entry[], entriesMax: number): readonly Entry[] {
+  #readLog(log: unknown, previousLog: readonly Entry[], entriesMax: number, hasSnapshot: boolean): readonly Entry[] {
     const remedy = 'Keep the log an array of { term, command } without gaps.';
     if (!Array.isArray(log)) throw this.#createFieldError('log', log, remedy);
     if (log.length > entriesMax) {
@@ -132,7 +156,9 @@ export class StateReader {
         remedy: 'Look for entries that are appended again and again.',
       });
     }
-    if (this.#placeholderCount > 0 && (log.length === 0 || log[0]?.term !== this.#placeholderTerm)) {
+    // After a snapshot, the placeholder stands for the last entry that the snapshot covers, and has its term.
+    const hasPlaceholder = log.length > 0 && (hasSnapshot || log[0]?.term === this.#placeholderTerm);
+    if (this.#placeholderCount > 0 && !hasPlaceholder) {
       throw this.#createFieldError('log', log, 'Keep the placeholder at index 0 when you truncate or restore the log.');
     }
 
@@ -169,7 +195,7 @@ export class StateReader {
     for (const peer of peers) {
       const match = getMatchIndex(peer);
       if (typeof match !== 'number' || !Number.isInteger(match)) return undefined;
-      matchIndexByPeer[peer] = Math.max(0, match + this.#indexOffset);
+      matchIndexByPeer[peer] = Math.max(0, match + this.indexOffset);
     }
     return matchIndexByPeer;
   }

@@ -4,7 +4,14 @@
  */
 import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
-import { describeCrash, formatLog, formatMessage, type Line, wrapLine } from './report-text.ts';
+import {
+  describeCrash,
+  describeStateMachineCalls,
+  formatLog,
+  formatMessage,
+  type Line,
+  wrapLine,
+} from './report-text.ts';
 import type { Failure, NodeState, SentMessage, FailureStep } from '../protocol.ts';
 
 /** A run of at most this many steps is shown in full. */
@@ -128,6 +135,7 @@ class Diagram {
     const { steps, cause } = this.#failure;
     const isRoutine = ({ node, input, state }: FailureStep, position: number): boolean => {
       if (position === cause?.step || position >= stepCount - 1 || input.kind === 'restart') return false;
+      if (input.kind === 'snapshot' || input.kind === 'read') return false;
       if (steps[first]?.input.kind === 'command') return input.kind === 'command' && node === steps[first].node;
       if (stepCount <= DETAILED_RUN_STEPS_MAX || position >= stepCount - EXCERPT_STEPS) return false;
       const previousState = this.#findStateBefore(node, position);
@@ -220,7 +228,7 @@ class Diagram {
     const step = steps[position];
     if (step === undefined) return;
 
-    const { node, input, state, sent, applied, printed, atMs } = step;
+    const { node, input, state, sent, printed, atMs } = step;
     const isCause = position === cause?.step;
     const from = input.kind === 'message' ? this.#messages.get(input.id)?.from : undefined;
     const time = atMs === undefined ? '' : `${Math.round(atMs)} ms: `;
@@ -230,7 +238,7 @@ class Diagram {
     this.#addConsoleOutput(printed);
 
     const changes = listChanges(this.#findStateBefore(node, position), state);
-    if (applied.length > 0) changes.push(`applies ${applied.join(' ')}`);
+    changes.push(...describeStateMachineCalls(step));
     const nextInput = steps[position + 1]?.input;
     if (nextInput?.kind === 'restart' && nextInput.cutAfter !== undefined) changes.push('does not finish this step');
     if (error !== undefined && position === steps.length - 1) changes.push('stops with the error below');
@@ -255,6 +263,10 @@ class Diagram {
           : `timer "${input.earlierName}" fires, and then "${input.name}"`;
       case 'command':
         return `a client sends the command ${input.command}${input.isRepeated ? ' again' : ''}`;
+      case 'snapshot':
+        return `the state machine offers "${input.data}", a snapshot up to index ${input.index}`;
+      case 'read':
+        return `a client sends read ${input.id}`;
       case 'restart':
         return describeCrash(input);
       case 'message': {
@@ -321,12 +333,13 @@ export function listChanges(before: NodeState | undefined, after: NodeState | un
   return [...changes, ...matchIndexChanges];
 }
 
-function describeFields({ role, currentTerm, votedFor, log, commitIndex }: NodeState): readonly string[] {
+function describeFields(state: NodeState): readonly string[] {
+  const { role, currentTerm, votedFor, commitIndex } = state;
   return [
     role,
     `term ${currentTerm}`,
     `votedFor ${votedFor === null ? 'null' : `n${votedFor}`}`,
-    `log ${formatLog(log)}`,
+    `log ${formatLog(state)}`,
     `commitIndex ${commitIndex}`,
   ];
 }

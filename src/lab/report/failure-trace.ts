@@ -84,7 +84,7 @@ export function createTrace(failure: EmbeddedFailure): Trace {
 }
 
 function createServerState(id: number, state: NodeState, isDown = false): ServerState {
-  const { role, currentTerm, votedFor, log, commitIndex, matchIndex = {} } = state;
+  const { role, currentTerm, votedFor, log, commitIndex, snapshot, matchIndex = {} } = state;
   const progress = Object.entries(role === 'leader' && !isDown ? matchIndex : {})
     .map(([peer, index]) => ({ id: Number(peer), nextIndex: undefined, matchIndex: index }))
     .filter((peer) => peer.id !== id);
@@ -96,13 +96,18 @@ function createServerState(id: number, state: NodeState, isDown = false): Server
     membership: 'voter',
     currentTerm,
     votedFor: votedFor ?? undefined,
-    log: log.map(({ term, command }, i) => ({ index: i + 1, term, command: command ?? 'no-op' })),
+    log: log
+      .map(({ term, command }, i) => ({ index: i + 1, term, command: command ?? 'no-op' }))
+      .slice(snapshot?.index),
+    snapshot: snapshot && {
+      lastIncludedIndex: snapshot.index,
+      lastIncludedTerm: snapshot.term ?? log[snapshot.index - 1]?.term ?? 0,
+    },
     commitIndex,
     progress,
     // The lab does not read the following from a node, and the page does not show them.
     votes: [],
     lastApplied: 0,
-    snapshot: undefined,
     electionTimer: undefined,
     faults: [],
   };
@@ -140,5 +145,6 @@ function guessRpcAndKind(type: string, body: Readonly<Record<string, unknown>>):
   const kind = typeof isAccepted === 'boolean' ? replyKind : 'request';
   if (kind === 'request' && /reply|resp|result|ack/i.test(type)) return { rpc: 'other', kind };
   if (/vote/i.test(type)) return { rpc: /^pre/i.test(type) ? 'PreVote' : 'RequestVote', kind };
+  if (/snapshot/i.test(type)) return { rpc: 'InstallSnapshot', kind };
   return { rpc: /append/i.test(type) ? 'AppendEntries' : 'other', kind };
 }

@@ -1,8 +1,8 @@
 /** Formats the lines of a report, and the logs and messages in them. Any text may come from the student's code. */
 import { parseJson } from '../../lib/validate.ts';
 import { clip, makePrintable, measureWidth } from '../../dashboard/text.ts';
-import type { Entry, FailureStep, SentMessage } from '../protocol.ts';
-import { formatEntry } from '../search/safety.ts';
+import type { FailureStep, NodeState, SentMessage, Stage } from '../protocol.ts';
+import { formatEntries, formatEntry } from '../search/safety.ts';
 
 /** A line of a report. `style` sets the colour of `text`. `margin` is a prefix that is never coloured or wrapped. */
 export interface Line {
@@ -61,8 +61,23 @@ export function describeCrash({ isTorn, cutAfter }: FailureStep['input'] & { kin
 }
 
 /** Formats a log as `[a¹ b²]`. The middle of a long log is omitted. */
-export function formatLog(log: readonly Entry[]): string {
-  return formatList(log.map(formatEntry));
+export function formatLog(state: NodeState): string {
+  return formatList(formatEntries(state));
+}
+
+/** Describes what a step does with the state machine, in order, such as `applies a b` and `answers read 1`. */
+export function describeStateMachineCalls({ applied, stateMachineCalls }: FailureStep): readonly string[] {
+  if (stateMachineCalls === undefined) return applied.length > 0 ? [`applies ${applied.join(' ')}`] : [];
+  return stateMachineCalls.flatMap((call) => {
+    if (call.kind === 'restore') return `restores "${call.data}"`;
+    if (call.kind === 'answer') return `answers read ${call.id}`;
+    return call.command === null ? [] : `applies ${call.command}`;
+  });
+}
+
+/** Returns the heading of the rules to reread. The rules of the required stages are all in Figure 2. */
+export function getRereadTitle(stage: Stage): string {
+  return stage <= 4 ? 'Reread in Figure 2' : 'Reread (in Figure 2, unless another place is named)';
 }
 
 function formatList(items: readonly string[]): string {

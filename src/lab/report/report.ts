@@ -5,7 +5,7 @@
 import { formatCount, formatTable } from '../../lib/units.ts';
 import { drawDiagram } from './diagram.ts';
 import type { CodeError, Failure, LabResult, Stage, StageResult } from '../protocol.ts';
-import { formatLog, type Line, wrapLine } from './report-text.ts';
+import { formatLog, getRereadTitle, type Line, wrapLine } from './report-text.ts';
 import { formatSituations } from '../search/situations.ts';
 
 export interface ReportOptions {
@@ -20,6 +20,8 @@ export const STAGE_NAMES: Readonly<Record<Stage, string>> = {
   2: 'replication',
   3: 'commit and apply',
   4: 'crash and restart',
+  5: 'snapshots',
+  6: 'reads',
 };
 
 const ERROR_TITLES: Readonly<Record<CodeError['kind'], string>> = {
@@ -42,14 +44,28 @@ const COLORS: Readonly<Record<NonNullable<Line['style']>, string>> = {
 
 const BLANK_LINE: Line = { text: '' };
 
+/** Returns the lines of a report on stages that have ended without a violation. */
+export function formatStages(stages: readonly StageResult[], options: ReportOptions): string {
+  return joinLines(
+    stages.flatMap((stage) => wrapLine(describeStage(stage), options.width)),
+    options,
+  );
+}
+
 /**
  * Returns the report as lines that each end with a line break. It has no control characters from the student's code.
+ *
+ * @param printedStages the stages whose lines are left out, because they were printed when they ended
  */
-export function formatReport({ seed, passed, untested, notes, outcome }: LabResult, options: ReportOptions): string {
-  const { width, isColored } = options;
+export function formatReport(
+  { seed, passed, untested, notes, outcome }: Omit<LabResult, 'attempted'>,
+  options: ReportOptions,
+  printedStages: ReadonlySet<Stage> = new Set(),
+): string {
+  const { width } = options;
   const wrap = (lines: readonly Line[]): readonly Line[] => lines.flatMap((line) => wrapLine(line, width));
   const stages = [...passed, ...untested].toSorted((a, b) => a.stage - b.stage);
-  const lines = [...wrap(stages.map(describeStage))];
+  const lines = [...wrap(stages.filter(({ stage }) => !printedStages.has(stage)).map(describeStage))];
 
   switch (outcome.kind) {
     case 'passed': {
@@ -84,7 +100,10 @@ export function formatReport({ seed, passed, untested, notes, outcome }: LabResu
 
   const noteItems = notes.map(({ text, reread }) => `${text} Reread: ${reread}`);
   lines.push(...wrap(createSection('Notes (these depart from Figure 2, but fail no stage)', noteItems)));
+  return joinLines(lines, options);
+}
 
+function joinLines(lines: readonly Line[], { isColored }: ReportOptions): string {
   return lines
     .map(({ margin = '', text, style }) =>
       isColored && style !== undefined ? `${margin}\u001b[${COLORS[style]}m${text}\u001b[0m` : margin + text,
@@ -117,7 +136,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
       String(state.commitIndex),
     ];
     const timerText = timerTexts.map((text) => text.replaceAll(' ', '\u00a0')).join(', ') || 'none';
-    return { cells, log: formatLog(state.log), timerText: isDown ? '' : timerText };
+    return { cells, log: formatLog(state), timerText: isDown ? '' : timerText };
   });
   const header = {
     cells: ['', 'role', 'term', 'votedFor', 'commitIndex'],
@@ -136,7 +155,9 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
     wrapLine({ margin: margins[i] ?? '', text: `${log.padEnd(logColumns)}  ${timerText}` }, width),
   );
 
-  const legend = 'In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op. Indexes begin at 1.';
+  const entryLegend = 'In a log, a² is an entry of term 2 with the command a, and ∅ is a no-op. Indexes begin at 1.';
+  const snapshotLegend = 'A snapshot replaces the entries up to its last included index and term (Figure 12).';
+  const legend = end.some(({ state }) => state.snapshot) ? `${entryLegend} ${snapshotLegend}` : entryLegend;
   const hasEntries = end.some(({ state }) => state.log.length > 0);
   return [
     { margin: '  ', text: 'At the end', style: 'heading' },
@@ -145,7 +166,7 @@ function drawFinalState({ end }: Failure, width: number): readonly Line[] {
   ];
 }
 
-function explainFailure({ cause, reread, error, steps }: Failure): readonly Line[] {
+function explainFailure({ stage, cause, reread, error, steps }: Failure): readonly Line[] {
   const lines: Line[] = [];
   if (error !== undefined) {
     const last = steps.at(-1);
@@ -156,7 +177,7 @@ function explainFailure({ cause, reread, error, steps }: Failure): readonly Line
     const text = cause.step === undefined ? 'Where to look' : `Where to look: » step ${cause.step + 1}`;
     lines.push(BLANK_LINE, { margin: '  ', text, style: 'cause' }, { margin: '  ', text: cause.text });
   }
-  return [...lines, ...createSection('Reread in Figure 2', reread)];
+  return [...lines, ...createSection(getRereadTitle(stage), reread)];
 }
 
 function describeError({ message, location, remedy, fields = {} }: CodeError): readonly Line[] {

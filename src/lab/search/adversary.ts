@@ -23,7 +23,7 @@ const PROBABILITIES = [0, 0.1, 0.3, 0.6];
 const MESSAGES_PER_EXCHANGE_MAX = 30;
 const MESSAGES_PER_ENTRY = 4;
 /** Some mistakes do no harm in a short log. In this share of each stage's runs, clients send bursts of commands. */
-const LONG_RUN_PROBABILITIES = { 1: 0, 2: 0.1, 3: 0.2, 4: 0.05 } as const;
+const LONG_RUN_PROBABILITIES = { 1: 0, 2: 0.1, 3: 0.2, 4: 0.05, 5: 0.05, 6: 0 } as const;
 /**
  * Each such run picks the size of its largest burst from these values. Small bursts are frequent, because they cost
  * less.
@@ -65,6 +65,8 @@ export class Adversary {
   #persistenceChecker: PersistenceChecker | undefined;
   /** The probability that a client repeats the previous command. */
   readonly #repeatProbability: number;
+  /** The probability that a node is offered a snapshot after it has applied a command. */
+  readonly #snapshotProbability: number;
   /**
    * In a punctual run, followers answer a request before the leader's next heartbeat. A strict check-quorum depends on
    * that.
@@ -98,11 +100,13 @@ export class Adversary {
     this.#random = random;
     this.#persistenceChecker = persistenceChecker;
     this.#probabilities = {
-      restart: simulation.stage === 4 ? random.pick(PROBABILITIES) : 0,
+      restart: simulation.stage >= 4 ? random.pick(PROBABILITIES) : 0,
       redelivery: random.pick([0, 0.3, 0.9]),
       messageLoss: random.pick(PROBABILITIES) / 3,
     };
     this.#repeatProbability = random.pick([0, 0, 0, 0.5]);
+    // A script has no persistence checker, and chooses the moments of its snapshots itself.
+    this.#snapshotProbability = simulation.hasSnapshots && persistenceChecker ? random.pick([0.3, 0.6, 1]) : 0;
     this.#isPunctual = random.chance(0.4);
     this.#burstSize = random.chance(LONG_RUN_PROBABILITIES[simulation.stage]) ? random.pick(BURST_SIZES) : 0;
     this.#responseTimeMs = (measureTimeouts(simulation.program)?.shortestMs ?? 0) / 2;
@@ -138,7 +142,9 @@ export class Adversary {
         }
       }
 
+      if (stage === 6) this.#readFromLeaders();
       this.#runLeadershipPeriod(leader, lacksMajority);
+      if (stage === 6) this.#readFromLeaders();
       this.#electNodesMissingCommittedEntry();
       // In a cluster of three nodes, an acknowledged entry is on a majority and is hardly ever overwritten.
       if (nodes.length > 3 && random.chance(0.5)) this.#reelectLeaderWithOverwrittenLog();
@@ -242,6 +248,46 @@ export class Adversary {
     }
     // A leader may collect commands, and append them when a timer fires. Sometimes it is deposed before that.
     if (leader.state.log.length < expectedLength && this.#random.chance(0.8)) this.awaitResponse(leader);
+  }
+
+  restart(node: LabNode): void {
+    this.#takeStep(node, { kind: 'restart' });
+  }
+
+  /** Offers a node a snapshot of its state machine as it was `lag` commands ago. */
+  offerSnapshot(node: LabNode, lag: number): void {
+    this.#takeStep(node, { kind: 'snapshot', lag });
+  }
+
+  /** Sends a read to a leader. If it sends nothing for the read, it gets the time until its next message. */
+  sendRead(leader: LabNode): void {
+    const { sentMessages } = this.#simulation;
+    const messageCount = sentMessages.length;
+    this.#takeStep(leader, { kind: 'read' });
+    if (isLeader(leader) && sentMessages.length === messageCount) this.fireTimer(leader);
+  }
+
+  /** Delivers the latest messages to a leader, again or for the first time, except those that would depose it. */
+  deliverMessagesUpToOwnTerm(leader: LabNode): void {
+    const messages = this.#simulation.steps
+      .filter(({ state }) => state.currentTerm <= leader.state.currentTerm)
+      .flatMap(({ sent }) => sent.filter(({ to }) => to === leader.id));
+    for (const message of messages.slice(-OLD_MESSAGES_MAX)) this.deliver(message);
+    this.awaitResponse(leader);
+  }
+
+  /** Reads from the nodes that believe that they lead. Each hears only from peers that know of no later term. */
+  #readFromLeaders(): void {
+    const random = this.#random;
+    const { nodes, sentMessages } = this.#simulation;
+    for (const leader of nodes.filter(isLeader)) {
+      if (random.chance(0.3)) continue;
+      const firstMessageId = sentMessages.length;
+      this.sendRead(leader);
+      const peers = this.#listPeers(leader).filter(({ state }) => state.currentTerm <= leader.state.currentTerm);
+      this.exchangeMessages([leader, ...this.#chooseRandomly(peers, random.int(0, 2))], firstMessageId);
+      if (random.chance(0.4)) this.deliverMessagesUpToOwnTerm(leader);
+    }
   }
 
   /**
@@ -570,6 +616,12 @@ export class Adversary {
 
     if (this.#partialWriteCrashProbability === undefined) this.#crashIfUnpersisted(node, step);
     else this.#crashBetweenWrites(node, step, this.#partialWriteCrashProbability);
+
+    if (this.#snapshotProbability > 0 && step.applied.length > 0 && this.#random.chance(this.#snapshotProbability)) {
+      this.offerSnapshot(node, this.#random.pick([0, 0, 0, 1, 2]));
+      // A second offer may lie behind the snapshot that the node has by now.
+      if (this.#random.chance(0.1)) this.offerSnapshot(node, this.#random.int(0, 2));
+    }
 
     // Taking back a vote is harmless if the vote can no longer count, so only a second leader in the term proves a
     // mistake.

@@ -30,7 +30,7 @@ function playScript(setup: RunSetup, script: Script): FailedRun | undefined {
   });
 }
 
-/** Returns the runs of a stage that aim at the receiver steps of Figure 2. */
+/** Returns the runs of a stage that aim at the receiver steps of Figures 2 and 13, and at the precautions of §8. */
 export function planReceiverRuns(stage: Stage): readonly FocusedRun[] {
   const scripts = RECEIVER_SCRIPTS.filter(({ stages }) => stages.includes(stage));
   return scripts.map((script) => (setup) => playScript(setup, script));
@@ -58,9 +58,9 @@ export function planFocusedRuns(
     );
     return [...steadyRuns, ...planReceiverRuns(stage)];
   }
-  if (stage === 4 && persistenceChecker.hasSeenPartialWrite) {
+  if (stage >= 4 && persistenceChecker.hasSeenPartialWrite) {
     const play: FocusedRun = (setup) => playPartialWriteRun(setup, persistenceChecker);
-    return Array.from({ length: PARTIAL_WRITE_RUN_COUNT }, () => play);
+    return [...planReceiverRuns(stage), ...Array.from({ length: PARTIAL_WRITE_RUN_COUNT }, () => play)];
   }
   return planReceiverRuns(stage);
 }

@@ -55,6 +55,10 @@ const STEADY_COMMANDS_PER_TIMEOUT_MAX = 150;
  */
 const STEADY_MESSAGES_MAX = 3000;
 
+/** A steady reader sends a read at this interval, which is shorter than a round trip, unless the timeouts are long. */
+const READ_INTERVAL_MS = 7;
+const READS_PER_TIMEOUT_MAX = 50;
+
 /** The ids of actions in the fault-free phase begin here, far above those of the adversary. */
 const FIRST_ACTION_ID = 1_000_000;
 
@@ -67,6 +71,8 @@ class FaultFreePhase {
   /** The messages of this phase in the order of their arrival. The first `#arrivedCount` of them have arrived. */
   readonly #messages: { readonly message: Message; readonly dueMs: number }[] = [];
   #arrivedCount = 0;
+  /** The ids of the reads of this phase that have not been answered, oldest first. */
+  readonly pendingReads = new Set<number>();
   #stormMessageCount: number;
 
   constructor(simulation: LabSimulation, { seed, downNodeIds }: FaultFreePlan) {
@@ -105,6 +111,9 @@ class FaultFreePhase {
       atMs: this.nowMs,
     });
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
+    if (step?.input.kind === 'read') this.pendingReads.add(step.input.id);
+    for (const effect of step?.effects ?? []) if (effect.kind === 'answer') this.pendingReads.delete(effect.id);
+
     const limit = this.#stormMessageCount;
     if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
       throw new Violation('No storm', `The nodes send more than ${limit} messages in ${STORM_WINDOW_MS} ms.`, [node]);
@@ -239,9 +248,45 @@ function checkSteadyClient(phase: FaultFreePhase, leader: LabNode, timeoutMs: nu
   }
 }
 
+/** Waits until the leader has answered all reads of this phase. */
+function awaitAnswers(phase: FaultFreePhase, { id }: LabNode, limitMs: number): void {
+  phase.runUntil(() => phase.pendingReads.size === 0, limitMs);
+  const [read] = phase.pendingReads;
+  if (read === undefined) return;
+  const text = `${formatSeconds(limitMs)} after a client sent read ${read} to n${id}, it has no answer.`;
+  throw new Violation('Reads are answered', text, [id], { read });
+}
+
+/**
+ * Sends reads to a leader that has committed an entry of its term, until the first of them is answered. The others
+ * arrive during its round of messages. They must neither delay the first for ever, nor be forgotten, nor enter the log.
+ */
+function checkSteadyReader(phase: FaultFreePhase, leader: LabNode, timeoutMs: number): void {
+  const intervalMs = Math.max(READ_INTERVAL_MS, Math.ceil(timeoutMs / READS_PER_TIMEOUT_MAX));
+  const limitMs = STEADY_LIMIT_IN_TIMEOUTS * timeoutMs;
+  const endMs = phase.nowMs + limitMs;
+  const entryCount = leader.state.log.length;
+  phase.takeStep(leader.id, { kind: 'read' });
+  const [read = 0] = phase.pendingReads;
+
+  while (!phase.runUntil(() => !phase.pendingReads.has(read), intervalMs)) {
+    phase.takeStep(leader.id, { kind: 'read' });
+    if (phase.nowMs < endMs) continue;
+    const clientText = `A client sends n${leader.id} a read every ${intervalMs} ms.`;
+    const text = `${clientText} After ${formatSeconds(limitMs)}, read ${read} has no answer.`;
+    throw new Violation('Reads are answered', text, [leader.id], { read });
+  }
+  awaitAnswers(phase, leader, limitMs);
+
+  if (leader.state.log.length === entryCount) return;
+  const text = `The log of n${leader.id} grows while it gets nothing but reads.`;
+  throw new Violation('Reads are answered', text, [leader.id], { index: entryCount + 1 });
+}
+
 /**
  * Ends a run with a fault-free phase, in which a stable leader must be elected. From stage 2 on, its earlier commands
- * and then new ones must reach all running nodes, and from stage 3 on they must apply them. The steps of this phase are
+ * and then new ones must reach all running nodes, and from stage 3 on they must apply them. In stage 6, the leader
+ * must also answer reads. The steps of this phase are
  * added to `simulation.steps`, and are the only ones that have an `atMs`.
  *
  * @throws {Violation} if a liveness or safety property is violated
@@ -291,6 +336,12 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   const dueText = `the faults ended with the command ${dueCommand} in the log of the leader n${leader.id}`;
   if (typeof dueCommand === 'string') awaitCommand(dueCommand, dueOffset, dueText);
 
+  // This read comes before the new command, whose entry would make up for a missing no-op.
+  if (simulation.stage === 6) {
+    phase.takeStep(leader.id, { kind: 'read' });
+    awaitAnswers(phase, leader, limitMs);
+  }
+
   const offset = leader.state.log.length;
   const inputs = (plan.hasBurst ? [true, false, false] : [false]).map((isRepeated) =>
     leader.state.role === 'leader' ? phase.takeStep(leader.id, { kind: 'command', isRepeated })?.input : undefined,
@@ -298,6 +349,8 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   for (const { command } of inputs.filter((input) => input?.kind === 'command')) {
     awaitCommand(command, offset, `a client sent the command ${command} to n${leader.id}`);
   }
+
+  if (simulation.stage === 6) checkSteadyReader(phase, leader, timeoutMs);
 
   const isDeposed = phase.runUntil(() => leader.state.role !== 'leader', timeoutMs);
   if (isDeposed) {

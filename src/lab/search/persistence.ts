@@ -121,6 +121,7 @@ export class PersistenceChecker {
       );
       this.#copies.set(key, copy.kind === 'ok' ? copy.state : undefined);
     }
-    return this.#copies.get(key);
+    const state = this.#copies.get(key);
+    return state && simulation.safety.expand(state);
   }
 }

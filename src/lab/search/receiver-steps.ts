@@ -1,7 +1,7 @@
 /**
- * Scripts that lead three nodes into the situation of each receiver step of Figure 2, and then into one in which a
- * mistake at that step breaks a property. A script only chooses what the network and the timers may do anyway, so a
- * node that does not follow it is never blamed for that.
+ * Scripts that lead three nodes into the situation of each receiver step of Figures 2 and 13, or of a precaution for
+ * reads (§8), and then into one in which a mistake there breaks a property. A script only chooses what the network and
+ * the timers may do anyway, so a node that does not follow it is never blamed for that.
  */
 import { type Adversary, isLeader } from './adversary.ts';
 import type { Stage } from '../protocol.ts';
@@ -244,6 +244,99 @@ function appendKnownEntries(cluster: Cluster): void {
   for (const request of oldRequests) deliverRequest(cluster, request);
 }
 
+/** Delivers the requests to a follower that are in flight, and returns the responses, which stay in flight. */
+function deliverRequests(cluster: Cluster, leader: LabNode, follower: LabNode): readonly Message[] {
+  const requests = cluster.simulation.sentMessages.filter(
+    ({ from, to, deliveryCount }) => from === leader.id && to === follower.id && deliveryCount === 0,
+  );
+  return requests.flatMap((request) => deliverRequest(cluster, request) ?? []);
+}
+
+/** Lets a leader send a new command, and returns the responses of a follower, which stay in flight. */
+function appendUnacknowledged(cluster: Cluster, leader: LabNode, follower: LabNode): readonly Message[] {
+  cluster.adversary.sendCommands(leader, 1);
+  cluster.adversary.fireTimer(leader);
+  return deliverRequests(cluster, leader, follower);
+}
+
+/**
+ * InstallSnapshot, steps 1 and 6: a follower's responses are late, so the leader sends it a snapshot of entries that it
+ * has. The snapshot arrives when a commit depends on the entries after them, or only in a later term.
+ */
+function installBeforeMatchingSuffix(cluster: Cluster, isTermOver: boolean): void {
+  const { adversary } = cluster;
+  const [leader, follower, helper] = cluster.nodes;
+  lead(cluster, leader, [follower, helper], 1);
+  const helperResponses = appendUnacknowledged(cluster, leader, helper);
+  const lateResponses = appendUnacknowledged(cluster, leader, follower);
+
+  for (const response of helperResponses) adversary.deliver(response);
+  adversary.awaitResponse(leader);
+  adversary.offerSnapshot(leader, 0);
+  adversary.fireTimer(leader);
+  const snapshot = findLastMessage(cluster, leader, follower);
+
+  for (const response of lateResponses) adversary.deliver(response);
+  adversary.awaitResponse(leader);
+  if (isTermOver) lead(cluster, follower, [helper], 1);
+  completeRequest(cluster, snapshot);
+}
+
+/**
+ * InstallSnapshot, steps 5 to 8: a follower with a stale tail gets a snapshot that ends before the conflict, or after
+ * it. When the follower has a later snapshot, all requests arrive again. Then it restarts, and passes its snapshot on.
+ */
+function installAcrossConflict(cluster: Cluster, conflict: Conflict, lag: number): void {
+  const { simulation, adversary } = cluster;
+  const [follower, leader, helper] = cluster.nodes;
+  createConflict(cluster, conflict);
+  adversary.offerSnapshot(leader, lag);
+  repairLog(cluster, leader.state.log.length);
+
+  lead(cluster, leader, [follower], 2);
+  replicateUntil(cluster, leader, [follower], () => follower.appliedCount >= leader.appliedCount);
+  adversary.offerSnapshot(follower, 1);
+  const oldRequests = simulation.sentMessages.filter(({ to }) => to === follower.id);
+  for (const request of oldRequests) deliverRequest(cluster, request);
+
+  adversary.restart(follower);
+  lead(cluster, follower, [helper], 1);
+}
+
+/**
+ * A read reaches a deposed leader while the responses to its last round of messages are in flight. That round was a
+ * heartbeat, or served an earlier read.
+ */
+function readFromDeposedLeader(cluster: Cluster, earlierReadCount: number): void {
+  const { adversary } = cluster;
+  const [deposedLeader, leader, helper] = cluster.nodes;
+  lead(cluster, deposedLeader, [leader, helper], 1);
+  for (let count = 0; count < earlierReadCount; count++) adversary.sendRead(deposedLeader);
+  adversary.fireTimer(deposedLeader);
+  const lateResponses = [leader, helper].flatMap((node) => deliverRequests(cluster, deposedLeader, node));
+
+  lead(cluster, leader, [helper], 1);
+  adversary.sendRead(deposedLeader);
+  for (const response of lateResponses) adversary.deliver(response);
+  adversary.deliverMessagesUpToOwnTerm(deposedLeader);
+
+  // The node leads again, and may still have the read.
+  lead(cluster, leader, [deposedLeader], 1);
+  lead(cluster, deposedLeader, [helper], 1);
+}
+
+/** A read reaches a new leader that has its predecessor's last entries, but does not know that they are committed. */
+function readFromNewLeader(cluster: Cluster, commandCount: number, isVoterBehind: boolean): void {
+  const { adversary } = cluster;
+  const [formerLeader, leader, voter] = cluster.nodes;
+  lead(cluster, formerLeader, [leader, voter], 1);
+  lead(cluster, formerLeader, [leader], commandCount);
+  if (!isVoterBehind) deliverRequests(cluster, formerLeader, voter);
+  adversary.elect(leader, [voter]);
+  adversary.sendRead(leader);
+  replicateFully(cluster, leader, [voter]);
+}
+
 /** The follower's log ends before the leader's first `prevLogIndex`, at it, or beyond the leader's log. */
 const SHORT_CONFLICTS: readonly Conflict[] = [1, RIVAL_COMMAND_COUNT, 5].flatMap((staleCount) =>
   [false, true].map((isStaleTermLater) => ({ commonCount: 2, staleCount, isStaleTermLater })),
@@ -276,4 +369,19 @@ export const RECEIVER_SCRIPTS: readonly Script[] = [
     stages: [3],
     play: (cluster) => appendBatchBeforeConflict(cluster, log),
   })),
+  ...[false, true].map((isTermOver): Script => ({
+    stages: [5],
+    play: (cluster) => installBeforeMatchingSuffix(cluster, isTermOver),
+  })),
+  ...SHORT_CONFLICTS.flatMap((conflict) =>
+    [0, 1, RIVAL_COMMAND_COUNT + 1].map((lag): Script => ({
+      stages: [5],
+      play: (cluster) => installAcrossConflict(cluster, conflict, lag),
+    })),
+  ),
+  ...[0, 1, 2].flatMap((count): readonly Script[] => [
+    { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count) },
+    { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, true) },
+    { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, false) },
+  ]),
 ];

@@ -2,8 +2,8 @@
  * Defines the properties that the lab checks, and checks the safety properties after every step. The checks read node
  * states, never messages.
  */
-import { at } from '../../lib/assert.ts';
-import type { CodeError, Entry, NodeState, Stage } from '../protocol.ts';
+import { at, unreachable } from '../../lib/assert.ts';
+import type { Entry, Failure, NodeEvent, NodeState, Stage, StateMachineCall } from '../protocol.ts';
 
 export const PROPERTY_DEFINITIONS = {
   'Election Safety': 'at most one leader is elected in a term (Figure 3)',
@@ -15,14 +15,22 @@ export const PROPERTY_DEFINITIONS = {
   'Committed is stored': 'a committed entry is, and stays, in a majority of the logs (§5.3)',
   'matchIndex is true': 'a leader counts only entries that a peer has stored (§5.3)',
   'Apply in order': 'a node applies each committed command once, in the order of the log (§5.3)',
+  'Snapshot is true': 'a snapshot holds the state after committed entries, and the index and term of the last one (§7)',
+  'Reads are fresh': 'the answer to a read covers every command that any node had applied when the read began (§8)',
   'Terms only grow': 'the currentTerm of a running node never decreases (§5.1)',
   'A leader is elected': 'if a majority of the nodes can communicate, they elect a leader (§5.2)',
   'A leader stays': 'no election starts while the followers can hear from the leader (§5.2)',
   'Commands arrive': 'a command reaches the logs of all running nodes (§5.3)',
   'Commands are applied': 'all running nodes apply a command (§5.3)',
+  'Reads are answered': 'without faults, a leader answers every read, and needs no log entry for it (§8)',
   'No storm': 'nodes do not flood the network with messages',
   'No exception': 'every handler returns normally and follows the conventions of the lab',
 } as const;
+
+/** The data of every snapshot begins with this text, by which a hint can recognize it in a message. */
+export const SNAPSHOT_DATA_PREFIX = 'state after ';
+/** The data of a snapshot lists its commands if they fit into this many characters, and counts them otherwise. */
+const LISTED_COMMANDS_CHARACTERS_MAX = 20;
 
 export type Property = keyof typeof PROPERTY_DEFINITIONS;
 
@@ -31,7 +39,7 @@ export class Violation extends Error {
   override readonly name = 'Violation';
   readonly property: Property;
   readonly nodes: readonly number[];
-  readonly details: { readonly index?: number; readonly command?: string; readonly error?: CodeError };
+  readonly details: Pick<Failure, 'index' | 'command' | 'read' | 'error'>;
 
   constructor(property: Property, text: string, nodes: readonly number[], details: Violation['details'] = {}) {
     super(text);
@@ -56,6 +64,13 @@ export function countCommonEntries(a: readonly Entry[], b: readonly Entry[]): nu
 /** Formats an entry as its command with the term as a superscript, such as `a²`. A no-op is `∅`. */
 export function formatEntry({ term, command }: Entry): string {
   return `${command ?? '∅'}${String(term).replaceAll(/\d/g, (digit) => '⁰¹²³⁴⁵⁶⁷⁸⁹'.charAt(Number(digit)))}`;
+}
+
+/** Formats the entries of a log. Those that a snapshot covers become one item with what Figure 12 shows of them. */
+export function formatEntries({ log, snapshot }: Pick<NodeState, 'log' | 'snapshot'>): readonly string[] {
+  if (snapshot === undefined) return log.map(formatEntry);
+  const { index, term = log[index - 1]?.term } = snapshot;
+  return [`(snapshot: index ${index}, term ${term})`, ...log.slice(index).map(formatEntry)];
 }
 
 interface CheckedNode {
@@ -91,6 +106,12 @@ export class SafetyChecker {
   readonly #committedCommands: string[] = [];
   /** The key is the index and the term of an entry. */
   readonly #entryHistory = new Map<string, EntryHistory>();
+  /** Maps the data of each snapshot that was offered to the number of its commands. */
+  readonly #commandCountByData = new Map<string, number>();
+  readonly #expandedLogs = new WeakMap<readonly Entry[], readonly Entry[]>();
+  /** The highest number of commands that any node has applied, now and at the beginning of each read. */
+  #appliedCountMax = 0;
+  readonly #appliedCountByRead = new Map<number, number>();
   readonly #nodes: readonly CheckedNode[];
   readonly #stage: Stage;
 
@@ -110,6 +131,7 @@ export class SafetyChecker {
       const text = `n${id} goes back from term ${previousState.currentTerm} to term ${state.currentTerm}.`;
       throw new Violation('Terms only grow', text, [id]);
     }
+    this.#checkSnapshot(node);
     const unchangedEntryCount = countCommonEntries(previousState?.log ?? [], state.log);
     if (state.role === 'leader') this.#checkLeader(node, previousState, unchangedEntryCount);
     this.#checkLogMatching(node, unchangedEntryCount);
@@ -125,11 +147,99 @@ export class SafetyChecker {
   }
 
   /**
-   * Checks a command that a node applies. `appliedCount` is the number of commands that the node has applied since it
-   * started.
+   * Puts the entries that a snapshot covers back in front of a node's log, so that no other check needs to know about
+   * snapshots. A snapshot may cover only committed entries, and those are known. An unchanged log keeps its identity.
    */
-  checkApply(id: number, command: string, appliedCount: number): void {
+  expand(state: NodeState): NodeState {
+    const { snapshot, log } = state;
+    if (snapshot === undefined) return state;
+    const knownLog = this.#expandedLogs.get(log);
+    if (knownLog?.length === snapshot.index + log.length) return { ...state, log: knownLog };
+
+    // A snapshot beyond the committed entries is a violation, whose report still needs the right indexes.
+    const unknownEntry = { term: snapshot.term ?? 0, command: null };
+    const prefix = Array.from({ length: snapshot.index }, (_, i) => this.committed[i]?.entry ?? unknownEntry);
+    const expandedLog = [...prefix, ...log];
+    this.#expandedLogs.set(log, expandedLog);
+    return { ...state, log: expandedLog };
+  }
+
+  /** Returns the event with which a state machine offers its state after `commandCount` commands, which is at least 1. */
+  offerSnapshot(commandCount: number): NodeEvent & { kind: 'snapshot' } {
+    const indexes = this.committed.flatMap(({ entry }, i) => (entry.command === null ? [] : i + 1));
+    const listText = this.#committedCommands.slice(0, commandCount).join('+');
+    const isShort = listText.length <= LISTED_COMMANDS_CHARACTERS_MAX;
+    const data = SNAPSHOT_DATA_PREFIX + (isShort ? listText : `${commandCount} commands`);
+    this.#commandCountByData.set(data, commandCount);
+    return { kind: 'snapshot', index: at(indexes, commandCount - 1), data };
+  }
+
+  /** Returns the commands whose result is the data of a snapshot, or undefined if no state machine has offered it. */
+  listSnapshotCommands(data: string): readonly string[] | undefined {
+    const count = this.#commandCountByData.get(data);
+    return count === undefined ? undefined : this.#committedCommands.slice(0, count);
+  }
+
+  /** Returns the event for a new read, and remembers what its answer must cover. Ids begin at 1. */
+  beginRead(): NodeEvent & { kind: 'read' } {
+    const id = this.#appliedCountByRead.size + 1;
+    this.#appliedCountByRead.set(id, this.#appliedCountMax);
+    return { kind: 'read', id };
+  }
+
+  /**
+   * Checks a call to a node's state machine, which holds the result of `appliedCount` commands before the call. Returns
+   * that number after the call.
+   */
+  checkCall(node: CheckedNode, call: StateMachineCall, appliedCount: number): number {
+    switch (call.kind) {
+      case 'apply':
+        if (call.command === null) return appliedCount;
+        this.#checkApply(node.id, call.command, appliedCount);
+        return appliedCount + 1;
+      case 'restore':
+        return this.#checkRestore(node, call.data);
+      case 'answer':
+        this.#checkAnswer(node.id, call.id, appliedCount);
+        return appliedCount;
+      default:
+        return unreachable(call);
+    }
+  }
+
+  #checkRestore({ id, state }: CheckedNode, data: string): number {
+    // A constructor may restore whatever it has, even if that is nothing yet.
+    const count = data === '' && state.snapshot === undefined ? 0 : this.#commandCountByData.get(data);
+    if (count !== undefined) return count;
+    const dataText = data === '' ? 'no data' : `"${data}", which no state machine has offered,`;
+    throw new Violation('Snapshot is true', `n${id} passes ${dataText} to io.restore.`, [id]);
+  }
+
+  #checkAnswer(id: number, read: number, appliedCount: number): void {
+    const dueCount = this.#appliedCountByRead.get(read);
+    if (dueCount === undefined) {
+      throw new Violation('Reads are fresh', `n${id} answers read ${read}, which no client has sent.`, [id], { read });
+    }
+    if (appliedCount >= dueCount) return;
+    const command = at(this.#committedCommands, appliedCount);
+    const text = `n${id} answers read ${read} without ${command}, which was applied before the read began.`;
+    throw new Violation('Reads are fresh', text, [id], { read });
+  }
+
+  #checkSnapshot({ id, state: { snapshot } }: CheckedNode): void {
+    if (snapshot === undefined) return;
+    const { index, term } = snapshot;
+    const entry = this.committed[index - 1]?.entry;
+    if (entry !== undefined && (term === undefined || term === entry.term)) return;
+    const problemText =
+      entry === undefined ? ', which is not committed' : ` with term ${term}, but that entry is ${formatEntry(entry)}`;
+    const text = `The snapshot of n${id} ends at index ${index}${problemText}.`;
+    throw new Violation('Snapshot is true', text, [id], { index });
+  }
+
+  #checkApply(id: number, command: string, appliedCount: number): void {
     if (this.#stage < 3) return;
+    this.#appliedCountMax = Math.max(this.#appliedCountMax, appliedCount + 1);
     const expectedCommand = this.#committedCommands[appliedCount];
     if (command === expectedCommand) return;
     const reason = expectedCommand === undefined ? 'no further command is committed' : `${expectedCommand} is next`;

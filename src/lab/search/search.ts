@@ -1,5 +1,5 @@
 /**
- * Checks a program in four stages. For the first stage that fails, it reports the shortest failing run that was found.
+ * Checks a program stage by stage. For the first stage that fails, it reports the shortest failing run that was found.
  */
 import { at } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
@@ -11,6 +11,7 @@ import { hideUnknownMatchIndex } from './match-index.ts';
 import { findNotes } from '../diagnose/notes.ts';
 import { PersistenceChecker } from './persistence.ts';
 import type { Failure, LabResult, StudentProgram, SentMessage, Stage, StageResult } from '../protocol.ts';
+import { REQUIRED_STAGES, isStateMachineCall } from '../protocol.ts';
 import { PROPERTY_DEFINITIONS } from './safety.ts';
 import { type FailedRun, type RunSetup, playRun, replayWithAllChecks, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './simulation.ts';
@@ -25,7 +26,7 @@ const FAULT_FREE_RUN_INTERVAL = 5;
 const WALK_INTERVAL = 7;
 const LEADERSHIP_PERIODS_MAX = 6;
 /**
- * Once a node has sent a message before persisting its state, the number of runs in stage 4 is multiplied by this
+ * Once a node has sent a message before persisting its state, the number of runs with crashes is multiplied by this
  * factor.
  */
 const UNPERSISTED_RUNS_FACTOR = 2;
@@ -41,6 +42,8 @@ const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts:
   { stage: 2, sizes: [3, 5], runCounts: [340, 110] },
   { stage: 3, sizes: [3, 4, 5], runCounts: [570, 60, 520] },
   { stage: 4, sizes: [3, 5], runCounts: [460, 90] },
+  { stage: 5, sizes: [3, 5], runCounts: [460, 90] },
+  { stage: 6, sizes: [3, 5], runCounts: [300, 120] },
 ];
 
 export interface CheckOptions {
@@ -52,7 +55,9 @@ export interface CheckOptions {
   /** This stage is checked before the others, which keep their order. */
   readonly firstStage?: Stage | undefined;
   /** This callback runs whenever a stage begins, and receives the stages that have ended so far. */
-  readonly onProgress?: (progress: { readonly stage: Stage } & Pick<LabResult, 'passed' | 'untested'>) => void;
+  readonly onProgress?: (
+    progress: { readonly stage: Stage } & Pick<LabResult, 'attempted' | 'passed' | 'untested'>,
+  ) => void;
 }
 
 /**
@@ -95,7 +100,7 @@ function* playRuns(
   onAttackEnd: (steps: readonly Step[]) => void,
 ): Generator<FailedRun | undefined> {
   const { stage, clusterSize, seed } = setup;
-  const stageChecker = stage === 4 ? persistenceChecker : undefined;
+  const stageChecker = stage >= 4 ? persistenceChecker : undefined;
   const getRunCount = (): number => randomRunCount * (stageChecker?.note === undefined ? 1 : UNPERSISTED_RUNS_FACTOR);
   let hasFailed = false;
   for (let runNumber = 0; runNumber < getRunCount(); runNumber++) {
@@ -146,7 +151,10 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
     })),
     steps: simulation.steps.map((step) => {
       const { node, input, state, applied, printed, atMs } = step;
-      return { node, input, state, sent: listSentMessages(step), applied, printed, ...omitUndefined({ atMs }) };
+      const calls = step.effects.filter(isStateMachineCall);
+      const stateMachineCalls = calls.some(({ kind }) => kind !== 'apply') ? calls : undefined;
+      const optionalFields = omitUndefined({ atMs, stateMachineCalls });
+      return { node, input, state, sent: listSentMessages(step), applied, printed, ...optionalFields };
     }),
     end: simulation.nodes.map(({ id, state, timers, clockMs }) => ({
       node: id,
@@ -159,6 +167,13 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
     })),
     ...diagnose(simulation, violation),
   };
+}
+
+/** Starts one node to learn which stages it attempts. If it fails to start, the first run reports that. */
+function listAttemptedStages(program: StudentProgram): readonly Stage[] {
+  const result = program.handle(1, { kind: 'start', peers: [2, 3], savedState: undefined }, 0);
+  const optionalStages = result.kind === 'ok' ? result.optionalStages : undefined;
+  return [...REQUIRED_STAGES, ...(optionalStages ?? [])];
 }
 
 /**
@@ -176,9 +191,12 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
   loadedProgram.setMuted?.(true);
   const program = hideUnknownMatchIndex(loadedProgram);
 
-  const plans = STAGE_PLANS.toSorted((a, b) => Number(b.stage === firstStage) - Number(a.stage === firstStage));
+  const attempted = listAttemptedStages(program);
+  const plans = STAGE_PLANS.filter(({ stage }) => attempted.includes(stage)).toSorted(
+    (a, b) => Number(b.stage === firstStage) - Number(a.stage === firstStage),
+  );
   for (const { stage, sizes, runCounts } of plans) {
-    onProgress?.({ stage, passed: [...passed], untested: [...untested] });
+    onProgress?.({ stage, attempted, passed: [...passed], untested: [...untested] });
     let runCount = 0;
     let situations = NO_SITUATIONS;
     const countSituations = (steps: readonly Step[]): void => {
@@ -201,7 +219,7 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
       );
       // If a constructor fails at its first call, there are no steps to report.
       if (failure.error !== undefined && failure.steps.length === 0) {
-        return { seed, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
+        return { seed, attempted, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
       }
 
       // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed,
@@ -209,10 +227,10 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
       const notes = (passed.some((each) => each.stage === 1) ? findNotes(program) : []).filter(
         ({ reread }) => !failure.reread.includes(reread),
       );
-      return { seed, passed, untested, notes, outcome: { kind: 'failed', failure } };
+      return { seed, attempted, passed, untested, notes, outcome: { kind: 'failed', failure } };
     }
 
-    const faults = stage === 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS;
+    const faults = stage >= 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS;
     const result = { stage, runs: runCount, faults, situations };
     const reason = explainShortfall(stage, situations);
     // The search goes on after a stage that was not tested, because a later stage may still find a violation.
@@ -221,5 +239,5 @@ export function checkProgram(loadedProgram: StudentProgram, options: CheckOption
   }
 
   const notes = [...findNotes(program), ...(persistenceChecker.note === undefined ? [] : [persistenceChecker.note])];
-  return { seed, passed, untested, notes, outcome: { kind: untested.length === 0 ? 'passed' : 'untested' } };
+  return { seed, attempted, passed, untested, notes, outcome: { kind: untested.length === 0 ? 'passed' : 'untested' } };
 }

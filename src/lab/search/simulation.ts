@@ -9,6 +9,7 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import type { Random } from '../../lib/random.ts';
 import type { Effect, NodeEvent, NodeState, StudentProgram, SentMessage, Stage, FailureStep } from '../protocol.ts';
+import { isStateMachineCall } from '../protocol.ts';
 import { SafetyChecker, Violation } from './safety.ts';
 
 /**
@@ -51,6 +52,10 @@ export type Trigger =
   | { readonly kind: 'message'; readonly message: Message }
   /** A repeated command has the same text as the command before it. */
   | { readonly kind: 'command'; readonly isRepeated?: boolean }
+  /** Offers the node a snapshot of its state machine as it was `lag` commands ago, if it had applied any by then. */
+  | { readonly kind: 'snapshot'; readonly lag: number }
+  /** Sends a read to the node, if it is a leader. */
+  | { readonly kind: 'read' }
   /**
    * Crashes and restarts the node. If the node's last step sent messages, the crash happens right after the last send.
    *
@@ -98,7 +103,7 @@ export interface LabNode {
   clockMs: number;
   /** Maps the name of each running timer to the time at which it is due. */
   readonly timers: Map<string, number>;
-  /** The number of commands that the node has applied since it started. */
+  /** The number of commands whose result the node's state machine holds. */
   appliedCount: number;
   /** The state that the node last persisted. */
   savedState: string | undefined;
@@ -139,6 +144,8 @@ export class LabSimulation {
   readonly startSteps: Step[] = [];
   readonly steps: Step[] = [];
   readonly sentMessages: Message[] = [];
+  /** Whether the nodes are offered snapshots. In stage 6 they are, if they also attempt stage 5. `start` decides that. */
+  hasSnapshots = false;
   #commandCount = 0;
   /**
    * The last step that was the first to commit an entry. The safety checker has recorded that, so no crash may undo the
@@ -187,7 +194,8 @@ export class LabSimulation {
   }
 
   /**
-   * Executes an action, and returns its step. A `timer` trigger for a node without timers does nothing.
+   * Executes an action, and returns its step. A trigger that is impossible, such as `timer` for a node without timers,
+   * does nothing.
    *
    * @throws {Violation} if a property breaks. The step is then the last of `steps`.
    */
@@ -217,6 +225,16 @@ export class LabSimulation {
         const isRepeated = trigger.isRepeated === true && this.#commandCount > 0;
         if (!isRepeated) this.#commandCount += 1;
         const event = { kind: 'command', command: (9 + this.#commandCount).toString(36), isRepeated } as const;
+        return this.#handleEvent(node, this.#recordStep(this.steps, action, event), event);
+      }
+      case 'snapshot': {
+        if (node.appliedCount <= trigger.lag) return undefined;
+        const event = this.safety.offerSnapshot(node.appliedCount - trigger.lag);
+        return this.#handleEvent(node, this.#recordStep(this.steps, action, event), event);
+      }
+      case 'read': {
+        if (node.state.role !== 'leader') return undefined;
+        const event = this.safety.beginRead();
         return this.#handleEvent(node, this.#recordStep(this.steps, action, event), event);
       }
       case 'restart': {
@@ -310,15 +328,13 @@ export class LabSimulation {
 
     const previousState = event.kind === 'start' ? undefined : node.state;
     const committedCount = this.safety.committed.length;
-    node.state = result.state;
-    step.state = result.state;
+    node.state = this.safety.expand(result.state);
+    step.state = node.state;
+    if (this.stage >= 5 && result.optionalStages?.includes(5) === true) this.hasSnapshots = true;
 
     this.safety.checkState(node, previousState);
     for (const effect of result.effects) {
-      if (effect.kind !== 'apply' || effect.command === null) continue;
-      const appliedPosition = node.appliedCount;
-      node.appliedCount += 1;
-      this.safety.checkApply(node.id, effect.command, appliedPosition);
+      if (isStateMachineCall(effect)) node.appliedCount = this.safety.checkCall(node, effect, node.appliedCount);
     }
 
     if (this.safety.committed.length > committedCount) this.#committingStep = step;
@@ -346,6 +362,9 @@ export class LabSimulation {
         break;
       case 'apply':
         if (effect.command !== null) step.applied.push(effect.command);
+        break;
+      case 'restore':
+      case 'answer':
         break;
       case 'print':
         step.printed.push(effect.text);

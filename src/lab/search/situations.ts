@@ -11,6 +11,8 @@ import { isElectionWin } from './trace.ts';
 interface Requirement {
   readonly situation: keyof Situations;
   readonly firstStage: Stage;
+  /** This is set if later stages do not need the situation, because a node may attempt them without `firstStage`. */
+  readonly isOwnStageOnly?: boolean;
   /** The least count with which a stage passes. It is about a tenth of what the solutions in test/lab reach. */
   readonly countMin: number;
 }
@@ -22,6 +24,10 @@ const REQUIREMENTS: readonly Requirement[] = [
   { situation: 'logsRepaired', firstStage: 2, countMin: 20 },
   { situation: 'commitsAcrossTerms', firstStage: 3, countMin: 20 },
   { situation: 'restartsWithState', firstStage: 4, countMin: 100 },
+  { situation: 'snapshotsTaken', firstStage: 5, isOwnStageOnly: true, countMin: 50 },
+  { situation: 'snapshotsInstalled', firstStage: 5, isOwnStageOnly: true, countMin: 10 },
+  { situation: 'readsAnswered', firstStage: 6, countMin: 50 },
+  { situation: 'readsAtDeposedLeaders', firstStage: 6, countMin: 50 },
 ];
 
 const FORMATTERS: Readonly<Record<keyof Situations, (count: number) => string>> = {
@@ -31,6 +37,10 @@ const FORMATTERS: Readonly<Record<keyof Situations, (count: number) => string>> 
   logsRepaired: (count) => `${formatCount(count, 'log')} repaired`,
   commitsAcrossTerms: (count) => `${formatCount(count, 'commit')} across terms`,
   restartsWithState: (count) => formatCount(count, 'restart'),
+  snapshotsTaken: (count) => `${formatCount(count, 'snapshot')} taken`,
+  snapshotsInstalled: (count) => `${formatCount(count, 'snapshot')} installed`,
+  readsAnswered: (count) => `${formatCount(count, 'read')} answered`,
+  readsAtDeposedLeaders: (count) => `${formatCount(count, 'read')} at deposed leaders`,
 };
 
 export const NO_SITUATIONS: Situations = {
@@ -40,13 +50,24 @@ export const NO_SITUATIONS: Situations = {
   logsRepaired: 0,
   commitsAcrossTerms: 0,
   restartsWithState: 0,
+  snapshotsTaken: 0,
+  snapshotsInstalled: 0,
+  readsAnswered: 0,
+  readsAtDeposedLeaders: 0,
 };
+
+function listRequirements(stage: Stage): readonly Requirement[] {
+  return REQUIREMENTS.filter(({ firstStage, isOwnStageOnly }) =>
+    isOwnStageOnly ? firstStage === stage : firstStage <= stage,
+  );
+}
 
 /** Returns `earlier` plus the situations in the steps of one run. */
 export function addSituations(earlier: Situations, steps: readonly Step[]): Situations {
   const counts = { ...earlier };
   const candidatesByTerm = new Map<number, Set<number>>();
   const restartedNodes = new Set<number>();
+  let lastLeaderTerm = 0;
 
   for (const step of steps) {
     const { node, input, previousState, state } = step;
@@ -74,6 +95,16 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
     if (role === 'leader' && firstNewCommit !== undefined && firstNewCommit.term < currentTerm) {
       counts.commitsAcrossTerms += 1;
     }
+
+    let hasRestored = false;
+    for (const { kind } of step.effects) {
+      hasRestored ||= kind === 'restore';
+      if (kind === 'answer') counts.readsAnswered += 1;
+    }
+    if (hasRestored) counts.snapshotsInstalled += 1;
+    else if (state.snapshot?.index !== previousState.snapshot?.index) counts.snapshotsTaken += 1;
+    if (role === 'leader') lastLeaderTerm = Math.max(lastLeaderTerm, currentTerm);
+    if (input.kind === 'read' && currentTerm < lastLeaderTerm) counts.readsAtDeposedLeaders += 1;
   }
 
   for (const candidates of candidatesByTerm.values()) if (candidates.size > 1) counts.contestedTerms += 1;
@@ -82,7 +113,7 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
 
 /** Describes the two situations that say most about a stage, such as `812 elections won and 97 contested terms`. */
 export function formatSituations(stage: Stage, situations: Situations): string {
-  return REQUIREMENTS.filter(({ firstStage }) => firstStage <= stage)
+  return listRequirements(stage)
     .slice(-2)
     .map(({ situation }) => FORMATTERS[situation](situations[situation]))
     .join(' and ');
@@ -90,8 +121,8 @@ export function formatSituations(stage: Stage, situations: Situations): string {
 
 /** Says what the runs of a stage lack for a pass. Returns undefined if they have reached enough. */
 export function explainShortfall(stage: Stage, situations: Situations): string | undefined {
-  const texts = REQUIREMENTS.filter(
-    (each) => each.firstStage <= stage && situations[each.situation] < each.countMin,
-  ).map(({ situation, countMin }) => `${FORMATTERS[situation](situations[situation])} (a pass needs ${countMin})`);
+  const texts = listRequirements(stage)
+    .filter((each) => situations[each.situation] < each.countMin)
+    .map(({ situation, countMin }) => `${FORMATTERS[situation](situations[situation])} (a pass needs ${countMin})`);
   return texts.length === 0 ? undefined : `The adversary reached ${new Intl.ListFormat('en').format(texts)}.`;
 }

@@ -3,7 +3,7 @@
  * and fields that a student has chosen do not matter.
  */
 import type { Entry, NodeState } from '../protocol.ts';
-import { formatEntry } from './safety.ts';
+import { formatEntries } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
 
 /** What a message is for. `other` covers every message that is not in Figure 2, such as a pre-vote. */
@@ -138,8 +138,9 @@ export function isUpToDate({ log: first }: NodeState, { log: second }: NodeState
 }
 
 /** Formats a log, or the end of a long one, such as `[a¹ b²]`. */
-export function formatLog({ log }: NodeState): string {
-  return `[${log.length > 8 ? '… ' : ''}${log.slice(-8).map(formatEntry).join(' ')}]`;
+export function formatLog(state: Pick<NodeState, 'log' | 'snapshot'>): string {
+  const items = formatEntries(state);
+  return `[${items.length > 8 ? '… ' : ''}${items.slice(-8).join(' ')}]`;
 }
 
 /** Formats the ids of nodes, such as `n1 and n3`. */

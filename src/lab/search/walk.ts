@@ -14,8 +14,8 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
     redelivery: random.pick([0, 0.05, 0.2]),
     command: stage > 1 ? random.pick([0.03, 0.1, 0.2]) : 0,
     repeatedCommand: random.pick([0, 0.5]),
-    restart: stage === 4 ? random.pick([0, 0.01, 0.04]) : 0,
-    crashInStep: stage === 4 ? random.pick([0, 0.1, 0.3]) : 0,
+    restart: stage >= 4 ? random.pick([0, 0.01, 0.04]) : 0,
+    crashInStep: stage >= 4 ? random.pick([0, 0.1, 0.3]) : 0,
   };
 
   const takeStep = (node: number, trigger: Trigger): void => {
@@ -34,6 +34,12 @@ export function walkRandomly(simulation: LabSimulation, random: Random): void {
     const isRepeated = random.chance(probabilities.repeatedCommand);
     if (leaders.length > 0 && random.chance(probabilities.command)) {
       return takeStep(random.pick(leaders).id, { kind: 'command', isRepeated });
+    }
+    if (simulation.hasSnapshots && random.chance(0.1)) {
+      return takeStep(random.pick(nodes).id, { kind: 'snapshot', lag: random.int(0, 1) });
+    }
+    if (stage === 6 && leaders.length > 0 && random.chance(0.1)) {
+      return takeStep(random.pick(leaders).id, { kind: 'read' });
     }
     if (random.chance(probabilities.restart)) return takeStep(random.pick(nodes).id, { kind: 'restart' });
 

@@ -64,7 +64,7 @@ function createResult(steps: readonly FailureStep[], overrides: Partial<Failure>
   };
   const situations = { ...NO_SITUATIONS, electionsWon: 1200, contestedTerms: 30 };
   const passed = [{ stage: 1, runs: 1400, faults: ['partitions'], situations }] as const;
-  return { seed: 1, passed, untested: [], notes: [], outcome: { kind: 'failed', failure } };
+  return { seed: 1, attempted: [1, 2, 3, 4], passed, untested: [], notes: [], outcome: { kind: 'failed', failure } };
 }
 
 function format(result: LabResult, width = 80): string {

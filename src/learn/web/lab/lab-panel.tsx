@@ -7,7 +7,12 @@ import { unreachable } from '../../../lib/assert.ts';
 import { listChanges } from '../../../lab/report/diagram.ts';
 
 import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../../../lab/protocol.ts';
-import { describeCrash, formatMessage } from '../../../lab/report/report-text.ts';
+import {
+  describeCrash,
+  describeStateMachineCalls,
+  formatMessage,
+  getRereadTitle,
+} from '../../../lab/report/report-text.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
 
 import { formatText } from '../common/prose.tsx';
@@ -41,7 +46,7 @@ export function LabPanel(props: LabPanelProps): ReactNode {
             <button onClick={() => props.onGoTo(causePosition)}>{`Go to step ${causePosition}`}</button>
           )}
         </Finding>
-        <Finding title="Reread in Figure 2" texts={reread} />
+        <Finding title={getRereadTitle(stage)} texts={reread} />
       </div>
       <div className="goal lab-step" tabIndex={0} role="status">
         <StepDetails {...props} />
@@ -132,6 +137,10 @@ function describeInput({ node, input }: FailureStep, message: SentMessage | unde
       return `The timer "${input.name}" of n${node} fires.`;
     case 'command':
       return `A client sends ${input.command} to n${node}${input.isRepeated ? ' again' : ''}.`;
+    case 'snapshot':
+      return `The state machine of n${node} offers "${input.data}", a snapshot up to index ${input.index}.`;
+    case 'read':
+      return `A client sends read ${input.id} to n${node}.`;
     case 'restart':
       return `n${node} ${describeCrash(input)}.`;
     case 'message': {
@@ -143,10 +152,11 @@ function describeInput({ node, input }: FailureStep, message: SentMessage | unde
   }
 }
 
-function describeOutput({ sent, applied }: FailureStep): string {
+function describeOutput(step: FailureStep): string {
+  const { sent } = step;
   const sentences = [...new Set(sent.map(({ type }) => type))].map((type) => {
     const receivers = sent.filter((message) => message.type === type).map(({ to }) => to);
     return `It sends ${type} to ${formatServers(receivers)}.`;
   });
-  return [...sentences, ...(applied.length > 0 ? [`It applies ${applied.join(', ')}.`] : [])].join(' ');
+  return [...sentences, ...describeStateMachineCalls(step).map((text) => `It ${text}.`)].join(' ');
 }

@@ -1,0 +1,308 @@
+/**
+ * Detects the step at which a node makes a mistake with a snapshot (§7). The comment on each detector states the
+ * mistake that it finds.
+ */
+import { at } from '../../lib/assert.ts';
+import { truncateAndSanitize } from '../load/code-error.ts';
+import { OPTIONAL_RULES, RULES } from './figure2.ts';
+import type { NodeState } from '../protocol.ts';
+import {
+  SNAPSHOT_DATA_PREFIX,
+  type Violation,
+  countCommonEntries,
+  formatEntry,
+  isSameEntry,
+} from '../search/safety.ts';
+import {
+  type Detector,
+  type Finding,
+  type Trace,
+  type TracedStep,
+  createFinding,
+  formatLog,
+  listEarlierSteps,
+  readMessageField,
+  runDetectors,
+} from '../search/trace.ts';
+
+function getSnapshotIndex({ snapshot }: NodeState): number {
+  return snapshot?.index ?? 0;
+}
+
+/** Whether a step receives a snapshot. The name of the message tells that if the sender has lost the data. */
+function receivesSnapshot({ receivedMessage: message }: TracedStep): boolean {
+  const seemsSnapshot = message?.json.includes(SNAPSHOT_DATA_PREFIX) || /snap/i.test(message?.type ?? '');
+  return message?.purpose === 'append request' && seemsSnapshot;
+}
+
+function hasNewSnapshot({ input, previousState, state }: TracedStep): boolean {
+  return input.kind !== 'restart' && getSnapshotIndex(state) !== getSnapshotIndex(previousState);
+}
+
+/** Whether the snapshot at the end of a step has a term other than that of the entry at which it ends. */
+function hasWrongTerm({ log, snapshot }: NodeState): boolean {
+  return snapshot?.term !== undefined && snapshot.term !== log[snapshot.index - 1]?.term;
+}
+
+function hasSameEntries(a: NodeState, b: NodeState): boolean {
+  return countCommonEntries(a.log, b.log) === Math.max(a.log.length, b.log.length);
+}
+
+function findRestoredData({ effects }: TracedStep): string | undefined {
+  return effects.findLast((effect) => effect.kind === 'restore')?.data;
+}
+
+function describeLogChange({ previousState, state }: TracedStep): string {
+  return `Its log goes from ${formatLog(previousState)} to ${formatLog(state)}.`;
+}
+
+function describeLastWrite({ effects }: TracedStep): string {
+  const json = effects.findLast((effect) => effect.kind === 'persist')?.json;
+  return json === undefined ? 'It persists nothing in this step.' : `It persists ${truncateAndSanitize(json)}.`;
+}
+
+/** A node takes a snapshot that is older than its own, or discards other entries than those that the offer covers. */
+const detectWrongCompaction: Detector = (step) => {
+  const { node, input, previousState, state } = step;
+  if (input.kind !== 'snapshot') return undefined;
+  const isOldOffer = input.index <= getSnapshotIndex(previousState);
+  const isIndexPossible =
+    getSnapshotIndex(state) === getSnapshotIndex(previousState) ||
+    (!isOldOffer && getSnapshotIndex(state) <= input.index);
+  if (isIndexPossible && hasSameEntries(previousState, state) && !hasWrongTerm(state)) return undefined;
+
+  const text = `n${node} is offered a snapshot up to index ${input.index}. ${describeLogChange(step)}`;
+  if (isOldOffer) {
+    const detail = 'The snapshot that it had already covered that index.';
+    return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.offer, OPTIONAL_RULES.takeSnapshot);
+  }
+  if (isIndexPossible) return createFinding(step, text, OPTIONAL_RULES.takeSnapshot, OPTIONAL_RULES.indexes);
+  const detail = `The data "${input.data}" does not cover all that it has discarded.`;
+  return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.offer, OPTIONAL_RULES.takeSnapshot);
+};
+
+/** A node restarts with a snapshot and a log that do not belong together. */
+const detectTornSnapshot: Detector = (step, trace) => {
+  const { node, input, previousState, state } = step;
+  if (input.kind !== 'restart') return undefined;
+  const ownSteps = listEarlierSteps(trace, step).filter((each) => each.node === node);
+  const lastStep = ownSteps.at(-1);
+  if (lastStep === undefined) return undefined;
+
+  const restartText = `It had the log ${formatLog(previousState)}, and restarts with ${formatLog(state)}.`;
+  const isSnapshotStep = lastStep.input.kind === 'snapshot' || receivesSnapshot(lastStep);
+  const isBetweenWrites = input.isTorn && input.cutAfter?.startsWith('persist') === true;
+  if (isSnapshotStep && isBetweenWrites && (hasWrongTerm(state) || !hasSameEntries(previousState, state))) {
+    const text = `n${node} crashes between two writes of this step. ${describeLastWrite(lastStep)} ${restartText}`;
+    return createFinding(lastStep, text, OPTIONAL_RULES.persistSnapshot, RULES.persistent);
+  }
+
+  // An entry that has moved to another index shows that the log was saved or loaded without its snapshot.
+  const hasMovedEntries =
+    countCommonEntries(previousState.log, state.log) < getSnapshotIndex(previousState) &&
+    state.log.length > 0 &&
+    !ownSteps.some((each) => hasSameEntries(each.state, state));
+  if (!hasWrongTerm(state) && !hasMovedEntries) return undefined;
+  return createFinding(step, `n${node} crashes. ${restartText}`, OPTIONAL_RULES.persistSnapshot, RULES.persistent);
+};
+
+/** A node installs an older snapshot, or keeps the wrong entries after the snapshot, or gets its term wrong. */
+const detectWrongInstall: Detector = (step) => {
+  const { node, input, previousState, state, receivedMessage } = step;
+  if (input.kind === 'snapshot' || !(hasNewSnapshot(step) || receivesSnapshot(step))) return undefined;
+  const index = getSnapshotIndex(state);
+  const text = `n${node} receives a snapshot. ${describeLogChange(step)}`;
+  if (index < getSnapshotIndex(previousState)) {
+    return createFinding(step, `${text} Its own snapshot was the later one.`, OPTIONAL_RULES.olderSnapshot);
+  }
+
+  if (hasWrongTerm(state) && receivedMessage !== undefined) {
+    const { from, senderState, sendingStep, json } = receivedMessage;
+    const isTermSent = new RegExp(`\\wterm":${state.snapshot?.term}\\b`, 'i').test(json);
+    const senderText = `n${from} has the log ${formatLog(senderState)}, and sends its snapshot.`;
+    const termText = `n${node} then takes ${state.snapshot?.term} for the term of the last included entry.`;
+    return createFinding(
+      isTermSent ? sendingStep : step,
+      `${senderText} ${termText}`,
+      OPTIONAL_RULES.snapshotArguments,
+    );
+  }
+
+  const ownEntry = previousState.log[index - 1];
+  const keptCount = countCommonEntries(previousState.log, state.log);
+  const deletedEntry = previousState.log[keptCount];
+  if (keptCount >= index && deletedEntry !== undefined) {
+    const detail = `It deletes ${formatEntry(deletedEntry)}, although nothing in the snapshot conflicts with its log.`;
+    return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.matchingSuffix);
+  }
+  if (ownEntry === undefined || keptCount >= index || !isSameEntry(state.log[index], previousState.log[index])) {
+    return undefined;
+  }
+  const detail = `Its own entry at index ${index} was ${formatEntry(ownEntry)}, and what followed it is still there.`;
+  return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.conflictingSuffix);
+};
+
+/** Describes an AppendEntries that begins within the snapshot of its receiver. Returns undefined for any other step. */
+function describeCoveredRequest({ node, previousState, receivedMessage }: TracedStep): string | undefined {
+  const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
+  const index = getSnapshotIndex(previousState);
+  if (index === 0 || typeof prevLogIndex !== 'number' || prevLogIndex >= index) return undefined;
+  return `n${node} has a snapshot up to index ${index}, and gets a request with prevLogIndex ${prevLogIndex}.`;
+}
+
+/** A follower damages its log with a request that begins within its snapshot. */
+const detectWrongCoveredAppend: Detector = (step) => {
+  const { previousState, state, receivedMessage } = step;
+  const text = describeCoveredRequest(step);
+  if (text === undefined || receivedMessage === undefined) return undefined;
+  const { from, senderState } = receivedMessage;
+  const matchingCount = countCommonEntries(senderState.log, state.log);
+  const isUnharmed =
+    hasSameEntries(previousState, state) ||
+    (matchingCount === state.log.length && matchingCount > countCommonEntries(senderState.log, previousState.log));
+  if (isUnharmed && !hasWrongTerm(state)) return undefined;
+  const detail = `${describeLogChange(step)} The log of n${from} was ${formatLog(senderState)}.`;
+  return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.coveredEntries, OPTIONAL_RULES.indexes);
+};
+
+/** A node restores data that no state machine has offered. The finding is where its holder got the snapshot. */
+const detectLostData: Detector = (step, trace) => {
+  const data = findRestoredData(step);
+  if (data === undefined || step.state.snapshot === undefined) return undefined;
+  if (trace.simulation.safety.listSnapshotCommands(data) !== undefined) return undefined;
+
+  const { receivedMessage } = step;
+  if (receivedMessage?.json.includes(SNAPSHOT_DATA_PREFIX) === true) {
+    const text = `n${step.node} receives the data of a snapshot, but passes "${data}" to io.restore.`;
+    return createFinding(step, text, OPTIONAL_RULES.restore);
+  }
+  const holder = receivedMessage?.from ?? step.node;
+  const origin = listEarlierSteps(trace, step).findLast((each) => each.node === holder && hasNewSnapshot(each));
+  if (origin === undefined) return undefined;
+  const originText = `n${holder} gets a snapshot up to index ${getSnapshotIndex(origin.state)} in this step.`;
+  const lossText = `Later, it ${receivedMessage === undefined ? 'restarts' : 'sends that snapshot'} without the data.`;
+  return createFinding(
+    origin,
+    `${originText} ${describeLastWrite(origin)} ${lossText}`,
+    OPTIONAL_RULES.persistSnapshot,
+  );
+};
+
+/** Explains a wrong or missing command by the last time that the node's snapshot got ahead of its state machine. */
+function explainStateMachine(trace: Trace, node: number): Finding | undefined {
+  const ownSteps = trace.steps.filter((step) => step.node === node);
+  const step = ownSteps.findLast(
+    (each) =>
+      each.input.kind === 'restart' ||
+      findRestoredData(each) !== undefined ||
+      (hasNewSnapshot(each) && getSnapshotIndex(each.state) > each.previousState.commitIndex),
+  );
+  if (step === undefined) return undefined;
+  const data = findRestoredData(step);
+  if (data === undefined && step.state.snapshot === undefined) return undefined;
+
+  const verb = step.input.kind === 'restart' ? 'restarts with' : 'installs';
+  const laterSteps = ownSteps.slice(ownSteps.indexOf(step));
+  const applied = laterSteps.flatMap((each) => each.applied).slice(0, 8);
+  const restoreText = data === undefined ? 'does not call io.restore' : `restores "${data}"`;
+  const appliedText = applied.length > 0 ? `After that it applies ${applied.join(', ')}.` : 'It applies nothing more.';
+  const text = `n${node} ${verb} a snapshot, and ${restoreText}. This step ends with the log ${formatLog(step.state)} and commitIndex ${step.state.commitIndex}. ${appliedText}`;
+  return createFinding(step, text, OPTIONAL_RULES.restore, RULES.apply);
+}
+
+/** Says what a node had done with snapshots when its code threw an exception. */
+function explainException(trace: Trace): Finding | undefined {
+  const step = at(trace.steps, trace.steps.length - 1);
+  const { node, state } = step;
+  const data = findRestoredData(step);
+  if (data !== undefined) {
+    const text = `n${node} restores "${data}", and fails later in the same step. Compare its fields with that snapshot.`;
+    return createFinding(step, text, OPTIONAL_RULES.restore, RULES.apply);
+  }
+  if (state.snapshot === undefined) return undefined;
+
+  const { index } = state.snapshot;
+  const text = `n${node} has the log ${formatLog(state)} before this step, so it has no entry before index ${index + 1} any more.`;
+  const ownSteps = trace.steps.filter((each) => each.node === node);
+  const restartStep = ownSteps.findLast(({ input }) => input.kind === 'restart');
+  if (restartStep !== undefined && state.commitIndex < index) {
+    const detail = `It has restarted in the marked step with commitIndex ${restartStep.state.commitIndex}.`;
+    return createFinding(restartStep, `${text} ${detail}`, OPTIONAL_RULES.restore, RULES.apply);
+  }
+  if (state.role !== 'leader') {
+    return createFinding(
+      step,
+      describeCoveredRequest(step) ?? text,
+      OPTIONAL_RULES.indexes,
+      OPTIONAL_RULES.coveredEntries,
+    );
+  }
+  const detail = 'It leads, and a follower may still need the entries that it has discarded.';
+  return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.sendSnapshot, OPTIONAL_RULES.indexes);
+}
+
+/** Explains why a follower does not catch up, from the requests at the end of the fault-free phase. */
+function explainStall(trace: Trace): Finding | undefined {
+  const requests = trace.steps.filter(
+    ({ atMs, receivedMessage }) => atMs !== undefined && receivedMessage?.purpose === 'append request',
+  );
+  // A correct exchange may look like a mistake once or twice, so only the second half of the requests counts.
+  for (const step of requests.slice(Math.ceil(requests.length / 2))) {
+    const { node, state, sent, receivedMessage } = step;
+    if (receivedMessage === undefined) continue;
+    const { from, senderState } = receivedMessage;
+    const logsText = `n${node} has the log ${formatLog(state)}, and n${from} has ${formatLog(senderState)}.`;
+    if (receivesSnapshot(step)) {
+      const responseText = sent.length === 0 ? 'sends no response' : 'responds';
+      const text = `${logsText} n${node} gets the snapshot and ${responseText}, and n${from} sends it again and again.`;
+      return createFinding(step, text, OPTIONAL_RULES.snapshotResponse, RULES.replicate);
+    }
+
+    const requestText = describeCoveredRequest(step);
+    if (requestText !== undefined && readMessageField(sent[0], 'success') === false) {
+      const text = `${requestText} It rejects the request, and n${from} never sends one that it accepts.`;
+      return createFinding(step, text, OPTIONAL_RULES.coveredEntries, RULES.replicate);
+    }
+    if (countCommonEntries(senderState.log, trace.simulation.node(node).state.log) < getSnapshotIndex(senderState)) {
+      const text = `${logsText} n${from} has discarded an entry that n${node} needs, and sends it no snapshot.`;
+      return createFinding(receivedMessage.sendingStep, text, OPTIONAL_RULES.sendSnapshot);
+    }
+  }
+  return undefined;
+}
+
+const DETECTORS = [
+  detectTornSnapshot,
+  detectWrongCompaction,
+  detectWrongInstall,
+  detectWrongCoveredAppend,
+  detectLostData,
+];
+
+/** Looks for a mistake with a snapshot that explains a violation. */
+export function findSnapshotMistake(trace: Trace, { property, nodes }: Violation): Finding | undefined {
+  const finding = runDetectors(trace, DETECTORS);
+  if (finding !== undefined) return finding;
+  if (property === 'No exception') return explainException(trace);
+  if (property === 'Commands arrive' || property === 'No storm') return explainStall(trace);
+  const concernsStateMachine = property === 'Apply in order' || property === 'Commands are applied';
+  return concernsStateMachine ? explainStateMachine(trace, at(nodes, 0)) : undefined;
+}
+
+/** Adds to a finding on Figure 2 that a snapshot is involved, because that code has passed the earlier stages. */
+export function addSnapshotContext(finding: Finding | undefined): Finding | undefined {
+  const step = finding?.step;
+  if (finding === undefined || step === undefined) return finding;
+  const { text, rulesToReread } = finding;
+  if (receivesSnapshot(step)) {
+    return createFinding(
+      step,
+      `${text} The request was a snapshot.`,
+      OPTIONAL_RULES.snapshotResponse,
+      ...rulesToReread.filter((rule) => !rule.startsWith('AppendEntries')),
+    );
+  }
+  if (step.state.snapshot === undefined || rulesToReread.some((rule) => rule.startsWith('§8'))) return finding;
+  const detail = `The log of n${step.node} ends at index ${step.state.log.length}, but only a part of it is in its array.`;
+  return createFinding(step, `${text} ${detail}`, ...rulesToReread, OPTIONAL_RULES.indexes);
+}
