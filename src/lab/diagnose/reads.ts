@@ -28,7 +28,10 @@ function describeResponses({ steps, simulation }: Trace, readStep: TracedStep): 
   const newMessages = messages.filter(({ sendingStep }) => laterSteps.includes(sendingStep));
   if (newMessages.length === 0) {
     const lastText = `the last one by n${lastMessage.from} in ${formatStep(lastMessage.sendingStep)}`;
-    return `Every message that n${node} has received since was sent before the read began, ${lastText}.`;
+    const request = lastMessage.sendingStep.receivedMessage;
+    const requestText =
+      request && ` It responds to a request that n${request.from} sent in ${formatStep(request.sendingStep)}.`;
+    return `Every message that n${node} has received since was sent before the read began, ${lastText}.${requestText ?? ''}`;
   }
   const senders = new Set(newMessages.map(({ from }) => from));
   const sendersText = `${formatNodes(senders)}, in a cluster of ${simulation.nodes.length} nodes`;

@@ -120,7 +120,7 @@ const detectWrongInstall: Detector = (step) => {
     const { from, senderState, sendingStep, json } = receivedMessage;
     const isTermSent = new RegExp(`\\wterm":${state.snapshot?.term}\\b`, 'i').test(json);
     const senderText = `n${from} has the log ${formatLog(senderState)}, and sends its snapshot.`;
-    const termText = `n${node} then takes ${state.snapshot?.term} for the term of the last included entry.`;
+    const termText = `n${node} then records ${state.snapshot?.term} as the term of the last included entry.`;
     return createFinding(
       isTermSent ? sendingStep : step,
       `${senderText} ${termText}`,
@@ -222,11 +222,11 @@ function explainException(trace: Trace): Finding | undefined {
   if (state.snapshot === undefined) return undefined;
 
   const { index } = state.snapshot;
-  const text = `n${node} has the log ${formatLog(state)} before this step, so it has no entry before index ${index + 1} any more.`;
+  const text = `n${node} has the log ${formatLog(state)} when it fails, so its entries up to index ${index} are gone.`;
   const ownSteps = trace.steps.filter((each) => each.node === node);
   const restartStep = ownSteps.findLast(({ input }) => input.kind === 'restart');
   if (restartStep !== undefined && state.commitIndex < index) {
-    const detail = `It has restarted in the marked step with commitIndex ${restartStep.state.commitIndex}.`;
+    const detail = `In the marked step, it restarted with a snapshot and with commitIndex ${restartStep.state.commitIndex}.`;
     return createFinding(restartStep, `${text} ${detail}`, OPTIONAL_RULES.restore, RULES.apply);
   }
   if (state.role !== 'leader') {

@@ -26,7 +26,7 @@ function playScript(setup: RunSetup, script: Script): FailedRun | undefined {
     const nodes = random.toShuffled(simulation.nodes);
     const adversary = new Adversary(simulation, random);
     script.play({ simulation, adversary, nodes: [at(nodes, 0), at(nodes, 1), at(nodes, 2)] });
-    return undefined;
+    return script.checksLiveness ? { seed: random.uint32(), downNodeIds: [] } : undefined;
   });
 }
 

@@ -24,6 +24,8 @@ export interface Script {
   /** The stages whose properties can show a mistake at the script's receiver steps. */
   readonly stages: readonly Stage[];
   readonly play: (cluster: Cluster) => void;
+  /** Whether a fault-free phase follows, because a mistake shows only as a lack of progress. */
+  readonly checksLiveness?: boolean;
 }
 
 /** Describes how the log of a follower differs from that of its leader. */
@@ -304,6 +306,20 @@ function installAcrossConflict(cluster: Cluster, conflict: Conflict, lag: number
 }
 
 /**
+ * A follower applies commands while all its responses are lost, and then it or its leader takes a snapshot. The
+ * leader's next request brings the follower nothing new, but the leader has to learn that from the response.
+ */
+function compactWhileResponsesAreLost(cluster: Cluster, isLeaderCompacting: boolean): void {
+  const { adversary } = cluster;
+  const [leader, follower, helper] = cluster.nodes;
+  lead(cluster, leader, [follower, helper], 1);
+  lead(cluster, leader, [helper], 2);
+  adversary.fireTimer(leader);
+  deliverRequests(cluster, leader, follower);
+  adversary.offerSnapshot(isLeaderCompacting ? leader : follower, 0);
+}
+
+/**
  * A read reaches a deposed leader while the responses to its last round of messages are in flight. That round was a
  * heartbeat, or served an earlier read.
  */
@@ -379,6 +395,11 @@ export const RECEIVER_SCRIPTS: readonly Script[] = [
       play: (cluster) => installAcrossConflict(cluster, conflict, lag),
     })),
   ),
+  ...[false, true].map((isLeaderCompacting): Script => ({
+    stages: [5],
+    play: (cluster) => compactWhileResponsesAreLost(cluster, isLeaderCompacting),
+    checksLiveness: true,
+  })),
   ...[0, 1, 2].flatMap((count): readonly Script[] => [
     { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count) },
     { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, true) },

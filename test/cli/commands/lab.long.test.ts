@@ -67,7 +67,12 @@ test('--json runs the checks once with the given seed, and does not watch the fi
     isTty: true,
   });
   expect({ code, err }).toEqual({ code: 1, err: '' });
-  expect(JSON.parse(out)).toMatchObject({ ok: false, seed: 7, outcome: { failure: { stage: 1 } } });
+  expect(JSON.parse(out)).toMatchObject({
+    ok: false,
+    seed: 7,
+    attempted: [1, 2, 3, 4],
+    outcome: { failure: { stage: 1 } },
+  });
 });
 
 test('NO_COLOR removes the colours, and the report is printed even if the HTML page for the failure cannot be written', async () => {
@@ -113,8 +118,30 @@ test('a save checks the stage that failed last before the others, and a pass del
   expect(existsSync(page)).toBe(true);
   writeFileSync(path, readSource({ name: '' }));
   await waitFor('4 of 4 stages passed.');
-  expect(lab.outSink.text).toMatch(/Stage 1, election[^✗]*Stage 2, replication: passed/);
+  expect(lab.outSink.text).toMatch(/Stage 2, replication: passed[^✗]*Stage 1, election[^✗]*Stage 3/);
+  expect(lab.outSink.text.match(/Stage 3, commit and apply/g)).toHaveLength(1);
+  expect(lab.outSink.text).toContain('snapshots (stage 5) or reads (stage 6): npx oxide-kv lab conventions');
   expect(existsSync(page)).toBe(false);
+});
+
+test('a stage is printed while the next one is still running', async () => {
+  const hang = 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);';
+  // Stage 4 is the first to restart a node.
+  const path = createStudentFile(
+    readSource({ name: '', edits: [['Object.assign(this, saved);', `if (saved) ${hang}`]] }),
+  );
+  const lab = startLab([path, '--once']);
+  await expect.poll(() => lab.outSink.text, { timeout: 100_000 }).toContain('Stage 1, election: passed');
+  expect(await lab.interrupt()).toBe(130);
+});
+
+test('conventions prints the names that the optional stages need, and the skeleton has none of them', async () => {
+  const { code, out } = await runInProcess(['lab', 'conventions']);
+  expect(code).toBe(0);
+  for (const name of ['onSnapshot', 'snapshotIndex', 'io.restore', 'onRead', 'io.answer']) {
+    expect(out).toContain(name);
+    expect(SKELETON).not.toContain(name);
+  }
 });
 
 test('Ctrl-C during a check with --once exits with 130', async () => {

@@ -2,7 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { LiveSource } from '../../../src/lab/live/source.ts';
 import { type Edit, readSource } from '../fixtures.ts';
+import { COMPLETE_SOLUTION } from '../optional-stages.ts';
 import { createNodeSource, writeFiles } from '../student-files.ts';
 import { runRandomFaults, WatchedCluster } from './runs.ts';
 
@@ -33,6 +35,45 @@ describe('a live cluster', () => {
     await cluster.close();
     expect(await cluster.ended).toBeUndefined();
     expect(readdirSync(temporaryFolder)).toEqual(['main.ts']);
+  });
+
+  it('passes snapshots and reads to the nodes, and shows a log that InstallSnapshot has shortened', async () => {
+    const texts: string[] = [];
+    const source = new LiveSource(writeFiles(readSource(COMPLETE_SOLUTION)), ({ text }) => texts.push(text));
+    const { cluster } = source;
+    onTestFinished(() => cluster.close());
+    onTestFinished(() => source.close());
+    /** Repeats commands until they have had their effect, because a change of leader may lose them. */
+    const repeatUntil = (commands: readonly string[], isDone: () => boolean): Promise<void> =>
+      vi
+        .waitUntil(
+          async () => {
+            for (const command of commands) await source.run(command);
+            return isDone();
+          },
+          { timeout: 100_000, interval: 100 },
+        )
+        .then(() => undefined);
+
+    await cluster.started;
+    await source.run('crash n5');
+    await repeatUntil([], () => cluster.view.nodes[4]?.status === 'crashed');
+    await repeatUntil(['set x 1'], () => cluster.view.committedCount > 0);
+    const snapshotCommands = [1, 2, 3, 4].map((id) => `snapshot n${id}`);
+    await repeatUntil(snapshotCommands, () => cluster.view.nodes.slice(0, 4).every(({ snapshot }) => snapshot));
+    await source.run('restart n5');
+    await repeatUntil([], () => cluster.view.nodes[4]?.values.get('x') === '1');
+    expect(source.read().nodes[4]?.firstIndex).toBeGreaterThan(1);
+    await repeatUntil(['get x'], () => texts.some((text) => /^answers read \d+: x=1$/.test(text)));
+    expect(cluster.view.violation).toBeUndefined();
+  });
+
+  it('says which method a node lacks for a snapshot or a read', async () => {
+    const source = new LiveSource(writeReference(), () => {});
+    onTestFinished(() => source.cluster.close());
+    await source.cluster.started;
+    expect(await source.run('snapshot n1')).toEqual({ failure: expect.stringContaining('no method onSnapshot') });
+    expect(await source.run('get x')).toEqual({ failure: expect.stringContaining('no method onRead') });
   });
 
   it('does not blame the code if a state file cannot be opened', async () => {

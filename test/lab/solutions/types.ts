@@ -8,6 +8,8 @@ export interface Io {
   random(): number; // 0 ≤ x < 1
   persist(state: unknown): void; // the constructor gets the last one back after a crash
   apply(command: string | null): void; // null, a no-op, is ignored
+  restore(data: string): void; // stage 5
+  answer(id: number): void; // stage 6
 }
 export type Entry = { term: number; command: string | null };
 export type Message =
@@ -21,5 +23,6 @@ export type Message =
       entries: Entry[];
       leaderCommit: number;
     }
+  | { type: 'InstallSnapshot'; term: number; lastIndex: number; lastTerm: number; data: string }
   // matchIndex is not in Figure 2, where a caller knows its request. Here the reply must say how far the logs now agree.
   | { type: 'AppendEntriesReply'; term: number; success: boolean; matchIndex: number };

@@ -1,0 +1,83 @@
+/** Checks the verdicts and hints of stages 5 and 6, with seed 1. `EVERYTHING=1` adds seeds 2 and 3. */
+import { describe, expect, test } from 'vitest';
+import { loadProgram } from '../../src/lab/load/load-program.ts';
+import type { LabResult } from '../../src/lab/protocol.ts';
+import { createTrace } from '../../src/lab/report/failure-trace.ts';
+import { formatReport } from '../../src/lab/report/report.ts';
+import { checkProgram } from '../../src/lab/search/search.ts';
+import { withFixture } from './fixtures.ts';
+import { COMPLETE_SOLUTION, OPTIONAL_BUGS, OPTIONAL_SOLUTIONS, type OptionalFixture } from './optional-stages.ts';
+import { checkFixture, findCodeError } from './verdicts.ts';
+
+type StageOutcome = Omit<LabResult, 'seed' | 'notes' | 'outcome'> & Partial<LabResult>;
+
+/** Checks only the fixture's own stage. The result has an outcome only if that stage has failed. */
+function checkStage(fixture: OptionalFixture, seed: number): Promise<StageOutcome> {
+  return withFixture(fixture, (path) => {
+    let laterProgress: StageOutcome | undefined;
+    const onProgress = (progress: StageOutcome & { stage: number }): void => {
+      if (progress.stage === fixture.stage) return;
+      laterProgress = progress;
+      throw new Error('The stage has ended');
+    };
+    try {
+      return checkProgram(loadProgram(path), { seed, firstStage: fixture.stage, onProgress });
+    } catch (error) {
+      if (laterProgress === undefined) throw error;
+      return laterProgress;
+    }
+  });
+}
+
+describe.for(process.env['EVERYTHING'] === '1' ? [1, 2, 3] : [1])('with seed %i', (seed) => {
+  test.for(OPTIONAL_BUGS)('the bug "$name" fails stage $stage, with a marked step and a hint', async (bug) => {
+    const { outcome } = await checkStage(bug, seed);
+    const failure = outcome?.kind === 'failed' ? outcome.failure : expect.unreachable('The bug was not found');
+    expect(failure.cause).toMatchObject({ step: expect.any(Number), text: expect.stringMatching(bug.hint) });
+    expect(failure.reread).toContain(bug.rule);
+  });
+
+  test.for(OPTIONAL_SOLUTIONS)('the solution "$name" attempts and passes stage $stage', async (solution) => {
+    const { attempted, passed, untested, outcome } = await checkStage(solution, seed);
+    expect({ untested, outcome }).toEqual({ untested: [], outcome: undefined });
+    expect(attempted).toEqual([1, 2, 3, 4, solution.stage]);
+    expect(passed).toMatchObject([{ stage: solution.stage }]);
+  });
+
+  test('a node with both methods passes six stages, and gets snapshots in stage 6 too', async () => {
+    const { outcome, passed } = await checkFixture(COMPLETE_SOLUTION, seed);
+    expect(outcome).toEqual({ kind: 'passed' });
+    expect(passed.map(({ situations }) => situations.snapshotsInstalled > 0)).toEqual([
+      false,
+      false,
+      false,
+      false,
+      true,
+      true,
+    ]);
+  });
+});
+
+test('a node that ignores every offer of a snapshot is not tested', async () => {
+  const edits = [['if (index <= this.snapshotIndex) return;', 'return;']] as const;
+  const { untested } = await checkStage({ name: '', stage: 5, file: 'snapshots.ts', edits }, 1);
+  expect(untested).toMatchObject([{ stage: 5, reason: expect.stringContaining('0 snapshots installed') }]);
+});
+
+test('a class with onSnapshot but without snapshotIndex breaks a convention', async () => {
+  const result = await checkFixture({ name: '', edits: [['resetTimer() {', 'onSnapshot() {} resetTimer() {']] }, 1);
+  expect(findCodeError(result)).toMatchObject({ kind: 'convention', message: 'snapshotIndex is undefined.' });
+});
+
+test('the report and the page show a snapshot in place of the entries that it covers', async () => {
+  const bug = OPTIONAL_BUGS.find(({ name }) => name === 'conflicting suffix kept') ?? expect.unreachable();
+  const result = await withFixture(bug, (path) => checkProgram(loadProgram(path), { seed: 1, firstStage: 5 }));
+  expect(formatReport(result, { width: 100, isColored: false })).toMatch(/log \[\(snapshot: index 1, term 2\) b¹\]/);
+
+  const failure = result.outcome.kind === 'failed' ? result.outcome.failure : expect.unreachable();
+  const lastFrame = createTrace({ ...failure, stepCount: failure.steps.length }).at(-1);
+  expect(lastFrame?.servers.find(({ id }) => id === failure.cause?.node)).toMatchObject({
+    snapshot: { lastIncludedIndex: 1, lastIncludedTerm: 2 },
+    log: [{ index: 2, term: 1, command: 'b' }],
+  });
+});

@@ -1,0 +1,271 @@
+/** Correct and wrong nodes for the optional stages: 5, snapshots, and 6, reads. */
+import { OPTIONAL_RULES } from '../../src/lab/diagnose/figure2.ts';
+import type { Stage } from '../../src/lab/protocol.ts';
+import { type Edit, type Fixture, STRICT_CHECK_QUORUM, createOutboxEdits } from './fixtures.ts';
+
+export interface OptionalFixture extends Fixture {
+  readonly stage: Stage;
+}
+
+export interface OptionalBug extends OptionalFixture {
+  /** The report must name this rule, and its hint must match `hint`. */
+  readonly rule: string;
+  readonly hint: RegExp;
+}
+
+/** These edits add a no-op and ReadIndex. Each read starts a round of heartbeats, whose number the replies repeat. */
+const READS: readonly Edit[] = [
+  [
+    'onMessage(from: number, m: Message) {',
+    `round = 0;
+    echo = 0;
+    rounds = [];
+    reads = [];
+    onRead(id) { this.reads.push({ id, round: ++this.round }); this.broadcast(); }
+    isConfirmed(round) { return this.isMajority(1 + this.io.peers.filter((peer) => this.rounds[peer] >= round).length); }
+    get hasOwnCommit() { return this.log[this.commitIndex - (this.snapshotIndex ?? 0)].term === this.currentTerm; }
+    answerReads() {
+      if (this.role !== 'leader' || !this.hasOwnCommit) return;
+      while (this.reads.length > 0 && this.isConfirmed(this.reads[0].round)) this.io.answer(this.reads.shift().id);
+    }
+    onMessage(from: number, m: Message) {
+      this.echo = m.term >= this.currentTerm ? (m.round ?? 0) : 0;`,
+  ],
+  ['.command); }', '.command); this.answerReads(); }'],
+  [
+    'this.matchIndex[peer] = 0; }',
+    `this.matchIndex[peer] = 0; }
+    this.rounds = [];
+    this.reads = [];
+    this.log.push({ term: this.currentTerm, command: null });
+    this.save();`,
+  ],
+  ['leaderCommit: this.commitIndex,', 'leaderCommit: this.commitIndex, round: this.round,'],
+  ['success, matchIndex }', 'success, matchIndex, round: this.echo }'],
+  ['if (!m.success) {', 'this.rounds[from] = Math.max(this.rounds[from] ?? 0, m.round); if (!m.success) {'],
+];
+
+const START_OF_READ = 'this.reads.push({ id, round: ++this.round }); this.broadcast();';
+
+/** With these edits, the reads that arrive during a round wait for the next one, and share it. */
+const BATCHED_READS: readonly Edit[] = [
+  ...READS,
+  [START_OF_READ, 'this.reads.push({ id, round: this.round + 1 }); if (this.reads.length === 1) this.startRound();'],
+  ['answerReads() {', 'startRound() { this.round += 1; this.broadcast(); } answerReads() {'],
+  ['this.reads.shift().id);', 'this.reads.shift().id); if (this.reads[0]?.round > this.round) this.startRound();'],
+];
+
+/** These edits add snapshots to the solution that counts from 0, and has no placeholder. */
+const ZERO_BASED_SNAPSHOTS: readonly Edit[] = [
+  ['seq = 0;', "seq = 0; snapshotIndex = -1; snapshotTerm = 0; data = '';"],
+  [
+    'if (saved) Object.assign(this, saved);',
+    'Object.assign(this, saved); io.restore(this.data); this.commitIndex = this.lastApplied = this.snapshotIndex;',
+  ],
+  [
+    'log: this.log });',
+    'log: this.log, snapshotIndex: this.snapshotIndex, snapshotTerm: this.snapshotTerm, data: this.data });',
+  ],
+  [
+    'return i < 0 ? 0 : this.log[i]?.term; }',
+    `return i === this.snapshotIndex ? this.snapshotTerm : this.log[i - this.base]?.term; }
+    get base() { return this.snapshotIndex + 1; }
+    get last() { return this.snapshotIndex + this.log.length; }
+    onSnapshot(index, data, term = this.termAt(index)) {
+      if (index <= this.snapshotIndex) return;
+      this.log = this.termAt(index) === term ? this.log.slice(index + 1 - this.base) : [];
+      Object.assign(this, { snapshotIndex: index, snapshotTerm: term, data });
+      this.save();
+    }`,
+  ],
+  [
+    'lastLogIndex: this.log.length - 1, lastLogTerm: this.termAt(this.log.length - 1),',
+    'lastLogIndex: this.last, lastLogTerm: this.termAt(this.last),',
+  ],
+  [
+    'const prev = this.nextIndex.get(p)! - 1, entries = this.log.slice(prev + 1),',
+    `const isBehind = this.nextIndex.get(p) < this.base,
+      prev = isBehind ? this.snapshotIndex : this.nextIndex.get(p) - 1,
+      entries = isBehind ? [] : this.log.slice(prev + 1 - this.base),`,
+  ],
+  ["type: 'AppendEntries', id,", "type: 'AppendEntries', id, data: isBehind ? this.data : undefined,"],
+  ['this.log[++this.lastApplied]', 'this.log[++this.lastApplied - this.base]'],
+  ['const i = this.log.length - 1,', 'const i = this.last,'],
+  ['this.nextIndex.set(p, this.log.length);', 'this.nextIndex.set(p, this.last + 1);'],
+  [
+    'if (this.termAt(m.prevLogIndex) !== m.prevLogTerm)',
+    `if (m.data !== undefined && m.prevLogIndex > this.commitIndex) {
+      this.onSnapshot(m.prevLogIndex, m.data, m.prevLogTerm);
+      this.io.restore(m.data);
+      this.commitIndex = this.lastApplied = m.prevLogIndex;
+    }
+    if (m.prevLogIndex >= this.base && this.termAt(m.prevLogIndex) !== m.prevLogTerm)`,
+  ],
+  [
+    'if (this.termAt(i) !== e.term) { this.log.length = i;',
+    'if (i >= this.base && this.termAt(i) !== e.term) { this.log.length = i - this.base;',
+  ],
+  ['[this.log.length - 1, ...', '[this.last, ...'],
+  ['this.log[n].term', 'this.termAt(n)'],
+];
+
+export const COMPLETE_SOLUTION: Fixture = { name: 'both stages', file: 'snapshots.ts', edits: BATCHED_READS };
+
+export const OPTIONAL_SOLUTIONS: readonly OptionalFixture[] = [
+  { name: 'snapshots', stage: 5, file: 'snapshots.ts' },
+  { name: 'snapshots, counted from 0', stage: 5, file: 'zero-based.ts', edits: ZERO_BASED_SNAPSHOTS },
+  { name: 'snapshots from an outbox', stage: 5, file: 'snapshots.ts', edits: createOutboxEdits(10) },
+  {
+    // A snapshot covers only committed entries, which a majority has persisted already. A follower that loses it is
+    // merely behind again, and its next write contains it.
+    name: 'installed snapshot not persisted',
+    stage: 5,
+    file: 'snapshots.ts',
+    edits: [['this.save(); this.io.restore(m.data);', 'this.io.restore(m.data);']],
+  },
+  { name: 'reads', stage: 6, edits: READS },
+  { name: 'batched reads with check-quorum', stage: 6, edits: [...BATCHED_READS, ...STRICT_CHECK_QUORUM] },
+];
+
+function createSnapshotBug(name: string, rule: string, hint: RegExp, ...edits: readonly Edit[]): OptionalBug {
+  return { name, stage: 5, file: 'snapshots.ts', edits, rule, hint };
+}
+
+function createReadBug(name: string, rule: string, hint: RegExp, ...edits: readonly Edit[]): OptionalBug {
+  return { name, stage: 6, edits: [...READS, ...edits], rule, hint };
+}
+
+const END_OF_INSTALL = 'this.commitIndex = this.lastApplied = m.lastIndex;';
+
+export const OPTIONAL_BUGS: readonly OptionalBug[] = [
+  createSnapshotBug('old snapshot installed', OPTIONAL_RULES.olderSnapshot, /own snapshot was the later one/, [
+    'if (m.lastIndex > this.commitIndex) {',
+    '{',
+  ]),
+  createSnapshotBug('matching suffix discarded', OPTIONAL_RULES.matchingSuffix, /nothing in the snapshot conflicts/, [
+    'this.at(m.lastIndex)?.term === m.lastTerm',
+    'false',
+  ]),
+  createSnapshotBug('conflicting suffix kept', OPTIONAL_RULES.conflictingSuffix, /what followed it is still there/, [
+    '[{ term: m.lastTerm, command: null }]',
+    '[{ term: m.lastTerm, command: null }, ...this.log.slice(m.lastIndex - this.snapshotIndex + 1)]',
+  ]),
+  createSnapshotBug(
+    'restart without restore',
+    OPTIONAL_RULES.restore,
+    /restarts with a snapshot, and does not call io.restore/,
+    ['if (this.snapshotIndex > 0) io.restore(this.snapshotData);', ''],
+  ),
+  createSnapshotBug(
+    'install without restore',
+    OPTIONAL_RULES.restore,
+    /installs a snapshot, and does not call io.restore/,
+    ['this.io.restore(m.data);', ''],
+  ),
+  createSnapshotBug('lastApplied is 0 after a restart', OPTIONAL_RULES.restore, /restart.* commitIndex 0/, [
+    'this.commitIndex = this.lastApplied = this.snapshotIndex;',
+    '',
+  ]),
+  createSnapshotBug('lastApplied kept at an install', OPTIONAL_RULES.restore, /restores "state after/, [
+    END_OF_INSTALL,
+    'this.commitIndex = m.lastIndex;',
+  ]),
+  createSnapshotBug(
+    'follower does not keep the data',
+    OPTIONAL_RULES.persistSnapshot,
+    /"snapshotData":"".*without the data/,
+    ['this.snapshotData = m.data;', ''],
+  ),
+  createSnapshotBug('data not persisted', OPTIONAL_RULES.persistSnapshot, /restarts without the data/, [
+    'snapshotData: this.snapshotData,',
+    '',
+  ]),
+  createSnapshotBug('snapshotIndex not persisted', OPTIONAL_RULES.persistSnapshot, /restarts|without/, [
+    'snapshotIndex: this.snapshotIndex,',
+    '',
+  ]),
+  createSnapshotBug(
+    'snapshot sent with the current term',
+    OPTIONAL_RULES.snapshotArguments,
+    /term of the last included entry/,
+    ['lastTerm: this.log[0].term', 'lastTerm: this.currentTerm'],
+  ),
+  createSnapshotBug('votes by the length of the array', OPTIONAL_RULES.indexes, /less up-to-date/, [
+    'm.lastLogIndex >= this.lastIndex',
+    'm.lastLogIndex >= this.log.length - 1',
+  ]),
+  createSnapshotBug('late offer taken', OPTIONAL_RULES.offer, /already covered that index/, [
+    'if (index <= this.snapshotIndex) return;',
+    '',
+  ]),
+  createSnapshotBug(
+    'request that begins within the snapshot rejected',
+    OPTIONAL_RULES.coveredEntries,
+    /rejects the request/,
+    ['m.prevLogIndex >= this.snapshotIndex &&', ''],
+  ),
+  createSnapshotBug(
+    'entry within the snapshot spliced into the log',
+    OPTIONAL_RULES.coveredEntries,
+    /prevLogIndex \d+. Its log goes/,
+    ['index > this.snapshotIndex &&', ''],
+  ),
+  createSnapshotBug('cuts at lastApplied', OPTIONAL_RULES.offer, /does not cover all that it has discarded/, [
+    'if (index <= this.snapshotIndex) return;',
+    'if (index <= this.snapshotIndex) return; index = this.lastApplied;',
+  ]),
+  createSnapshotBug(
+    'reply claims the whole log',
+    OPTIONAL_RULES.snapshotResponse,
+    /responds with matchIndex.*was a snapshot/,
+    ['true, m.lastIndex)', 'true, this.lastIndex)'],
+  ),
+  createSnapshotBug('no reply to an old snapshot', OPTIONAL_RULES.snapshotResponse, /sends no response/, [
+    `${END_OF_INSTALL} }`,
+    `${END_OF_INSTALL} } else return;`,
+  ]),
+  createSnapshotBug('snapshot sent one index too late', OPTIONAL_RULES.sendSnapshot, /a follower may still need/, [
+    'if (prevLogIndex < this.snapshotIndex)',
+    'if (prevLogIndex + 1 < this.snapshotIndex)',
+  ]),
+  createSnapshotBug('snapshot and log in two writes', OPTIONAL_RULES.persistSnapshot, /between two writes/, [
+    'this.log = this.log.slice(index - this.snapshotIndex); this.snapshotIndex = index; this.snapshotData = data;',
+    'const log = this.log.slice(index - this.snapshotIndex); this.snapshotIndex = index; this.snapshotData = data; this.save(); this.log = log;',
+  ]),
+  createReadBug('answers at once', OPTIONAL_RULES.deposedLeaderRead, /heard from no other node/, [
+    START_OF_READ,
+    `if (this.hasOwnCommit) return this.io.answer(id); ${START_OF_READ}`,
+  ]),
+  createReadBug(
+    'does not wait for an entry of its term',
+    OPTIONAL_RULES.newLeaderRead,
+    /committed no entry of that term/,
+    ['|| !this.hasOwnCommit', ''],
+  ),
+  createReadBug(
+    'reply to an earlier request counted',
+    OPTIONAL_RULES.deposedLeaderRead,
+    /was sent before the read began/,
+    ['Math.max(this.rounds[from] ?? 0, m.round)', 'this.round'],
+  ),
+  createReadBug('read joins the running round', OPTIONAL_RULES.deposedLeaderRead, /was sent before the read began/, [
+    'round: ++this.round',
+    'round: this.reads.length > 0 ? this.round : ++this.round',
+  ]),
+  createReadBug('answers before applying', OPTIONAL_RULES.readState, /has not applied/, [
+    'while (this.lastApplied <',
+    'this.answerReads(); while (this.lastApplied <',
+  ]),
+  createReadBug('no no-op', OPTIONAL_RULES.newLeaderRead, /no command arrives/, [
+    'this.log.push({ term: this.currentTerm, command: null });',
+    '',
+  ]),
+  createReadBug('an entry for each read', OPTIONAL_RULES.readWithoutEntry, /although it got no command/, [
+    'onRead(id) {',
+    'onRead(id) { this.log.push({ term: this.currentTerm, command: null }); this.save();',
+  ]),
+  createReadBug('each read makes the earlier ones wait', OPTIONAL_RULES.deposedLeaderRead, /earlier ones still wait/, [
+    'this.isConfirmed(this.reads[0].round)',
+    'this.isConfirmed(this.round)',
+  ]),
+];
