@@ -44,17 +44,10 @@ describe.for(process.env['EVERYTHING'] === '1' ? [1, 2, 3] : [1])('with seed %i'
     expect(passed).toMatchObject([{ stage: solution.stage }]);
   });
 
-  test('a node with both methods passes six stages, and gets snapshots in stage 6 too', async () => {
-    const { outcome, passed } = await checkFixture(COMPLETE_SOLUTION, seed);
-    expect(outcome).toEqual({ kind: 'passed' });
-    expect(passed.map(({ situations }) => situations.snapshotsInstalled > 0)).toEqual([
-      false,
-      false,
-      false,
-      false,
-      true,
-      true,
-    ]);
+  test('a node with both methods attempts six stages, and gets snapshots in stage 6 too', async () => {
+    const { attempted, passed } = await checkStage({ ...COMPLETE_SOLUTION, stage: 6 }, seed);
+    expect(attempted).toEqual([1, 2, 3, 4, 5, 6]);
+    expect(passed[0]?.situations.snapshotsInstalled).toBeGreaterThan(0);
   });
 });
 

@@ -1,5 +1,5 @@
 /** Correct and wrong nodes for the optional stages: 5, snapshots, and 6, reads. */
-import { OPTIONAL_RULES } from '../../src/lab/diagnose/figure2.ts';
+import { OPTIONAL_RULES, RULES } from '../../src/lab/diagnose/figure2.ts';
 import type { Stage } from '../../src/lab/protocol.ts';
 import { type Edit, type Fixture, STRICT_CHECK_QUORUM, createOutboxEdits } from './fixtures.ts';
 
@@ -180,7 +180,7 @@ export const OPTIONAL_BUGS: readonly OptionalBug[] = [
     'snapshotData: this.snapshotData,',
     '',
   ]),
-  createSnapshotBug('snapshotIndex not persisted', OPTIONAL_RULES.persistSnapshot, /restarts|without/, [
+  createSnapshotBug('snapshotIndex not persisted', OPTIONAL_RULES.persistSnapshot, /fails to restart from/, [
     'snapshotIndex: this.snapshotIndex,',
     '',
   ]),
@@ -232,6 +232,24 @@ export const OPTIONAL_BUGS: readonly OptionalBug[] = [
     'this.log = this.log.slice(index - this.snapshotIndex); this.snapshotIndex = index; this.snapshotData = data;',
     'const log = this.log.slice(index - this.snapshotIndex); this.snapshotIndex = index; this.snapshotData = data; this.save(); this.log = log;',
   ]),
+  createSnapshotBug('conflict judged by the length of the log', OPTIONAL_RULES.conflictingSuffix, /takes its own/, [
+    'this.at(m.lastIndex)?.term === m.lastTerm',
+    'm.lastIndex <= this.lastIndex',
+  ]),
+  createSnapshotBug(
+    'campaigns with the length of the array',
+    OPTIONAL_RULES.indexes,
+    /requests votes with lastLogIndex/,
+    ['lastLogIndex, lastLogTerm }', 'lastLogIndex: this.log.length - 1, lastLogTerm }'],
+  ),
+  createSnapshotBug('later term of a snapshot ignored', RULES.higherTerm, /stays in term/, [
+    '(m.term > this.currentTerm)',
+    "(m.term > this.currentTerm && m.type !== 'InstallSnapshot')",
+  ]),
+  createSnapshotBug('earlier term of a snapshot adopted', OPTIONAL_RULES.staleSnapshot, /lowers its term/, [
+    '(m.term > this.currentTerm)',
+    "(m.term > this.currentTerm || (m.type === 'InstallSnapshot' && m.term < this.currentTerm))",
+  ]),
   createReadBug('answers at once', OPTIONAL_RULES.deposedLeaderRead, /heard from no other node/, [
     START_OF_READ,
     `if (this.hasOwnCommit) return this.io.answer(id); ${START_OF_READ}`,
@@ -252,6 +270,19 @@ export const OPTIONAL_BUGS: readonly OptionalBug[] = [
     'round: ++this.round',
     'round: this.reads.length > 0 ? this.round : ++this.round',
   ]),
+  createReadBug('one reply is enough', OPTIONAL_RULES.deposedLeaderRead, /are from n\d, in a cluster of 5/, [
+    'this.isMajority(1 + this.io.peers.filter((peer) => this.rounds[peer] >= round).length)',
+    'this.io.peers.some((peer) => this.rounds[peer] >= round)',
+  ]),
+  createReadBug(
+    'reply of an earlier term counted',
+    OPTIONAL_RULES.deposedLeaderRead,
+    /was sent before the read began/,
+    [
+      "if (this.role !== 'leader' || m.term",
+      "this.rounds[from] = Math.max(this.rounds[from] ?? 0, m.round); if (this.role !== 'leader' || m.term",
+    ],
+  ),
   createReadBug('answers before applying', OPTIONAL_RULES.readState, /has not applied/, [
     'while (this.lastApplied <',
     'this.answerReads(); while (this.lastApplied <',

@@ -1,5 +1,5 @@
 /**
- * Finds the cause of a violation, and the rules of Figure 2 that the student should read again. A diagnosis is only a
+ * Finds the cause of a violation, and the rules of the paper that the student should read again. A diagnosis is only a
  * hint, and never changes whether a run passes.
  */
 import { at, unreachable } from '../../lib/assert.ts';
@@ -145,7 +145,9 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
     case 'Reads are fresh':
       return explainStaleRead(trace, violation);
     case 'Reads are answered':
-      return explainUnansweredRead(trace, violation);
+      return simulation.node(at(nodes, 0)).state.role === 'leader'
+        ? explainUnansweredRead(trace, violation)
+        : explainLostLeader(trace);
     case 'Snapshot is true':
     case 'No exception':
       return undefined;

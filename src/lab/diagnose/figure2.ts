@@ -45,6 +45,7 @@ export const OPTIONAL_RULES = {
   coveredEntries: '§7: the consistency check of AppendEntries when a snapshot has replaced entries',
   snapshotArguments: 'Figure 13, InstallSnapshot RPC, arguments',
   snapshotResponse: 'Figure 13, InstallSnapshot RPC: when the receiver replies, and what its reply proves',
+  staleSnapshot: 'Figure 13, InstallSnapshot RPC, receiver step 1: requests of an earlier term',
   olderSnapshot: 'Figure 13, InstallSnapshot RPC, receiver step 5: which of two snapshots is kept',
   matchingSuffix: 'Figure 13, InstallSnapshot RPC, receiver step 6: when entries are retained',
   conflictingSuffix: 'Figure 13, InstallSnapshot RPC, receiver steps 6 and 7: when the log is discarded',

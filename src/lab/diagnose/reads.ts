@@ -35,7 +35,8 @@ function describeResponses({ steps, simulation }: Trace, readStep: TracedStep): 
   }
   const senders = new Set(newMessages.map(({ from }) => from));
   const sendersText = `${formatNodes(senders)}, in a cluster of ${simulation.nodes.length} nodes`;
-  return `The messages to n${node} that were sent after the read began are from ${sendersText}.`;
+  const repeatText = new Set(newMessages).size < newMessages.length ? ' One of them has arrived more than once.' : '';
+  return `The messages to n${node} that were sent after the read began are from ${sendersText}.${repeatText}`;
 }
 
 /** Explains the last step of a run, in which a node answers a read too early. */

@@ -97,13 +97,36 @@ const detectTornSnapshot: Detector = (step, trace) => {
     return createFinding(lastStep, text, OPTIONAL_RULES.persistSnapshot, RULES.persistent);
   }
 
-  // An entry that has moved to another index shows that the log was saved or loaded without its snapshot.
-  const hasMovedEntries =
-    countCommonEntries(previousState.log, state.log) < getSnapshotIndex(previousState) &&
-    state.log.length > 0 &&
-    !ownSteps.some((each) => hasSameEntries(each.state, state));
-  if (!hasWrongTerm(state) && !hasMovedEntries) return undefined;
-  return createFinding(step, `n${node} crashes. ${restartText}`, OPTIONAL_RULES.persistSnapshot, RULES.persistent);
+  // A snapshot that was never written may be lost without harm.
+  const origin = ownSteps.findLast(hasNewSnapshot);
+  if (input.isTorn || origin?.effects.some(({ kind }) => kind === 'persist') !== true) return undefined;
+  const hasLostEntries = countCommonEntries(previousState.log, state.log) < getSnapshotIndex(previousState);
+  if (!hasLostEntries && !hasWrongTerm(state)) return undefined;
+  const text = `n${node} gets a snapshot in this step, and crashes later. ${describeLastWrite(origin)} ${restartText}`;
+  return createFinding(origin, text, OPTIONAL_RULES.persistSnapshot, RULES.persistent);
+};
+
+/** A candidate with a snapshot misstates its last index. The first request of the run shows where indexes begin. */
+const detectWrongLastIndex: Detector = (step, trace) => {
+  const requests = trace.messages.filter(({ purpose }) => purpose === 'vote request');
+  const request = requests.find(({ sendingStep }) => sendingStep === step);
+  if (request === undefined || step.state.snapshot === undefined) return undefined;
+  const [firstOffset, offset] = [at(requests, 0), request].map(
+    (each) => each.senderState.log.length - Number(readMessageField(each, 'lastLogIndex')),
+  );
+  if (Number.isNaN(offset) || offset === firstOffset) return undefined;
+  const requestText = `requests votes with lastLogIndex ${readMessageField(request, 'lastLogIndex')}`;
+  const text = `n${step.node} has the log ${formatLog(step.state)}, and ${requestText}.`;
+  return createFinding(step, text, RULES.voteArguments, OPTIONAL_RULES.indexes);
+};
+
+/** A node responds to a snapshot of a later term without entering that term. */
+const detectIgnoredTerm: Detector = (step) => {
+  const { node, state, sent, receivedMessage } = step;
+  const term = receivedMessage?.senderState.currentTerm ?? 0;
+  if (!receivesSnapshot(step) || sent.length === 0 || state.currentTerm >= term) return undefined;
+  const text = `n${node} responds to a snapshot of term ${term}, and stays in term ${state.currentTerm}.`;
+  return createFinding(step, text, RULES.higherTerm);
 };
 
 /** A node installs an older snapshot, or keeps the wrong entries after the snapshot, or gets its term wrong. */
@@ -116,6 +139,11 @@ const detectWrongInstall: Detector = (step) => {
     return createFinding(step, `${text} Its own snapshot was the later one.`, OPTIONAL_RULES.olderSnapshot);
   }
 
+  const ownEntry = previousState.log[index - 1];
+  if (hasWrongTerm(state) && ownEntry !== undefined && ownEntry.term === state.snapshot?.term) {
+    const detail = `It takes its own ${formatEntry(ownEntry)} for the last included entry, which is ${formatEntry(at(state.log, index - 1))}.`;
+    return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.conflictingSuffix);
+  }
   if (hasWrongTerm(state) && receivedMessage !== undefined) {
     const { from, senderState, sendingStep, json } = receivedMessage;
     const isTermSent = new RegExp(`\\wterm":${state.snapshot?.term}\\b`, 'i').test(json);
@@ -128,7 +156,6 @@ const detectWrongInstall: Detector = (step) => {
     );
   }
 
-  const ownEntry = previousState.log[index - 1];
   const keptCount = countCommonEntries(previousState.log, state.log);
   const deletedEntry = previousState.log[keptCount];
   if (keptCount >= index && deletedEntry !== undefined) {
@@ -214,6 +241,12 @@ function explainStateMachine(trace: Trace, node: number): Finding | undefined {
 function explainException(trace: Trace): Finding | undefined {
   const step = at(trace.steps, trace.steps.length - 1);
   const { node, state } = step;
+  if (step.input.kind === 'restart' && state.snapshot !== undefined) {
+    const savedText = truncateAndSanitize(trace.simulation.node(node).savedState ?? 'nothing');
+    const text = `n${node} crashes with the log ${formatLog(state)}, and fails to restart from ${savedText}.`;
+    return createFinding(step, text, OPTIONAL_RULES.persistSnapshot);
+  }
+
   const data = findRestoredData(step);
   if (data !== undefined) {
     const text = `n${node} restores "${data}", and fails later in the same step. Compare its fields with that snapshot.`;
@@ -247,7 +280,9 @@ function explainStall(trace: Trace): Finding | undefined {
     ({ atMs, receivedMessage }) => atMs !== undefined && receivedMessage?.purpose === 'append request',
   );
   // A correct exchange may look like a mistake once or twice, so only the second half of the requests counts.
-  for (const step of requests.slice(Math.ceil(requests.length / 2))) {
+  const lateRequests = requests.slice(Math.ceil(requests.length / 2));
+  const snapshotRequests = lateRequests.filter(receivesSnapshot);
+  for (const step of snapshotRequests.length > 1 ? snapshotRequests : lateRequests) {
     const { node, state, sent, receivedMessage } = step;
     if (receivedMessage === undefined) continue;
     const { from, senderState } = receivedMessage;
@@ -274,9 +309,11 @@ function explainStall(trace: Trace): Finding | undefined {
 const DETECTORS = [
   detectTornSnapshot,
   detectWrongCompaction,
+  detectIgnoredTerm,
   detectWrongInstall,
   detectWrongCoveredAppend,
   detectLostData,
+  detectWrongLastIndex,
 ];
 
 /** Looks for a mistake with a snapshot that explains a violation. */
@@ -295,12 +332,10 @@ export function addSnapshotContext(finding: Finding | undefined): Finding | unde
   if (finding === undefined || step === undefined) return finding;
   const { text, rulesToReread } = finding;
   if (receivesSnapshot(step)) {
-    return createFinding(
-      step,
-      `${text} The request was a snapshot.`,
-      OPTIONAL_RULES.snapshotResponse,
-      ...rulesToReread.filter((rule) => !rule.startsWith('AppendEntries')),
-    );
+    const isStale = (step.receivedMessage?.senderState.currentTerm ?? 0) < step.previousState.currentTerm;
+    const rule = isStale ? OPTIONAL_RULES.staleSnapshot : OPTIONAL_RULES.snapshotResponse;
+    const otherRules = rulesToReread.filter((each) => !each.startsWith('AppendEntries'));
+    return createFinding(step, `${text} The request was a snapshot.`, rule, ...otherRules);
   }
   if (step.state.snapshot === undefined || rulesToReread.some((rule) => rule.startsWith('§8'))) return finding;
   const detail = `The log of n${step.node} ends at index ${step.state.log.length}, but only a part of it is in its array.`;

@@ -151,6 +151,7 @@ export class Adversary {
     }
 
     if (this.#burstSize > 0 && isLeader(leader) && random.chance(0.5)) this.#repairAfterLongPrefix(leader);
+    if (stage === 6 && isLeader(leader) && random.chance(0.5)) this.#readInMinority(leader);
   }
 
   /**
@@ -259,12 +260,8 @@ export class Adversary {
     this.#takeStep(node, { kind: 'snapshot', lag });
   }
 
-  /** Sends a read to a leader. If it sends nothing for the read, it gets the time until its next message. */
   sendRead(leader: LabNode): void {
-    const { sentMessages } = this.#simulation;
-    const messageCount = sentMessages.length;
     this.#takeStep(leader, { kind: 'read' });
-    if (isLeader(leader) && sentMessages.length === messageCount) this.fireTimer(leader);
   }
 
   /** Delivers the latest messages to a leader, again or for the first time, except those that would depose it. */
@@ -276,6 +273,23 @@ export class Adversary {
     this.awaitResponse(leader);
   }
 
+  /** Lets a bare majority commit under a new leader. The former leader then gets a read, and hears from all the rest. */
+  #readInMinority(formerLeader: LabNode): void {
+    const { majority, sentMessages } = this.#simulation;
+    const peers = this.#listPeers(formerLeader).toSorted((a, b) => compareLogs(b, a));
+    const successor = at(peers, 0);
+    const followers = peers.slice(1, majority);
+    this.elect(successor, followers);
+    this.sendCommands(successor, 1);
+    this.#replicate(successor, followers);
+
+    const firstMessageId = sentMessages.length;
+    this.sendRead(formerLeader);
+    this.fireTimer(formerLeader);
+    this.exchangeMessages([formerLeader, ...peers.slice(majority)], firstMessageId);
+    this.deliverMessagesUpToOwnTerm(formerLeader);
+  }
+
   /** Reads from the nodes that believe that they lead. Each hears only from peers that know of no later term. */
   #readFromLeaders(): void {
     const random = this.#random;
@@ -284,6 +298,8 @@ export class Adversary {
       if (random.chance(0.3)) continue;
       const firstMessageId = sentMessages.length;
       this.sendRead(leader);
+      // A leader may leave a read to its next heartbeat.
+      if (sentMessages.length === firstMessageId && random.chance(0.7)) this.fireTimer(leader);
       const peers = this.#listPeers(leader).filter(({ state }) => state.currentTerm <= leader.state.currentTerm);
       this.exchangeMessages([leader, ...this.#chooseRandomly(peers, random.int(0, 2))], firstMessageId);
       if (random.chance(0.4)) this.deliverMessagesUpToOwnTerm(leader);

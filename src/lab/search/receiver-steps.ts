@@ -319,21 +319,34 @@ function compactWhileResponsesAreLost(cluster: Cluster, isLeaderCompacting: bool
   adversary.offerSnapshot(isLeaderCompacting ? leader : follower, 0);
 }
 
+/** InstallSnapshot, step 1: the first message that a follower will get from a new leader is a snapshot. */
+function compactBeforeFirstContact(cluster: Cluster): void {
+  const [leader, follower, helper] = cluster.nodes;
+  lead(cluster, helper, [leader, follower], 1);
+  lead(cluster, leader, [helper], 2);
+  cluster.adversary.offerSnapshot(leader, 0);
+}
+
 /**
  * A read reaches a deposed leader while the responses to its last round of messages are in flight. That round was a
- * heartbeat, or served an earlier read.
+ * heartbeat, or served earlier reads. The node may have restarted and been elected again since then.
  */
-function readFromDeposedLeader(cluster: Cluster, earlierReadCount: number): void {
+function readFromDeposedLeader(cluster: Cluster, earlierReadCount: number, hasRestarted: boolean): void {
   const { adversary } = cluster;
   const [deposedLeader, leader, helper] = cluster.nodes;
   lead(cluster, deposedLeader, [leader, helper], 1);
   for (let count = 0; count < earlierReadCount; count++) adversary.sendRead(deposedLeader);
   adversary.fireTimer(deposedLeader);
   const lateResponses = [leader, helper].flatMap((node) => deliverRequests(cluster, deposedLeader, node));
+  if (hasRestarted) {
+    adversary.restart(deposedLeader);
+    lead(cluster, deposedLeader, [leader, helper], 1);
+  }
 
   lead(cluster, leader, [helper], 1);
   adversary.sendRead(deposedLeader);
   for (const response of lateResponses) adversary.deliver(response);
+  adversary.fireTimer(deposedLeader);
   adversary.deliverMessagesUpToOwnTerm(deposedLeader);
 
   // The node leads again, and may still have the read.
@@ -400,8 +413,10 @@ export const RECEIVER_SCRIPTS: readonly Script[] = [
     play: (cluster) => compactWhileResponsesAreLost(cluster, isLeaderCompacting),
     checksLiveness: true,
   })),
+  { stages: [5], play: compactBeforeFirstContact, checksLiveness: true },
   ...[0, 1, 2].flatMap((count): readonly Script[] => [
-    { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count) },
+    { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count, false) },
+    { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count, true) },
     { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, true) },
     { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, false) },
   ]),
