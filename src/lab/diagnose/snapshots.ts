@@ -122,7 +122,9 @@ const detectWrongLastIndex: Detector = (step, trace) => {
 
 /** A node responds to a snapshot of a later term without entering that term. */
 const detectIgnoredTerm: Detector = (step) => {
-  const { node, state, sent, receivedMessage } = step;
+  const { node, previousState, state, sent, receivedMessage } = step;
+  // The lab reads no new state after a step that ends with an error.
+  if (state === previousState) return undefined;
   const term = receivedMessage?.senderState.currentTerm ?? 0;
   if (!receivesSnapshot(step) || sent.length === 0 || state.currentTerm >= term) return undefined;
   const text = `n${node} responds to a snapshot of term ${term}, and stays in term ${state.currentTerm}.`;
