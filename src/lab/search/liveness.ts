@@ -111,14 +111,18 @@ class FaultFreePhase {
       atMs: this.nowMs,
     });
     for (const message of step?.sent ?? []) this.#messages.push({ message, dueMs: this.nowMs + LATENCY_MS });
-    if (step?.input.kind === 'read') this.pendingReads.add(step.input.id);
-    for (const effect of step?.effects ?? []) if (effect.kind === 'answer') this.pendingReads.delete(effect.id);
+    if (step !== undefined && this.stage === 6) this.#trackReads(step);
 
     const limit = this.#stormMessageCount;
     if ((this.#messages.at(-limit - 1)?.dueMs ?? -Infinity) > this.nowMs - STORM_WINDOW_MS) {
       throw new Violation('No storm', `The nodes send more than ${limit} messages in ${STORM_WINDOW_MS} ms.`, [node]);
     }
     return step;
+  }
+
+  #trackReads({ input, effects }: Step): void {
+    if (input.kind === 'read') this.pendingReads.add(input.id);
+    for (const effect of effects) if (effect.kind === 'answer') this.pendingReads.delete(effect.id);
   }
 
   /** Runs until `isDone` returns true or `limitMs` has passed. Returns false if the time ran out. */
