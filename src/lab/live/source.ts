@@ -106,8 +106,9 @@ export class LiveSource implements DashboardSource {
     if (kind === 'link') return network.link(this.#getNode(action.from).id, this.#getNode(action.to).id, action.faults);
     if (kind === 'heal') return network.heal();
     if (kind === 'workload') return this.#setLoad(action.isOn ? (action.rate ?? 20) : 0);
-    if (kind === 'change' && action.change.kind === 'snapshot')
+    if (kind === 'change' && action.change.kind === 'snapshot') {
       return this.#offerSnapshot(this.#getNode(action.change.node));
+    }
     if (kind !== 'request' || (action.request.kind !== 'set' && action.request.kind !== 'get')) {
       throw new Error('the lab has no such command. Press ? for a list');
     }

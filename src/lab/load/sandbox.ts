@@ -152,6 +152,12 @@ export class Sandbox {
       clearTimer: (name: unknown) => this.#record({ kind: 'clearTimer', name: String(name) }),
       persist: (state: unknown) =>
         this.#record({ kind: 'persist', json: this.#serialize(state, 'The persisted state') }),
+      ...this.#createStateMachineIo(),
+    };
+  }
+
+  #createStateMachineIo(): object {
+    return {
       apply: (command: unknown) => {
         if (typeof command === 'number' || (isObject(command) && 'term' in command)) {
           this.#reject(`io.apply got ${formatValue(command)}.`, 'Pass only the command of the entry.');

@@ -29,7 +29,7 @@ test('the hotkeys act on the nodes, and each column shows only what its node has
   await pressAndExpect(':set greeting hello\r', /greeting +hello += +– += += +=/);
   await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
   await pressAndExpect(':thaw n1\r', /n1 is not frozen/);
-  await pressAndExpect(':get greeting\r', /the lab has no such command/);
+  await pressAndExpect(':del greeting\r', /the lab has no such command/);
   await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
   expect(pty.flags()).toEqual(RESTORED);
 });
