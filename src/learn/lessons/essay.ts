@@ -182,11 +182,11 @@ const CONTENTS: readonly SectionContent[] = [
       'run 60ms => `x=2` gets index 2 in every log. On the leader’s word, all execute both, in order.',
     ],
     explanation:
-      'The same commands in the same order give the same state: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
+      'On deterministic machines, equal logs give equal states: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
     slides: {
       situation:
         'The same two writes, with Raft and working links. A server executes a write only when its place in the log is agreed, so a leader that is cut off would have to wait.',
-      rule: 'The same commands in the same order give the same state: a **replicated state machine** (§2). **Consensus** is agreeing on that one log, although servers crash and links fail.',
+      rule: 'On deterministic machines, equal logs give equal states: a **replicated state machine** (§2). **Consensus** is agreeing on that one log, although servers crash and links fail.',
     },
   },
   {

@@ -121,7 +121,7 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
     rules: [
       {
         name: 'Logs after crashes',
-        text: 'A follower may lack entries of the leader, have extra uncommitted ones, or both. A long log proves nothing: voters compare the term of the last entry first (§5.3, §5.4.1, Figure 7).',
+        text: 'A follower may lack entries of the leader, have extra uncommitted ones, or both. Length only breaks ties: voters compare the term of the last entry first (§5.3, §5.4.1, Figure 7).',
         sectionName: 'figure-7',
       },
       {
@@ -171,7 +171,7 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Sending a snapshot',
-        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the follower has the last included entry, it keeps the entries after it. Otherwise it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
+        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the last included index and term match, the follower keeps later entries. Otherwise it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
         sectionName: 'snapshots',
       },
     ],
@@ -206,7 +206,7 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
     rules: [
       {
         name: 'Pre-vote',
-        text: 'A server starts an election only after a majority has said that it would vote for it. So a server that was cut off does not depose a working leader when it returns (thesis §9.6).',
+        text: 'A server raises its term only after a majority has said that it would vote for it. So a server that was cut off does not depose a working leader when it returns (thesis §9.6).',
         sectionName: 'pre-vote',
       },
     ],

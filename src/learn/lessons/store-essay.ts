@@ -79,7 +79,7 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'n1, n2 and n3 have all committed entries, and only they can get three votes. A log grows long when its leader is cut off, so length proves nothing: voters compare the **last term** first (§5.4.1). The uncommitted `z=8` stays until n2 sends another entry for index 4.',
+      'n1, n2 and n3 hold every committed entry, and only they can get three votes. A log grows long when its leader is cut off, so length only breaks ties: voters compare the **last term** first (§5.4.1). The uncommitted `z=8` stays until n2 sends another entry for index 4.',
     slides: {
       situation:
         'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four that it appended as leader of term 2, but never replicated.',
@@ -197,12 +197,12 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'A retry can put a command into the log twice. That gave a wrong answer here, and could pay a bill twice elsewhere. Clients therefore give each command a **serial number**. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
+      'A retry can put a command into the log twice. That gave a wrong answer here, and could pay a bill twice elsewhere. So each command gets a **serial number**, which its retries keep. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
     slides: {
       situation:
         'A client opened a session, and sent `del x`. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
       premise: 'The client sends `del x` again to the next leader, which treats it as new.',
-      rule: 'Clients give each command a **serial number**. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
+      rule: 'A command keeps its **serial number** on retry. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
     },
   },
   {
@@ -271,9 +271,9 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'No instant inside that read had `x=1`. A leader cannot know by itself that it has been deposed. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8). The alternative is to trust a timed lease, as n1 did at first. That fails if a clock is slow.',
+      'No instant inside that read had `x=1`. A leader cannot know by itself that it has been deposed. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8). A timed lease can replace that round, but only if clock drift is bounded. At first, n1 trusted one although its clock was slow.',
     slides: {
-      premise: 'Leaders answer reads at once. The links return, and a client asks n1 for x.',
+      premise: 'Leaders answer reads at once. n1 is asked for x before it hears of term 2.',
       rule: 'A leader may have been deposed without knowing it. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8).',
     },
   },
@@ -338,7 +338,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run 6ms => AppendEntries continues after index 3 of term 1. The snapshot matches that, so n3 stores `y=4`.',
     ],
     explanation:
-      'A snapshot replaces a committed prefix of the log (§7, Figure 12). It keeps the **last included index and term** for the consistency check, and the latest configuration of members. Servers take snapshots independently. A leader sends its own only if it has discarded an entry that a follower needs.',
+      'A snapshot replaces a committed prefix of the log (§7, Figure 12). It keeps the **last included index and term** for the consistency check, and the configuration as of that index. Servers take snapshots independently. A leader sends its own only if it has discarded an entry that a follower needs.',
     slides: {
       situation:
         'A log cannot grow for ever. Each server may save its state machine as a **snapshot**, and discard the applied entries that led to it.',
@@ -349,7 +349,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'disjoint-majorities',
     title: 'Replacing a server',
-    text: 'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. Suppose that each server switches as soon as it has that entry. The network splits, and only n3 and n4 get it.',
+    text: 'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. Suppose that servers switch directly, with no step in between. The network splits, and only n3 and n4 get it.',
     shows: ['logs', 'terms', 'commitment', 'configurations', 'partition', 'RequestVote'],
     timeoutOrder: [3],
     mutantName: 'new-voters-decide-alone',
@@ -388,7 +388,7 @@ const CONTENTS: readonly SectionContent[] = [
     timeoutOrder: [3],
     prelude: CHANGE_BEGUN,
     caption: 'A tick marks each voter that stores the last entry of the leader.',
-    question: createQuestion('Can n3 and n4 commit C-old,new?', 'Yes', 'No (right)'),
+    question: createQuestion('Can n3 and n4 commit it alone?', 'Yes', 'No (right)'),
     answerStepIndex: 0,
     script: [
       'run 12ms => n4 stores C-old,new. That is a majority of C-new, but not of C-old, so n3 must wait.',
@@ -431,10 +431,10 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'With **pre-vote**, a server starts an election only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader. That prevents needless elections (thesis §9.6). The paper has only the last check, and applies it to RequestVote (§6).',
+      'With **pre-vote**, a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader. That prevents needless elections (thesis §9.6). The paper has both checks, but only in RequestVote (§5.4.1, §6).',
     slides: {
       premise: 'n4 was cut off, and has missed a write. Its links return just as it times out again.',
-      rule: '**Pre-vote** is not in the paper: a server starts an election only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
+      rule: '**Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
     },
   },
 ];
