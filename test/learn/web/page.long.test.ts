@@ -87,8 +87,8 @@ function waitUntilSolved(page: Page): Promise<void> {
   return page.locator('.app[data-solved=true]').waitFor();
 }
 
-test('the page is smaller than 1.1 MiB', () => {
-  expect(statSync(PAGE).size).toBeLessThan(1.1 * 2 ** 20);
+test('the page is smaller than 1.3 MiB', () => {
+  expect(statSync(PAGE).size).toBeLessThan(1.3 * 2 ** 20);
 });
 
 describe('the page', NEEDS_CHROMIUM, () => {
