@@ -94,8 +94,9 @@ test.each(['x', '1-NaN', '1-99999999', '99-400', '1-0'])('a link with the moment
   expect(view.notice).toBe(`This run has no moment "${moment}"`);
 });
 
-test('the cluster of the first figure works exactly while a majority runs', async () => {
-  const recording = await recordSection(at(SECTIONS, 0));
+test('the cluster of the figure with switches works exactly while a majority runs', async () => {
+  const section = SECTIONS.find(({ hasSwitches }) => hasSwitches);
+  const recording = await recordSection(defined(section, 'a section with switches'));
   const run = new CrashRun(defined(createStillFragment(recording, at(recording.stills, 0)), 'fragment'));
   onTestFinished(() => run.close());
   const crashedIds = new Set<number>();
