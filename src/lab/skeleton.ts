@@ -158,7 +158,8 @@ Stage 5, snapshots (§7, Figures 12 and 13)
   0, so does onSnapshot, and snapshotIndex starts at -1. If there is a field snapshotTerm, the lab
   reads the term of the last covered entry there, and not in log[0].
 * io.restore(data) replaces the state machine with a snapshot. The next command to apply is the
-  first one after that snapshot. After a crash, the state machine is empty.
+  first one after that snapshot. After a crash, the state machine is empty, and your constructor
+  may restore it.
 * A snapshot survives a crash only as a part of what you pass to io.persist.
 * InstallSnapshot and its reply are messages of your own design. A snapshot travels in one
   message, so Figure 13's offset, done and steps 2 to 4 do not apply.

@@ -100,7 +100,9 @@ export function defineCommand(command: Command, context: CommandContext): void {
     .summary('Print the conventions of the optional stages')
     .description(CONVENTIONS_DESCRIPTION)
     .addHelpText('after', formatExamples(CONVENTIONS_EXAMPLES))
-    .action(() => context.out.line(OPTIONAL_CONVENTIONS));
+    .action(() => {
+      for (const line of OPTIONAL_CONVENTIONS.split('\n')) context.out.line(line);
+    });
 }
 
 function parseNodeFilePath(path: string): string {

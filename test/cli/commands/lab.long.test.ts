@@ -137,6 +137,7 @@ test('a stage is printed while the next one is still running', async () => {
 
 test('conventions prints the names that the optional stages need, and the skeleton has none of them', async () => {
   const { code, out } = await runInProcess(['lab', 'conventions']);
+  expect(out).toContain('\nStage 6, reads (§8)\n');
   expect(code).toBe(0);
   for (const name of ['onSnapshot', 'snapshotIndex', 'io.restore', 'onRead', 'io.answer']) {
     expect(out).toContain(name);
