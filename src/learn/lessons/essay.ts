@@ -151,7 +151,7 @@ const CONTENTS: readonly SectionContent[] = [
     ),
     script: [
       'set x 1 via n1',
-      'run until ok => One client writes `x=1` to n1. n1 executes it, and answers.',
+      'run until ok => Not Raft: a client writes `x=1` to n1, which executes it and answers.',
       'set x 2 via n2',
       'run until ok',
       'run 60ms => Another writes `x=2` to n2. That reaches n3, but not n1.',
@@ -350,7 +350,7 @@ const CONTENTS: readonly SectionContent[] = [
     action: 'Write x=1',
     script: [
       'set x 1 via n1',
-      'run until copies 1 => The client sends `x=1`, and n1 appends it at index 1. The number above it is the term.',
+      'run until copies 1 => The client sends `x=1`, and n1 appends it at index 1. The bold number is its term.',
       'run until copies 5 => AppendEntries carries the entry to each follower, which stores it and replies.',
       'run 10ms => The replies reach n1, and n1 answers the client.',
     ],

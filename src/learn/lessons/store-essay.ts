@@ -273,7 +273,7 @@ const CONTENTS: readonly SectionContent[] = [
     explanation:
       'No instant inside that read had `x=1`. A leader cannot know by itself that it has been deposed. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8). A timed lease can replace that round, but only if clock drift is bounded. At first, n1 trusted one although its clock was slow.',
     slides: {
-      premise: 'Leaders answer reads at once. n1 is asked for x before it hears of term 2.',
+      premise: 'Leaders answer reads at once. n1 rejoins, still in term 1, and is asked for x.',
       rule: 'A leader may have been deposed without knowing it. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8).',
     },
   },
@@ -377,7 +377,7 @@ const CONTENTS: readonly SectionContent[] = [
       situation:
         'n4 is to replace n1. The set of voters is a **configuration**, and a log entry changes it from C-old to C-new. The network splits, and only n3 and n4 get that entry.',
       premise: 'Nobody leads. n1 and n2 still use C-old, while n3 and n4 use C-new alone.',
-      rule: 'A majority of C-old need not overlap one of C-new (Figure 10). So Raft goes through **joint consensus**, in which elections and commits need separate majorities of both (§6).',
+      rule: 'As Figure 10 shows, majorities of C-old and C-new need not overlap. So Raft goes through **joint consensus**, in which elections and commits need separate majorities of both (§6).',
     },
   },
   {
