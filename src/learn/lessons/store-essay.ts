@@ -83,7 +83,7 @@ const CONTENTS: readonly SectionContent[] = [
     slides: {
       situation:
         'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four that it appended as leader of term 2, but never replicated.',
-      premise: '`z=6` and `z=7` are committed. Nobody leads, and n5 has the longest log.',
+      premise: '`z=6` and `z=7` are committed, even where still dashed. n5 has the longest log.',
       rule: 'Voters compare the **term of the last entry** first, and the length only if those terms are equal. So whoever wins has every committed entry (§5.4.1).',
     },
   },
