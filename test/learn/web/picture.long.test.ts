@@ -31,7 +31,8 @@ async function playUntil(player: Player, isDone: () => boolean): Promise<void> {
 }
 
 test('the arcs of the election timers are proportional to the time that is left', async () => {
-  const { trace, stills } = await recordSection(at(SECTIONS, 1));
+  const index = SECTIONS.findIndex(({ name }) => name === 'election-timeout');
+  const { trace, stills } = await recordSection(at(SECTIONS, index));
   const { frameIndex, nowMs } = at(stills, 0);
   const frame = at(trace, frameIndex);
   const props = { frame, trace: [frame], nowMs };
