@@ -38,6 +38,7 @@ interface LoadOptions {
 interface Instance {
   readonly studentNode: StudentNode;
   readonly peers: readonly number[];
+  readonly optionalStages: readonly Stage[];
   state: NodeState | undefined;
 }
 
@@ -81,8 +82,7 @@ class LoadedProgram implements StudentProgram {
       if (sandbox.firstError !== undefined) throw sandbox.firstError;
       this.#stateReader ??= new StateReader(instance.studentNode, this.#sources);
       instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state, limitFactor);
-      const result = { kind: 'ok', effects: sandbox.effects, state: instance.state } as const;
-      return event.kind === 'start' ? { ...result, optionalStages: listOptionalStages(instance.studentNode) } : result;
+      return { kind: 'ok', effects: sandbox.effects, state: instance.state, optionalStages: instance.optionalStages };
     } catch (thrown) {
       const error = this.#toCodeError(sandbox.firstError ?? thrown, this.#instances[instanceId]?.studentNode);
       return { kind: 'error', effects: sandbox.effects, error };
@@ -119,7 +119,7 @@ class LoadedProgram implements StudentProgram {
     ]);
     // Nodes may share the prototype, so each keeps its own `io`.
     if (canInjectIo && !Object.hasOwn(studentNode, 'io')) Reflect.set(studentNode, 'io', io);
-    return { studentNode, peers, state: undefined };
+    return { studentNode, peers, optionalStages: listOptionalStages(studentNode), state: undefined };
   }
 
   #dispatch(studentNode: StudentNode, event: NodeEvent): void {

@@ -88,10 +88,10 @@ export class StateReader {
       // Ids start at 1, so 0 and -1 also mean that the node has not voted.
       votedFor: vote > 0 ? vote : null,
       log: this.#readLog(log, previousState?.log ?? [], entriesMax, snapshot !== undefined),
-      commitIndex: Math.max(0, commitIndex + this.indexOffset),
+      commitIndex: this.#toCount(commitIndex),
     };
     if (snapshot !== undefined) Object.assign(state, { snapshot });
-    const matchIndexByPeer = this.#readMatchIndex(matchIndex, peers);
+    const matchIndexByPeer = this.#readMatchIndex(matchIndex, peers, previousState?.matchIndex);
     return matchIndexByPeer === undefined ? state : Object.assign(state, { matchIndex: matchIndexByPeer });
   }
 
@@ -185,19 +185,32 @@ export class StateReader {
    * Reads `matchIndex` if it is clearly indexed by the ids of the peers. Otherwise returns undefined, because a wrong
    * guess about its layout would cause a false violation.
    */
-  #readMatchIndex(matchIndex: unknown, peers: readonly number[]): Record<number, number> | undefined {
-    if (typeof matchIndex !== 'object' || matchIndex === null) return undefined;
-    const getMatchIndex = (id: number): unknown =>
-      matchIndex instanceof Map ? matchIndex.get(id) : Reflect.get(matchIndex, id);
+  #readMatchIndex(
+    matchIndex: unknown,
+    peers: readonly number[],
+    previous: NodeState['matchIndex'],
+  ): NodeState['matchIndex'] {
+    if (!isObject(matchIndex) && !Array.isArray(matchIndex)) return undefined;
     // An entry for 0 but none for the highest id means that the student indexes by position instead of by id.
-    if (getMatchIndex(0) !== undefined && getMatchIndex(peers.length + 1) === undefined) return undefined;
-    const matchIndexByPeer: Record<number, number> = {};
+    if (getItem(matchIndex, 0) !== undefined && getItem(matchIndex, peers.length + 1) === undefined) return undefined;
+
+    // Few events change `matchIndex`, so an unchanged one is not copied again.
+    let isUnchanged = true;
     for (const peer of peers) {
-      const match = getMatchIndex(peer);
-      if (typeof match !== 'number' || !Number.isInteger(match)) return undefined;
-      matchIndexByPeer[peer] = Math.max(0, match + this.indexOffset);
+      const match = getItem(matchIndex, peer);
+      if (!Number.isInteger(match)) return undefined;
+      isUnchanged &&= previous?.[peer] === this.#toCount(match);
     }
+    if (isUnchanged) return previous;
+
+    const matchIndexByPeer: Record<number, number> = {};
+    for (const peer of peers) matchIndexByPeer[peer] = this.#toCount(getItem(matchIndex, peer));
     return matchIndexByPeer;
+  }
+
+  /** Returns the number of entries up to one of the student's indexes. */
+  #toCount(index: unknown): number {
+    return Math.max(0, Number(index) + this.indexOffset);
   }
 
   /**
@@ -218,4 +231,9 @@ export class StateReader {
       lines.length === 1 || field === 'role' ? lines[0] : undefined,
     );
   }
+}
+
+/** Reads from a Map, an array or an object. This runs after every event, and `Reflect.get` would be much slower. */
+function getItem(items: Readonly<Record<number, unknown>>, id: number): unknown {
+  return items instanceof Map ? items.get(id) : items[id];
 }
