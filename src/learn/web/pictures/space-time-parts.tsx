@@ -3,7 +3,7 @@
  * vertical time axis.
  */
 import type { ReactNode, SVGProps } from 'react';
-import type { Message } from '../../../sim/trace/trace.ts';
+import type { Message, ServerState } from '../../../sim/trace/trace.ts';
 import { findEntry, findServer } from '../../lessons/run-history.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';
@@ -211,6 +211,28 @@ export function Callouts({ content, callouts, length, serverIds, toPoint, isPhon
   });
 }
 
+/** Draws one box over the cells from `from` to `to`, with the last included index and term, as in Figure 12. */
+function SnapshotBox(
+  props: { from: Point; to: Point; cellWidth: number } & NonNullable<ServerState['snapshot']>,
+): ReactNode {
+  const { from, to, cellWidth, lastIncludedIndex: index, lastIncludedTerm: term } = props;
+  const center: Point = [(from[0] + to[0]) / 2, (from[1] + to[1]) / 2];
+  // A narrow snapshot leaves its index to the heading of its column.
+  const hasRoomForIndex = to[0] - from[0] > 2 * cellWidth;
+  return (
+    <PositionedGroup point={center} term={term}>
+      <title>{`This snapshot replaces the log up to its last included entry: index ${index}, term ${term}.`}</title>
+      <Box width={to[0] - from[0] + cellWidth} height={to[1] - from[1] + 38} rx={5} fill="var(--c)" />
+      <text y={-7.5} className="name on-fill">
+        {to[0] > from[0] ? 'snapshot' : 'snap.'}
+      </text>
+      <text y={8.5} style={{ fill: 'var(--page)' }}>
+        {hasRoomForIndex ? `index ${index}, term ${term}` : `term ${term}`}
+      </text>
+    </PositionedGroup>
+  );
+}
+
 /** Draws the final log of each server at the end of its lane. */
 export function FinalLogs(geometry: DiagramGeometry): ReactNode {
   const { content, length, serverIds, laneSpacing, logIndexes, cellLength, toPoint, isPhone } = geometry;
@@ -243,6 +265,7 @@ export function FinalLogs(geometry: DiagramGeometry): ReactNode {
       {trace.at(-1)?.servers.map((server) => {
         const { id, log, snapshot } = server;
         const snapshotIndex = snapshot?.lastIncludedIndex ?? 0;
+        const lastDiscardedIndex = log[0] === undefined ? snapshotIndex : log[0].index - 1;
         // A crashed server has no `commitIndex`, so its entries are drawn as they were when it last ran.
         const lastRunningFrame = trace.findLastIndex(
           (_, frameIndex) => findServer(trace, frameIndex, id)?.status !== 'crashed',
@@ -256,18 +279,18 @@ export function FinalLogs(geometry: DiagramGeometry): ReactNode {
             {(log.at(-1)?.index ?? 0) > lastIndex && (
               <Label at={toPoint(id, getCellPosition(lastIndex + 0.5) + 9)}>⋯</Label>
             )}
+            {snapshot !== undefined && lastDiscardedIndex >= firstIndex && (
+              <SnapshotBox
+                from={toPoint(id, getCellPosition(firstIndex))}
+                to={toPoint(id, getCellPosition(Math.min(lastDiscardedIndex, lastIndex)))}
+                cellWidth={width}
+                {...snapshot}
+              />
+            )}
             {logIndexes.map((index) => {
               const entry = findEntry(server, index);
               const point = toPoint(id, getCellPosition(index));
-              if (entry === undefined) {
-                return (
-                  index <= snapshotIndex && (
-                    <Label key={index} at={point}>
-                      snap.
-                    </Label>
-                  )
-                );
-              }
+              if (entry === undefined) return undefined;
               const box = { point, width, term: entry.term, command: shortenCommand(entry.command, isPhone) };
               return <EntryBox key={index} {...box} height={38} isCommitted={index <= commitIndex} />;
             })}
