@@ -28,3 +28,17 @@ test.for([12, 13, 100])('a key and a value of %i bytes do not keep the text arou
   expect(measureHeapBytes() - startBytes).toBeLessThan(3 * TEXT_LENGTH);
   for (const version of versions) expect(version).toMatchObject({ key, value });
 });
+
+test.for([500_000, 12_000_000])('a value of %i escapes is read back', (count) => {
+  const value = '"'.repeat(count);
+  const line = formatVersion({
+    key: 'k',
+    value,
+    revision: 5,
+    subRevision: 2,
+    createRevision: 3,
+    version: 2,
+    lease: 0n,
+  });
+  expect(parseVersion(line, 1).value === value).toBe(true);
+});

@@ -108,3 +108,18 @@ test.each(['a', '"', '{"a":"b"},', '"ü"', '\0abcd'])('a line tells what the esc
     expect(parseVersion(formatVersion(version), 1).escapeBytes).toBe(measureEscapes(version));
   }
 });
+
+test('a line with an escape is accepted only if that is how its text is written', () => {
+  for (let code = 0; code < 128; code++) {
+    const character = String.fromCharCode(code);
+    const validLine = formatVersion({ ...VERSION, value: `abcdef${character}` });
+    expect(parseVersion(validLine, 1).value).toBe(`abcdef${character}`);
+
+    for (const spelling of [character, `\\${character}`, `\\u${code.toString(16).padStart(4, '0')}`]) {
+      const line = formatVersion(VERSION).replace('"x"', () => `"abcdef${spelling}"`);
+      const isShortEscape = /^\\["\\bfnrt]$/.test(spelling);
+      if (line === validLine || isShortEscape) expect(formatVersion(parseVersion(line, 1))).toBe(line);
+      else expect(() => parseVersion(line, 1), line).toThrow(CorruptionError);
+    }
+  }
+});
