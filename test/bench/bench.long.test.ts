@@ -47,7 +47,7 @@ beforeAll(async () => {
 
 test('the benchmark has a figure in every row, for etcd and for an engine', requireLinux('etcd'), async () => {
   const { data, output, exitCode } = await startBench(
-    '--stores etcd,lsm --keys 1200 --rounds 5 --requests 600 --warm 0 --starts 1',
+    '--stores etcd,lsm --keys 1200 --rounds 5 --requests 600 --warm 0 --starts 1 --fills 1',
   );
   expect(await exitCode, output.stderr).toBe(0);
   const [comparison = '', details = ''] = output.stdout.split('\n\n');

@@ -19,7 +19,7 @@ import { PORT_COUNT, type Store, StoreCluster, findExecutable } from './store-cl
 import { type Column, type Row, Table, formatNumber } from './table.ts';
 
 const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints Markdown tables. All stores have their default
-settings, and values have 100 bytes. It needs Linux, etcd and an idle machine, and takes about a quarter of an hour.
+settings, and values have 100 bytes. It needs Linux, etcd and an idle machine, and takes about half an hour.
 
 First the stores take short turns at the same number of small requests for a single key, over connections that stay open.
 Then new clusters get their first puts, and their leader is killed with SIGKILL, and frozen with SIGSTOP.
@@ -27,6 +27,7 @@ Then each store in turn is filled with JSON values, read, watched, and restarted
 Last, a new store lists a few keys that were written many times.
 
 A figure covers all rounds together. Its ratio to etcd's figure follows, with a 95 % interval from ${ROUNDS_MIN} rounds on.
+A figure from fewer rounds is followed by their range instead.
 The verdict is "ahead" or "behind" if the whole interval lies beyond 10 %, and "level" otherwise.
 A measurement that fails says so in its cell, and makes the exit code 1.
 
@@ -34,7 +35,7 @@ With --baseline, it compares this build with another instead, by the CPU time of
 
 Examples:
   npm run bench
-  npm run bench -- --keys 20000 --rounds 5 --starts 1 --rest 0
+  npm run bench -- --keys 20000 --rounds 5 --starts 1 --fills 1 --rest 0
   npm run bench -- --baseline ../older-clone`;
 
 const args = readArguments('bench', DESCRIPTION, {
@@ -45,7 +46,7 @@ const args = readArguments('bench', DESCRIPTION, {
   warm: { help: 'turns before the first round, for the JIT compiler', value: '10' },
   starts: { help: 'rounds of new clusters and failovers (default 7; with --baseline 0)', value: '' },
   keys: { help: 'keys in a filled store', value: '1000000' },
-  fills: { help: 'rounds of filling, reading and restarting (default 1; with --baseline 0)', value: '' },
+  fills: { help: 'rounds of filling, reading and restarting (default 3; with --baseline 0)', value: '' },
   rest: { help: 'seconds without requests before the second restart', value: '60' },
   port: { help: `first of the ports, of which each store uses ${PORT_COUNT}`, value: '23790' },
   data: { help: 'where the files go', value: tmpdir() },
@@ -53,7 +54,7 @@ const args = readArguments('bench', DESCRIPTION, {
 const hasBaseline = args.text('baseline') !== '';
 const DEFAULTS = hasBaseline
   ? { stores: 'memory,lsm', starts: 0, fills: 0 }
-  : { stores: 'etcd,memory,lsm', starts: 7, fills: 1 };
+  : { stores: 'etcd,memory,lsm', starts: 7, fills: 3 };
 const storeNames = new Set((args.text('stores') || DEFAULTS.stores).split(','));
 const settings = {
   rounds: args.number('rounds'),

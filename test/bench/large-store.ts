@@ -24,6 +24,7 @@ const SOME_KEYS = { key: 'k/0', range_end: 'k/1' };
 const FILL_IN_FLIGHT = 8;
 const FILL_ATTEMPTS_MAX = 5;
 const PAGE_SAMPLES = { min: 5, max: 101, enoughMs: 3000 };
+const WARM_UP_LISTS = 1000;
 /** The pause between the writes during a list, and between the probes of a node. */
 const PAUSE_MS = 5;
 
@@ -118,6 +119,8 @@ export async function measureBusyList(cluster: StoreCluster, writes: number): Pr
     throw new Error(`the list has ${kvs.length} keys with ${versions} versions`);
   }
 
+  // Without this, the figure would be that of code which V8 has not compiled yet.
+  for (let i = 0; i < WARM_UP_LISTS; i++) await connection.call(request);
   return measureMedianMs(connection, request);
 }
 

@@ -1,5 +1,5 @@
 /** Collects the figures of the benchmark, and formats them as Markdown. */
-import { type Comparison, combineRounds, compareRounds } from './ratio.ts';
+import { type Comparison, ROUNDS_MIN, combineRounds, compareRounds } from './ratio.ts';
 
 export interface Row {
   readonly label: string;
@@ -59,7 +59,11 @@ function formatCell(cell: CellSummary | undefined): string {
   if (figure === null) return `failed: ${errors[0]?.replaceAll(/[\s|]+/g, ' ').slice(0, ERROR_CHARS_MAX)}`;
   const roundCount = errors.length + samples.length;
   if (errors.length > 0) return `${formatNumber(figure)} (${errors.length} of ${roundCount} failed)`;
-  return formatNumber(figure) + (comparison === undefined ? '' : ` (${formatComparison(comparison)})`);
+
+  // A few rounds give no interval, so their range shows the noise instead.
+  const hasRange = samples.length > 1 && samples.length < ROUNDS_MIN;
+  const rangeText = hasRange ? ` [${formatNumber(Math.min(...samples))}–${formatNumber(Math.max(...samples))}]` : '';
+  return formatNumber(figure) + rangeText + (comparison === undefined ? '' : ` (${formatComparison(comparison)})`);
 }
 
 export class Table {
