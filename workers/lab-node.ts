@@ -4,5 +4,5 @@ import { Supervisor } from '../src/lab/live/supervisor.ts';
 import { NodeThread } from '../src/lab/live/thread.ts';
 import { at } from '../src/lib/assert.ts';
 
-if (parentPort === null) new Supervisor(at(process.argv, 2), at(process.argv, 3)).run();
+if (parentPort === null) await new Supervisor(at(process.argv, 2), at(process.argv, 3)).run();
 else new NodeThread(workerData, parentPort).run();

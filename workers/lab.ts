@@ -4,4 +4,4 @@ import { STAGES } from '../src/lab/protocol.ts';
 import { runWorker } from '../src/lab/worker.ts';
 
 const firstStage = STAGES.find((stage) => String(stage) === process.argv[4]);
-runWorker(at(process.argv, 2), Number(at(process.argv, 3)), firstStage);
+runWorker(at(process.argv, 2), Number(at(process.argv, 3)), firstStage, process.argv[5]);

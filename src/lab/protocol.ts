@@ -3,6 +3,7 @@
  * effects and results can all be encoded as JSON, so they can be sent through a pipe or stored in a page. Any string in
  * them may come from the student's code, and is never treated as markup.
  */
+import type { Language } from './languages.ts';
 
 /** A log entry. A `null` command is a no-op entry. */
 export interface Entry {
@@ -72,6 +73,8 @@ export interface CodeError {
   readonly kind: 'syntax' | 'exception' | 'convention' | 'limit' | 'lab';
   readonly message: string;
   readonly remedy?: string;
+  /** Whether the error takes long to repeat, because a watchdog had to end the node's process. */
+  readonly isSlow?: boolean;
   readonly location?: { readonly file: string; readonly line: number; readonly source: string };
   /** The fields of the node's object at the time of the error, with each value formatted as a short string. */
   readonly fields?: Readonly<Record<string, string>>;
@@ -155,6 +158,8 @@ export interface FailureStep {
 /** The shortest run that was found to violate a property. */
 export interface Failure {
   readonly stage: Stage;
+  /** The language whose spelling the report uses. The default is TypeScript. */
+  readonly language?: Language;
   /** The name of the violated property, such as `Election Safety`. */
   readonly property: string;
   /** What the property requires. */

@@ -1,4 +1,7 @@
-/** The file that `oxide-kv lab init` writes. */
+/** The file that `oxide-kv lab init` writes. The skeletons of Python and Go are beside their adapters. */
+import { readFileSync } from 'node:fs';
+import { getAdapterPath } from './adapters/compile.ts';
+import { type Language, spell } from './languages.ts';
 
 /**
  * A node that does nothing yet. It imports nothing, so that it needs no installed package, and it lists the lab's
@@ -138,15 +141,53 @@ export default class Raft {
 }
 `;
 
-/** What `oxide-kv lab conventions` prints. The skeleton leaves it out, so that a beginner does not meet it. */
-export const OPTIONAL_CONVENTIONS: string = `Stages 5 and 6 are optional. Each runs only if your class has its method, and either can be
+export function readSkeleton(language: Language): string {
+  if (language === 'typescript') return SKELETON;
+  return readFileSync(getAdapterPath(language === 'go' ? 'go/student/raft.go' : 'python/raft.py'), 'utf8');
+}
+
+/** What a student adds for each optional stage. */
+const SIGNATURES: Readonly<Record<Language, { readonly snapshots: string; readonly reads: string }>> = {
+  typescript: {
+    snapshots: `
+  onSnapshot(index: number, data: string): void   // add this method to your class
+  snapshotIndex = 0;                              // and this public field
+  restore(data: string): void;                    // add this to the interface Io`,
+    reads: `
+  onRead(id: number): void                        // add this method to your class
+  answer(id: number): void;                       // add this to the interface Io`,
+  },
+  python: {
+    snapshots: `
+  def on_snapshot(self, index: int, data: str):   # add this method to your class
+  self.snapshot_index = 0                         # and this attribute
+  def restore(self, data: str) -> None: ...       # add this to the class Io`,
+    reads: `
+  def on_read(self, id: int):                     # add this method to your class
+  def answer(self, id: int) -> None: ...          # add this to the class Io`,
+  },
+  go: {
+    snapshots: `
+  func (r *Raft) OnSnapshot(index int, data string)   // add this method
+  snapshotIndex int                                   // and this field of Raft
+  Restore(data string)                                // add this to the interface IO`,
+    reads: `
+  func (r *Raft) OnRead(id int)                       // add this method
+  Answer(id int)                                      // add this to the interface IO`,
+  },
+};
+
+/** Returns what `oxide-kv lab conventions` prints. The skeleton leaves it out, so that a beginner does not meet it. */
+export function formatOptionalConventions(language: Language): string {
+  const { snapshots, reads } = SIGNATURES[language];
+  return spell(OPTIONAL_CONVENTIONS, language).replace('SNAPSHOTS', snapshots).replace('READS', reads);
+}
+
+const OPTIONAL_CONVENTIONS = `Stages 5 and 6 are optional. Each runs only if your class has its method, and either can be
 done without the other. All earlier conventions and properties still hold, under crashes too.
 
 Stage 5, snapshots (§7, Figures 12 and 13)
-
-  onSnapshot(index: number, data: string): void   // add this method to your class
-  snapshotIndex = 0;                              // and this public field
-  restore(data: string): void;                    // add this to the interface Io
+SNAPSHOTS
 
 * onSnapshot offers the state of the node's state machine after the entry at index. The node may
   then discard its log up to that entry. Any node may get an offer, in any role. The index may be
@@ -165,9 +206,7 @@ Stage 5, snapshots (§7, Figures 12 and 13)
   message, so Figure 13's offset, done and steps 2 to 4 do not apply.
 
 Stage 6, reads (§8)
-
-  onRead(id: number): void                        // add this method to your class
-  answer(id: number): void;                       // add this to the interface Io
+READS
 
 * The lab calls onRead only on a node whose role is 'leader'. Call io.answer(id), in that call or
   a later one, when the node's state machine may be read. The lab reads it at that very moment.

@@ -14,7 +14,7 @@ export interface OptionalBug extends OptionalFixture {
 }
 
 /** These edits add a no-op and ReadIndex. Each read starts a round of heartbeats, whose number the replies repeat. */
-const READS: readonly Edit[] = [
+export const READS: readonly Edit[] = [
   [
     'onMessage(from: number, m: Message) {',
     `round = 0;

@@ -3,12 +3,13 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Argument, type Command } from '@commander-js/extra-typings';
 import { deleteFailurePage, writeFailurePage } from '../../lab/report/failure-page.ts';
+import { LANGUAGES_TEXT, type Language, findLanguage, needsAdapter } from '../../lab/languages.ts';
 import { LiveSource } from '../../lab/live/source.ts';
 import { type LabResult, type Stage, STAGES } from '../../lab/protocol.ts';
 import { formatReport, formatStages, type ReportOptions, STAGE_NAMES } from '../../lab/report/report.ts';
 import { runLab } from '../../lab/run-lab.ts';
-import { OPTIONAL_CONVENTIONS, SKELETON } from '../../lab/skeleton.ts';
-import type { Progress } from '../../lab/worker.ts';
+import { formatOptionalConventions, readSkeleton } from '../../lab/skeleton.ts';
+import type { Progress } from '../../lab/search/parts.ts';
 import { createLinePrinter } from '../../dashboard/plain.ts';
 import { withAlternateScreen } from '../../dashboard/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
@@ -36,18 +37,22 @@ const DESCRIPTION = joinParagraphs([
   'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages that apply passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
 ]);
 const INIT_DESCRIPTION =
-  'Writes the skeleton of a Raft node in TypeScript to FILE, for you to complete with Figure 2 of the paper. It never replaces a file.';
+  'Writes the skeleton of a Raft node to FILE, for you to complete with Figure 2 of the paper. The extension of FILE chooses the language: .ts for TypeScript, .py for Python 3.10 or later, or .go for Go 1.19 or later. It never replaces a file.';
 const RUN_DESCRIPTION =
   'Starts five of your nodes for real, in worker threads, and shows them in the dashboard of "oxide-kv demo". Stage 1 is enough: crash the leader with c, and watch your election. Press w to send commands. Without a terminal, it prints events as lines. It exits with 1 if it saw a violation or an error in your code.';
 const CONVENTIONS_DESCRIPTION =
-  'Prints what your node needs for the optional stages: 5, snapshots, and 6, reads. The conventions of the first four stages are in the skeleton.';
+  'Prints what your node needs for the optional stages, 5, snapshots, and 6, reads, in the language of FILE. The conventions of the first four stages are in the skeleton.';
 
-const INIT_EXAMPLES = { 'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}` };
+const INIT_EXAMPLES = {
+  'oxide-kv lab init': `Write the skeleton to ${DEFAULT_FILE}`,
+  'oxide-kv lab init raft.py': 'Write a skeleton in Python instead',
+};
 const RUN_EXAMPLES = { 'oxide-kv lab run': `Run five nodes of ${DEFAULT_FILE} in the dashboard` };
 const CONVENTIONS_EXAMPLES = { 'oxide-kv lab conventions': 'Read how to go on after stage 4' };
 const EXAMPLES = {
   ...INIT_EXAMPLES,
   'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
+  'oxide-kv lab raft.go': 'Do the same for a node in Go',
   ...RUN_EXAMPLES,
   'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
   'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
@@ -100,14 +105,22 @@ export function defineCommand(command: Command, context: CommandContext): void {
     .summary('Print the conventions of the optional stages')
     .description(CONVENTIONS_DESCRIPTION)
     .addHelpText('after', formatExamples(CONVENTIONS_EXAMPLES))
-    .action(() => {
-      for (const line of OPTIONAL_CONVENTIONS.split('\n')) context.out.line(line);
+    .addArgument(FILE_ARGUMENT)
+    .action((path) => {
+      for (const line of formatOptionalConventions(requireLanguage(path)).split('\n')) context.out.line(line);
     });
 }
 
 function parseNodeFilePath(path: string): string {
   rejectDirectory(path, getFileHint(path));
-  return parseFilePath(path);
+  requireLanguage(parseFilePath(path));
+  return path;
+}
+
+function requireLanguage(path: string): Language {
+  const language = findLanguage(path);
+  if (language !== undefined) return language;
+  throw new UsageError(`The lab does not know the language of "${path}"`, `End the name with ${LANGUAGES_TEXT}`);
 }
 
 function getFileHint(directory: string): string {
@@ -151,7 +164,7 @@ async function runChecks(path: string, flags: LabFlags, context: Context): Promi
 function writeSkeleton(file: string, flags: JsonFlags, context: Context): void {
   const checkCommand = formatLabCommand('lab', file);
   try {
-    writeFileSync(file, SKELETON, { flag: 'wx' });
+    writeFileSync(file, readSkeleton(requireLanguage(file)), { flag: 'wx' });
   } catch (error) {
     const message =
       getErrorCode(error) === 'EEXIST'
@@ -182,7 +195,8 @@ async function runLive(path: string, context: Context): Promise<number> {
   const ended = Promise.race([stopped, cluster.ended]);
   try {
     if (output.kind === 'dashboard') {
-      await withAlternateScreen(' Your cluster is starting…', async () => {
+      const waitingText = needsAdapter(path) ? ' Compiling your node…' : ' Your cluster is starting…';
+      await withAlternateScreen(waitingText, async () => {
         const { runDashboard } = await import('../../dashboard/dashboard.tsx');
         const isRunning = await Promise.race([ended.then(() => false), cluster.started.then(() => true)]);
         // The load waits for the key w, because a node that has only passed stage 1 cannot handle commands.
@@ -210,7 +224,7 @@ async function runLive(path: string, context: Context): Promise<number> {
   return isClean ? EXIT.ok : EXIT.failed;
 }
 
-function formatLabCommand(action: 'lab' | 'lab run', path: string): string {
+function formatLabCommand(action: 'lab' | 'lab run' | 'lab conventions', path: string): string {
   return `oxide-kv ${action}${path === DEFAULT_FILE ? '' : ` ${path}`}`;
 }
 
@@ -263,12 +277,12 @@ function summarizeStages({ attempted, passed, untested, outcome }: LabResult): s
 }
 
 /** Offers the optional stages that a node has not attempted, once it has passed all others. */
-function offerNextStages({ attempted, outcome }: LabResult, { out }: Context): void {
+function offerNextStages({ attempted, outcome }: LabResult, path: string, { out }: Context): void {
   const names = STAGES.filter((stage) => !attempted.includes(stage)).map(
     (stage) => `${STAGE_NAMES[stage]} (stage ${stage})`,
   );
   if (outcome.kind !== 'passed' || names.length === 0) return;
-  out.line(`  If you want more, go on to ${names.join(' or ')}: oxide-kv lab conventions`);
+  out.line(`  If you want more, go on to ${names.join(' or ')}: ${formatLabCommand('lab conventions', path)}`);
 }
 
 /**
@@ -281,15 +295,15 @@ async function checkAndPrint(
 ): Promise<Awaited<ReturnType<typeof runLab>> | undefined> {
   const { out } = context;
   const progress = new ProgressLine(context, flags);
-  let activity = 'Loading';
+  let activity = needsAdapter(path) ? 'Compiling' : 'Loading';
   let spinnerFrame = 0;
   const spinnerTimer = setInterval(() => {
     progress.show(`${SPINNER_FRAMES.charAt(spinnerFrame % SPINNER_FRAMES.length)} ${activity}`);
     spinnerFrame += 1;
   }, SPINNER_INTERVAL_MS);
   const printedStages = new Set<Stage>();
-  const onProgress = ({ stage, passed, untested }: Progress): void => {
-    activity = `Checking stage ${stage}, ${STAGE_NAMES[stage]}`;
+  const onProgress = ({ stage, passed, untested }: Progress, share: number): void => {
+    activity = `Checking stage ${stage}, ${STAGE_NAMES[stage]} (${Math.floor(99 * share)}% of all runs)`;
     const endedStages = [...passed, ...untested].filter((each) => !printedStages.has(each.stage));
     if (flags.json || endedStages.length === 0) return;
     progress.clear();
@@ -310,7 +324,7 @@ async function checkAndPrint(
         out.line('');
         out.line(`  Crash your own leader, and watch your election: ${formatLabCommand('lab run', path)}`);
       }
-      offerNextStages(result, context);
+      offerNextStages(result, path, context);
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
     if (problem !== undefined) context.err.line(problem);

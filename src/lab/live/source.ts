@@ -20,6 +20,7 @@ import type { KeyspaceView, KeyspaceWindow } from '../../dashboard/keyspace.ts';
 import type { DashboardSource } from '../../dashboard/source.ts';
 import { clip, makePrintable } from '../../dashboard/text.ts';
 import { Timeline } from '../../dashboard/timeline.ts';
+import { type Language, findLanguage, spell } from '../languages.ts';
 import type { Stage } from '../protocol.ts';
 import { LiveCluster } from './cluster.ts';
 import type { LiveNodeView } from './protocol.ts';
@@ -44,6 +45,7 @@ export class LiveSource implements DashboardSource {
   readonly cluster: LiveCluster;
   readonly #startMs = performance.now();
   readonly #fileName: string;
+  readonly #language: Language | undefined;
   #window: KeyspaceWindow = { filter: '', offset: 0, count: 1 };
   #load: { readonly rate: number; readonly timer?: NodeJS.Timeout } = { rate: 0 };
   #writeCount = 0;
@@ -53,6 +55,7 @@ export class LiveSource implements DashboardSource {
   /** Starts the cluster, which the caller must close. */
   constructor(path: string, onEvent: (event: EventLine) => void) {
     this.#fileName = clip(makePrintable(basename(path)), 16);
+    this.#language = findLanguage(path);
     this.cluster = new LiveCluster(path, (event) => {
       onEvent({ ...event, atMs: performance.now() - this.#startMs });
       // Frames are too far apart to time an election.
@@ -140,7 +143,7 @@ export class LiveSource implements DashboardSource {
 
   #requireStage(stage: Stage, method: string): void {
     if (this.cluster.view.optionalStages.includes(stage)) return;
-    throw new Error(`your node has no method ${method} (stage ${stage})`);
+    throw new Error(`your node has no method ${spell(method, this.#language)} (stage ${stage})`);
   }
 
   /** Crashes all nodes that are up, or restarts all that are down. */

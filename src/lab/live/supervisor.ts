@@ -13,10 +13,12 @@ import { at, unreachable } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import { LinkFaultTable } from '../../net/faults/faults.ts';
 import { discardPath } from '../../storage/fs.ts';
-import type { Location } from '../load/code-error.ts';
+import { type Build, compile } from '../adapters/compile.ts';
+import { findLanguage, needsAdapter, spell } from '../languages.ts';
+import { type Location, OUT_OF_MEMORY_ERROR } from '../load/code-error.ts';
 import { LATENCY_MS } from '../search/liveness.ts';
 import type { CodeError, NodeState, Stage, StateMachineCall } from '../protocol.ts';
-import { EVENT_SECONDS_MAX, EVENT_TIMEOUT_ERROR, explainExit, HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
+import { ADAPTER_LIMITS, OWN_LIMITS, explainExit, HEAP_MIB_MAX } from '../run-lab.ts';
 import { countCommonEntries, SafetyChecker, Violation } from '../search/safety.ts';
 import { INITIAL_STATE } from '../search/simulation.ts';
 import type { SourceSnapshot } from '../load/sources.ts';
@@ -99,7 +101,8 @@ export class Supervisor {
   readonly #links = new LinkFaultTable();
   readonly #path: string;
   readonly #directory: string;
-  #snapshot: SourceSnapshot = { textByPath: new Map(), resolvedPaths: new Map() };
+  #snapshot: SourceSnapshot | undefined;
+  #build: Build | undefined;
   /** Each command and each election may add an entry to a correct log. */
   #entryCount = 0;
   #committedCount = 0;
@@ -117,10 +120,15 @@ export class Supervisor {
     this.#directory = directory;
   }
 
-  run(): void {
+  async run(): Promise<void> {
     this.#setLinks([]);
-    this.#start(at(this.#nodes, 0));
     setInterval(() => this.#tick(), TICK_MS);
+    if (needsAdapter(this.#path)) {
+      const compilation = await compile(this.#path, this.#directory);
+      if ('error' in compilation) return this.#fail(undefined, compilation.error);
+      this.#build = compilation.build;
+    }
+    this.#start(at(this.#nodes, 0));
   }
 
   #receive(input: SupervisorInput): void {
@@ -182,7 +190,9 @@ export class Supervisor {
     cells[CELL.checkedStep] = node.checkedCount;
     const stepCount = node.checkedCount + node.backlog.length;
     const stateFile = join(directory, 'state.jsonl');
-    const shared = { path: this.#path, snapshot: this.#snapshot, links: this.#links.buffer };
+    const isFirst = this.#snapshot === undefined;
+    const snapshot = this.#snapshot ?? { textByPath: new Map(), resolvedPaths: new Map() };
+    const shared = { path: this.#path, isFirst, snapshot, build: this.#build, links: this.#links.buffer };
     const worker = new Worker(resolvePackageFile('#workers/lab-node'), {
       workerData: { ...shared, id, stateFile, cells, stepCount } satisfies ThreadConfig,
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MIB_MAX, maxYoungGenerationSizeMb: 16 },
@@ -285,7 +295,7 @@ export class Supervisor {
     ].filter((loss) => loss !== false);
     if (losses.length === 0) return;
     const text = `forgot ${new Intl.ListFormat('en').format(losses)}`;
-    this.#log(node.id, `${text} (io.persist is stage 4)`, 'warning');
+    this.#log(node.id, spell(`${text} (io.persist is stage 4)`, findLanguage(this.#path)), 'warning');
     this.#lossText = ` Earlier, n${node.id} ${text} in a restart: only what it gives to io.persist survives (stage 4).`;
   }
 
@@ -308,7 +318,10 @@ export class Supervisor {
       if (this.#violation === undefined) runCheck();
     } catch (error) {
       if (!(error instanceof Violation)) throw error;
-      this.#violation = { property: error.property, text: error.message + this.#lossText };
+      this.#violation = {
+        property: error.property,
+        text: spell(error.message + this.#lossText, findLanguage(this.#path)),
+      };
       this.#events.push({ node: 0, text: `${error.property}: ${this.#violation.text}`, tone: 'bad' });
     }
   }
@@ -339,10 +352,11 @@ export class Supervisor {
       process.kill(process.pid, 'SIGKILL');
     }
     // A correct step may take longer when the log is long.
-    const busyMsMax = 1000 * EVENT_SECONDS_MAX + BUSY_MS_PER_ENTRY * this.#entryCount;
+    const { silenceSeconds, silenceError } = this.#build === undefined ? OWN_LIMITS : ADAPTER_LIMITS;
+    const busyMsMax = 1000 * silenceSeconds + BUSY_MS_PER_ENTRY * this.#entryCount;
     for (const node of this.#nodes) {
       const isBusy = node.worker !== undefined && Atomics.load(node.cells, CELL.isBusy) === 1;
-      if (isBusy && ++node.busyTickCount * TICK_MS > busyMsMax) this.#fail(node, EVENT_TIMEOUT_ERROR);
+      if (isBusy && ++node.busyTickCount * TICK_MS > busyMsMax) this.#fail(node, silenceError);
     }
     const slowNode = this.#nodes.find(({ slowLoop }) => slowLoop !== undefined);
     if (process.memoryUsage.rss() > MEMORY_BYTES_MAX) this.#fail(slowNode, OUT_OF_MEMORY_ERROR);

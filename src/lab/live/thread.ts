@@ -8,7 +8,9 @@ import { decodeUtf8Lossy, encodeUtf8 } from '../../lib/bytes.ts';
 import { Random } from '../../lib/random.ts';
 import { LinkFaultTable } from '../../net/faults/faults.ts';
 import { type File, NodeFileSystem } from '../../storage/fs.ts';
-import type { Location } from '../load/code-error.ts';
+import { ChildProgram } from '../adapters/child-program.ts';
+import type { Build } from '../adapters/compile.ts';
+import { type Location, OUT_OF_MEMORY_ERROR } from '../load/code-error.ts';
 import { loadProgram } from '../load/load-program.ts';
 import type {
   CodeError,
@@ -22,7 +24,7 @@ import type {
   StudentProgram,
 } from '../protocol.ts';
 import { isStateMachineCall } from '../protocol.ts';
-import { HEAP_MIB_MAX, OUT_OF_MEMORY_ERROR } from '../run-lab.ts';
+import { HEAP_MIB_MAX } from '../run-lab.ts';
 import { countCommonEntries } from '../search/safety.ts';
 import type { SourceSnapshot } from '../load/sources.ts';
 import { NODE_IDS } from './protocol.ts';
@@ -61,8 +63,11 @@ const TIMERS_ERROR: CodeError = {
 
 export interface ThreadConfig {
   readonly path: string;
-  /** If the snapshot is empty, the thread only loads the code, and reports the snapshot for all later threads. */
+  /** The first thread only loads the code, and reports the snapshot for all later threads. */
+  readonly isFirst: boolean;
   readonly snapshot: SourceSnapshot;
+  /** The compiled node, if it needs an adapter. Each thread then has its own adapter, which ends with it. */
+  readonly build: Build | undefined;
   readonly id: number;
   readonly stateFile: string;
   readonly links: SharedArrayBuffer;
@@ -119,24 +124,25 @@ export class NodeThread {
     this.#step = config.stepCount;
     const fs = new NodeFileSystem();
     this.#stateFile = fs.open(config.stateFile, fs.exists(config.stateFile) ? 'readWrite' : 'create');
-    this.#program = loadProgram(config.path, {
+    const options = {
       snapshot: config.snapshot,
       getLimitFactor: () => 1 + Math.floor(Atomics.load(this.#cells, CELL.entryCount) / ENTRIES_PER_LIMIT),
-      onIteration: (slowLoop) => {
+      onIteration: (slowLoop: Location) => {
         if (performance.now() < this.#slowAtMs) return;
         this.#slowAtMs = performance.now() + SLOW_STEP_MS;
         this.#report({ slowLoop });
       },
-    });
+    };
+    const { build, path } = config;
+    this.#program = build === undefined ? loadProgram(path, options) : new ChildProgram(build, options);
   }
 
   run(): void {
-    const { id, snapshot } = this.#config;
+    const { id, snapshot, isFirst } = this.#config;
     const peers = NODE_IDS.filter((peer) => peer !== id);
-    const isSnapshotMissing = snapshot.textByPath.size === 0;
     // The loader infers from the first object how the log is indexed, and that object must have no saved state.
     const { optionalStages = [] } = this.#execute({ kind: 'start', peers, savedState: undefined });
-    if (isSnapshotMissing) return this.#report({ snapshot, optionalStages });
+    if (isFirst) return this.#report({ snapshot, optionalStages });
     const [header, savedState] = decodeUtf8Lossy(this.#stateFile.read(0, this.#stateFile.size())).split('\n');
     // The constructor may already send messages, so the ports are taken first.
     for (let queued; (queued = receiveMessageOnPort(this.#supervisor));) this.#receive(queued.message);

@@ -10,6 +10,12 @@ export type Location = NonNullable<CodeError['location']>;
 
 const TEXT_CHARACTERS_MAX = 300;
 
+export const OUT_OF_MEMORY_ERROR: CodeError = {
+  kind: 'limit',
+  message: 'The node runs out of memory.',
+  remedy: 'Look for an array, a Map or a string that grows without end.',
+};
+
 /** Makes `inspect` write a value on one short line. */
 export const INSPECT_OPTIONS = {
   depth: 3,
@@ -33,6 +39,19 @@ export class CodeErrorException extends Error {
 
 export function createConventionError(message: string, remedy: string, location?: Location): CodeErrorException {
   return new CodeErrorException({ kind: 'convention', message, remedy, ...(location && { location }) });
+}
+
+/**
+ * Explains an overflow of the stack. The depth at which it happens varies, so the result contains nothing that depends
+ * on it.
+ */
+export function explainRecursion(stack: readonly Location[]): CodeError {
+  const repeatedFrames = stack.filter(({ file, line }, i) =>
+    stack.slice(0, i).some((other) => other.file === file && other.line === line),
+  );
+  const [location] = repeatedFrames.toSorted((a, b) => a.line - b.line || a.file.localeCompare(b.file));
+  const remedy = 'Check the condition that should end the recursion.';
+  return { kind: 'limit', message: 'A function calls itself without end.', remedy, ...(location && { location }) };
 }
 
 /** Shortens a text that comes from the student's code, and makes it safe for a terminal. */

@@ -10,13 +10,14 @@ import {
   CodeErrorException,
   truncateAndSanitize,
   createConventionError,
+  explainRecursion,
   formatValue,
 } from './code-error.ts';
 import { LoopCounter } from './loops.ts';
 import type { CodeError, NodeEvent, NodeState, Stage, StudentProgram, EventResult } from '../protocol.ts';
 import { Sandbox } from './sandbox.ts';
 import { Sources, type SourceSnapshot } from './sources.ts';
-import { type StudentNode, StateReader } from './state-reader.ts';
+import { type StudentNode, StateReader, checkCommandField } from './state-reader.ts';
 
 const FIELDS_MAX = 30;
 
@@ -80,7 +81,11 @@ class LoadedProgram implements StudentProgram {
       const instance = defined(this.#instances[instanceId], 'the instance of a started node');
       this.#dispatch(instance.studentNode, event);
       if (sandbox.firstError !== undefined) throw sandbox.firstError;
-      this.#stateReader ??= new StateReader(instance.studentNode, this.#sources);
+      this.#stateReader ??= new StateReader(
+        instance.studentNode,
+        this.#sources.lines,
+        instance.optionalStages.includes(5),
+      );
       instance.state = this.#stateReader.read(instance.studentNode, instance.peers, instance.state, limitFactor);
       return { kind: 'ok', effects: sandbox.effects, state: instance.state, optionalStages: instance.optionalStages };
     } catch (thrown) {
@@ -100,7 +105,7 @@ class LoadedProgram implements StudentProgram {
       throw createConventionError(
         'The file does not export a class by default.',
         'Write: export default class Raft { … }',
-        this.#sources.findClass(),
+        this.#sources.lines.findClass(),
       );
     }
 
@@ -150,7 +155,7 @@ class LoadedProgram implements StudentProgram {
       throw createConventionError(
         `The node has no method ${name}.`,
         'Give the class the methods onTimer(name), onMessage(from, message) and onCommand(command).',
-        this.#sources.findClass(),
+        this.#sources.lines.findClass(),
       );
     }
     Reflect.apply(method, studentNode, parameters);
@@ -163,20 +168,7 @@ class LoadedProgram implements StudentProgram {
 
   #toCodeError(thrown: unknown, studentNode: StudentNode | undefined): CodeError {
     const stack = this.#sources.getStackLocations(thrown);
-    if (thrown instanceof RangeError && thrown.message.includes('call stack')) {
-      // The depth at which the stack overflows varies, so the report contains nothing that depends on it.
-      const repeatedFrames = stack.filter(({ file, line }, i) =>
-        stack.slice(0, i).some((other) => other.file === file && other.line === line),
-      );
-      const [location] = repeatedFrames.toSorted((a, b) => a.line - b.line || a.file.localeCompare(b.file));
-      const remedy = 'Check the condition that should end the recursion.';
-      return {
-        kind: 'limit',
-        message: 'A function calls itself without end.',
-        remedy,
-        ...(location && { location }),
-      };
-    }
+    if (thrown instanceof RangeError && thrown.message.includes('call stack')) return explainRecursion(stack);
 
     const text =
       thrown instanceof Error
@@ -199,21 +191,6 @@ function listOptionalStages({ onSnapshot, onRead }: StudentNode): readonly Stage
   if (typeof onSnapshot === 'function') stages.push(5);
   if (typeof onRead === 'function') stages.push(6);
   return stages;
-}
-
-/**
- * Rejects a new entry that stores its command in a field other than `command`. The lab would read such an entry as a
- * no-op, and the command would seem to be lost.
- */
-function checkCommandField(log: unknown, command: string): void {
-  const entry: unknown = Array.isArray(log) ? log.at(-1) : undefined;
-  const lacksCommandField = isObject(entry) && typeof entry['command'] !== 'string';
-  if (lacksCommandField && JSON.stringify(entry).includes(`:${JSON.stringify(command)}`)) {
-    throw createConventionError(
-      `The new log entry is ${formatValue(entry)}.`,
-      'Store an entry as { term, command }, with the command as onCommand got it.',
-    );
-  }
 }
 
 function formatFields(studentNode: StudentNode): Record<string, string> {

@@ -5,7 +5,7 @@
 import { formatWithOptions } from 'node:util';
 import { isNatural, isObject } from '../../lib/validate.ts';
 import { INSPECT_OPTIONS, CodeErrorException, truncateAndSanitize, formatValue } from './code-error.ts';
-import type { CodeError, Effect } from '../protocol.ts';
+import type { CodeError, Effect, StateMachineCall } from '../protocol.ts';
 import { ASYNC_REMEDY } from './sources.ts';
 import { readCommand } from './state-reader.ts';
 
@@ -41,6 +41,30 @@ const FORBIDDEN_GLOBALS = {
   process: 'Throw an error to stop, and print with console.log.',
 };
 
+/** The first argument of a node's constructor. Its methods check their arguments. */
+export interface Io extends StateMachineIo {
+  readonly id: number;
+  readonly peers: readonly number[];
+  random(): number;
+  send(to: unknown, message: unknown): void;
+  setTimer(name: unknown, delayMs: unknown): void;
+  clearTimer(name: unknown): void;
+  persist(state: unknown): void;
+}
+
+type StateMachineIo = Readonly<Record<StateMachineCall['kind'], (argument: unknown) => void>>;
+
+/** A message or a saved state that an adapter has already encoded. `type` is the field of that name in a message. */
+export class EncodedValue {
+  readonly json: string;
+  readonly type: unknown;
+
+  constructor(json: string, type?: unknown) {
+    this.json = json;
+    this.type = type;
+  }
+}
+
 /** Records what a node does while it handles one event. */
 export class Sandbox {
   effects: Effect[] = [];
@@ -74,7 +98,7 @@ export class Sandbox {
 
   /** Creates the values that replace global variables. */
   createGlobals(): Record<string, unknown> {
-    const print = (...values: unknown[]): void => this.#print(values);
+    const print = (...values: unknown[]): void => this.print(values);
     const printUnless = (isTrue: unknown, ...values: unknown[]): unknown =>
       isTrue || print('Assertion failed:', ...values);
     const globals: Record<string, unknown> = {
@@ -99,8 +123,7 @@ export class Sandbox {
     return globals;
   }
 
-  /** Creates the first argument of a node's constructor. */
-  createIo(id: number, peers: readonly number[]): object {
+  createIo(id: number, peers: readonly number[]): Io {
     return {
       id,
       peers: [...peers],
@@ -156,7 +179,7 @@ export class Sandbox {
     };
   }
 
-  #createStateMachineIo(): object {
+  #createStateMachineIo(): StateMachineIo {
     return {
       apply: (command: unknown) => {
         if (typeof command === 'number' || (isObject(command) && 'term' in command)) {
@@ -196,7 +219,7 @@ export class Sandbox {
     this.#reject(message, 'Look for a loop or a recursion around this call that does not end.', 'limit');
   }
 
-  #print(values: readonly unknown[]): void {
+  print(values: readonly unknown[]): void {
     this.#printCount += 1;
     if (this.isMuted || this.#printCount > PRINTS_PER_EVENT_MAX + 1) return;
     const text =
@@ -221,8 +244,15 @@ export class Sandbox {
       : scatteredValue;
   }
 
-  /** Encodes a value as JSON, and rejects values that JSON would silently lose. */
   #serialize(value: unknown, subject: string): string {
+    const json = value instanceof EncodedValue ? value.json : this.#encode(value, subject);
+    if (json.length <= JSON_CHARACTERS_MAX * this.#limitFactor) return json;
+    const message = `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`;
+    return this.#reject(message, 'Look for data that grows without end.', 'limit');
+  }
+
+  /** Encodes a value as JSON, and rejects values that JSON would silently lose. */
+  #encode(value: unknown, subject: string): string {
     const reject = (problem: string): never =>
       this.#reject(
         `${subject} is not plain data: ${problem}.`,
@@ -247,9 +277,6 @@ export class Sandbox {
     const isSuspicious =
       json.includes('{}') || (isObject(value) && Object.values(value).some((member) => typeof member === 'function'));
     if (isSuspicious) JSON.stringify(value, checkMember);
-
-    if (json.length <= JSON_CHARACTERS_MAX * this.#limitFactor) return json;
-    const message = `${subject} is larger than ${(JSON_CHARACTERS_MAX >> 10) * this.#limitFactor} KiB.`;
-    return this.#reject(message, 'Look for data that grows without end.', 'limit');
+    return json;
   }
 }

@@ -3,7 +3,7 @@
  */
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { dirname, relative, resolve } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import { runInThisContext } from 'node:vm';
 import { transform } from 'sucrase';
 import type * as Parser from 'sucrase/dist/types/parser/index.js';
@@ -12,8 +12,9 @@ import { at } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import { retryWhileHeld } from '../../storage/fs.ts';
-import { type Location, CodeErrorException, truncateAndSanitize, createConventionError } from './code-error.ts';
+import { type Location, CodeErrorException, createConventionError } from './code-error.ts';
 import type { LoopCounter, Token } from './loops.ts';
+import { SourceLines } from './source-lines.ts';
 
 // Only a parser can distinguish a loop from the same text inside a string literal. Sucrase's parser is not part of its
 // public API, so the version of Sucrase is pinned.
@@ -40,6 +41,7 @@ export interface SourceSnapshot {
 
 /** The files of one solution. Each is read and compiled once, when it is first imported. */
 export class Sources {
+  readonly lines: SourceLines;
   readonly #loopCounter: LoopCounter;
   readonly #entryPath: string;
   readonly #globals: Readonly<Record<string, unknown>>;
@@ -66,6 +68,7 @@ export class Sources {
     this.#resolvedPaths = snapshot?.resolvedPaths ?? new Map();
     this.#loopCounter = loopCounter;
     this.#entryPath = resolve(entryPath);
+    this.lines = new SourceLines(this.#entryPath, this.#sourceTextByPath);
     this.#globals = globals;
     this.#globalProperties = Object.getOwnPropertyDescriptors(globals);
     this.#onFile = onFile;
@@ -101,32 +104,9 @@ export class Sources {
   getStackLocations(error: unknown): readonly Location[] {
     const frames = String(getValueAtPath(error, 'stack')).matchAll(/^(?: +at (?:.*[ (])?)?lab-file-(\d+):(\d+)/gm);
     const paths = [...this.#sourceTextByPath.keys()];
-    return Array.from(frames, ([, file, line]) => this.#locate(paths[Number(file)] ?? this.#entryPath, Number(line)));
-  }
-
-  /** Returns the lines that match a pattern, except for comment lines. The lines of the entry file come first. */
-  findLines(pattern: RegExp): readonly Location[] {
-    return [...this.#sourceTextByPath].flatMap(([path, text]) =>
-      text
-        .split('\n')
-        .flatMap((line, i) =>
-          !/^\s*(?:\/[/*]|\*)/.test(line) && pattern.test(line) ? [this.#locate(path, i + 1)] : [],
-        ),
+    return Array.from(frames, ([, file, line]) =>
+      this.lines.locate(paths[Number(file)] ?? this.#entryPath, Number(line)),
     );
-  }
-
-  /** Returns the line that most probably declares the node's class. */
-  findClass(): Location | undefined {
-    return this.findLines(/\bexport default\b/)[0] ?? this.findLines(/\bclass \w/)[0];
-  }
-
-  #locate(path: string, line: number): Location {
-    const source = this.#sourceTextByPath.get(path)?.split('\n')[line - 1] ?? '';
-    return {
-      file: truncateAndSanitize(relative(dirname(this.#entryPath), path)),
-      line,
-      source: truncateAndSanitize(source.trim().replaceAll('\t', ' ')),
-    };
   }
 
   #resolve(specifier: string, importer: string): string {
@@ -165,7 +145,8 @@ export class Sources {
     this.#onFile(path);
     const text = this.#sourceTextByPath.get(path) ?? readSource(path);
     this.#sourceTextByPath.set(path, text);
-    const locateOffset = (offset: number): Location => this.#locate(path, text.slice(0, offset).split('\n').length);
+    const locateOffset = (offset: number): Location =>
+      this.lines.locate(path, text.slice(0, offset).split('\n').length);
 
     try {
       const tokens = tokenize(text);
@@ -204,7 +185,8 @@ export class Sources {
   }
 }
 
-function readSource(path: string): string {
+/** @throws {CodeErrorException} if the file is missing, too large or unreadable */
+export function readSource(path: string): string {
   const stats = statSync(path, { throwIfNoEntry: false });
   if (stats?.isFile() !== true) {
     throw createConventionError(`There is no file ${path}.`, 'To get a skeleton, run: oxide-kv lab init');

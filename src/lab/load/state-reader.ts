@@ -2,8 +2,9 @@
 import { computeEditDistance } from '../../lib/nearest.ts';
 import { isNatural, isObject, getValueAtPath } from '../../lib/validate.ts';
 import { CodeErrorException, truncateAndSanitize, createConventionError, formatValue } from './code-error.ts';
+import { spell } from '../languages.ts';
 import type { Entry, NodeState } from '../protocol.ts';
-import type { Sources } from './sources.ts';
+import type { SourceLines } from './source-lines.ts';
 
 export type StudentNode = Readonly<Record<string, unknown>>;
 
@@ -26,7 +27,7 @@ export function readCommand(command: unknown): string | null {
  * Reads the state of a solution's nodes. The constructor inspects one node to infer how the solution indexes its log.
  */
 export class StateReader {
-  readonly #sources: Sources;
+  readonly #sources: SourceLines;
   /** The number of placeholder entries at the start of the log, which is 0 or 1. */
   readonly #placeholderCount: number;
   readonly #placeholderTerm: unknown;
@@ -38,7 +39,7 @@ export class StateReader {
   readonly #hasSnapshots: boolean;
 
   /** @param node an object that was constructed without saved state */
-  constructor(node: StudentNode, sources: Sources) {
+  constructor(node: StudentNode, sources: SourceLines, hasSnapshots: boolean) {
     this.#sources = sources;
     const missingField = REQUIRED_FIELDS.find((field) => !(field in node));
     if (missingField !== undefined) {
@@ -54,7 +55,7 @@ export class StateReader {
     this.indexOffset = commitIndex === -1 && this.#placeholderCount === 0 ? 1 : 0;
     this.#checkRoleSpellings();
 
-    this.#hasSnapshots = typeof node['onSnapshot'] === 'function';
+    this.#hasSnapshots = hasSnapshots;
     const initialIndex = this.indexOffset === 0 ? 0 : -1;
     if (this.#hasSnapshots && node['snapshotIndex'] !== initialIndex) {
       const remedy = `A class with onSnapshot needs the public field snapshotIndex. Start it at ${initialIndex}.`;
@@ -129,7 +130,7 @@ export class StateReader {
     const roleUsagePattern = /(?<!#)\brole\s*[!=]{1,3}\s*['"](\w+)['"]/g;
     const spellings = new Map<string, string>();
     for (const location of this.#sources.findLines(/\brole\b/)) {
-      for (const [, spelling = ''] of location.source.replace(/\/\/.*/, '').matchAll(roleUsagePattern)) {
+      for (const [, spelling = ''] of location.source.replace(/(?:\/\/|# ).*/, '').matchAll(roleUsagePattern)) {
         const role = ROLES.find((each) => computeEditDistance(spelling.toLowerCase(), each) <= 1);
         if (role === undefined) continue;
         const expected = spellings.get(role) ?? (spelling.toLowerCase() === role ? spelling : role);
@@ -222,7 +223,7 @@ export class StateReader {
     field: string,
     value: unknown,
     remedy: string,
-    pattern = new RegExp(`\\b${field.replace(/\W.*/, '')}\\b`),
+    pattern = new RegExp(`\\b${spell(field.replace(/\W.*/, ''), this.#sources.language)}\\b`),
   ): CodeErrorException {
     const lines = this.#sources.findLines(pattern);
     return createConventionError(
@@ -236,4 +237,19 @@ export class StateReader {
 /** Reads from a Map, an array or an object. This runs after every event, and `Reflect.get` would be much slower. */
 function getItem(items: Readonly<Record<number, unknown>>, id: number): unknown {
   return items instanceof Map ? items.get(id) : items[id];
+}
+
+/**
+ * Rejects a new entry that stores its command in a field other than `command`. The lab would read such an entry as a
+ * no-op, and the command would seem to be lost.
+ */
+export function checkCommandField(log: unknown, command: string): void {
+  const entry: unknown = Array.isArray(log) ? log.at(-1) : undefined;
+  const lacksCommandField = isObject(entry) && typeof entry['command'] !== 'string';
+  if (lacksCommandField && JSON.stringify(entry).includes(`:${JSON.stringify(command)}`)) {
+    throw createConventionError(
+      `The new log entry is ${formatValue(entry)}.`,
+      'Store an entry as { term, command }, with the command as onCommand got it.',
+    );
+  }
 }

@@ -12,6 +12,7 @@ import {
   type Line,
   wrapLine,
 } from './report-text.ts';
+import { type Language, spell } from '../languages.ts';
 import type { Failure, NodeState, SentMessage, FailureStep } from '../protocol.ts';
 
 /** A run of at most this many steps is shown in full. */
@@ -120,7 +121,11 @@ class Diagram {
     );
 
     for (const { node: id } of end.filter((other) => !voters.includes(other.node))) {
-      const allChanges = listChanges(this.#findStateBefore(id, first), this.#findStateBefore(id, last + 1));
+      const allChanges = listChanges(
+        this.#findStateBefore(id, first),
+        this.#findStateBefore(id, last + 1),
+        this.#failure.language,
+      );
       const changes = id === node ? allChanges.filter((change) => change.startsWith('log')) : allChanges;
       if (changes.length > 0) this.#addDetail(`→ n${id}: ${changes.join(', ')}`, 'change');
     }
@@ -153,7 +158,11 @@ class Diagram {
     const steps = this.#failure.steps.slice(first, last + 1);
     this.#addRow(`${first + 1}–${last + 1}`, this.#drawLanes(), this.#countInputs(steps));
     for (const { node } of this.#failure.end) {
-      const changes = listChanges(this.#findStateBefore(node, first), this.#findStateBefore(node, last + 1));
+      const changes = listChanges(
+        this.#findStateBefore(node, first),
+        this.#findStateBefore(node, last + 1),
+        this.#failure.language,
+      );
       if (changes.length > 0) this.#addDetail(`→ n${node}: ${changes.join(', ')}`, 'change');
     }
     this.#addConsoleOutput(steps.flatMap(({ printed }) => printed));
@@ -237,7 +246,7 @@ class Diagram {
     this.#addRow(label, this.#drawLanes(node, from), text, isCause ? 'cause' : undefined);
     this.#addConsoleOutput(printed);
 
-    const changes = listChanges(this.#findStateBefore(node, position), state);
+    const changes = listChanges(this.#findStateBefore(node, position), state, this.#failure.language);
     changes.push(...describeStateMachineCalls(step));
     const nextInput = steps[position + 1]?.input;
     if (nextInput?.kind === 'restart' && nextInput.cutAfter !== undefined) changes.push('does not finish this step');
@@ -268,7 +277,7 @@ class Diagram {
       case 'read':
         return `a client sends read ${input.id}`;
       case 'restart':
-        return describeCrash(input);
+        return spell(describeCrash(input), this.#failure.language);
       case 'message': {
         const message = this.#messages.get(input.id);
         if (message === undefined) return 'a message';
@@ -312,9 +321,10 @@ class Diagram {
   }
 
   #addConsoleOutput(printed: readonly string[]): void {
-    for (const text of printed.slice(0, PRINTED_LINES_MAX)) this.#addDetail(`console: ${text}`, 'faint');
+    const label = spell('console', this.#failure.language);
+    for (const text of printed.slice(0, PRINTED_LINES_MAX)) this.#addDetail(`${label}: ${text}`, 'faint');
     const restCount = printed.length - PRINTED_LINES_MAX;
-    if (restCount > 0) this.#addDetail(`console: and ${formatCount(restCount, 'more line')}`, 'faint');
+    if (restCount > 0) this.#addDetail(`${label}: and ${formatCount(restCount, 'more line')}`, 'faint');
   }
 
   #addRemark(text: string): void {
@@ -323,14 +333,18 @@ class Diagram {
 }
 
 /** Lists the fields that differ, with their new values. */
-export function listChanges(before: NodeState | undefined, after: NodeState | undefined): string[] {
+export function listChanges(
+  before: NodeState | undefined,
+  after: NodeState | undefined,
+  language?: Language,
+): string[] {
   if (before === undefined || after === undefined) return [];
   const oldFields = describeFields(before);
   const changes = describeFields(after).filter((text, i) => text !== oldFields[i]);
   const matchIndexChanges = Object.entries(after.role === 'leader' ? (after.matchIndex ?? {}) : {})
     .filter(([peer, index]) => index !== (before.role === 'leader' ? (before.matchIndex?.[Number(peer)] ?? 0) : 0))
     .map(([peer, index]) => `matchIndex[n${peer}] ${index}`);
-  return [...changes, ...matchIndexChanges];
+  return [...changes, ...matchIndexChanges].map((text) => spell(text, language));
 }
 
 function describeFields(state: NodeState): readonly string[] {

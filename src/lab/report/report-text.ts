@@ -107,10 +107,9 @@ export function formatValue(value: unknown, depth: number): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   if (depth > 4) return '…';
   if (Array.isArray(value)) return formatList(value.map((item) => formatValue(item, depth + 1)));
-  if ('term' in value && 'command' in value) {
-    const { term, command } = value;
-    const isEntry = typeof term === 'number' && (typeof command === 'string' || command === null);
-    if (isEntry) return formatEntry({ term, command });
-  }
+  // Go begins the names of fields with a capital letter, and its no-op is an empty string.
+  const { term, Term = term, command, Command = command }: Readonly<Record<string, unknown>> = { ...value };
+  const isEntry = typeof Term === 'number' && (typeof Command === 'string' || Command === null);
+  if (isEntry) return formatEntry({ term: Term, command: Command || null });
   return `{${formatFields(value, depth)}}`;
 }

@@ -4,6 +4,7 @@
  */
 import { formatCount, formatTable } from '../../lib/units.ts';
 import { drawDiagram } from './diagram.ts';
+import { spell } from '../languages.ts';
 import type { CodeError, Failure, LabResult, Stage, StageResult } from '../protocol.ts';
 import { formatLog, getRereadTitle, type Line, wrapLine } from './report-text.ts';
 import { formatSituations } from '../search/situations.ts';
@@ -125,21 +126,21 @@ function describeViolation({ stage, text, property, definition, error }: Failure
   return [{ margin: '✗ ', text: title, style: 'failed' }, ...(error === undefined ? [violation] : [])];
 }
 
-function drawFinalState({ end }: Failure, width: number): readonly Line[] {
+function drawFinalState({ end, language }: Failure, width: number): readonly Line[] {
   const rows = end.map(({ node, state, isDown, timers }) => {
     const timerTexts = timers.map(({ name, remainingMs }) => `${name} in ${Math.round(remainingMs)} ms`);
     const cells = [
       `n${node}`,
       isDown ? 'down' : state.role,
       String(state.currentTerm),
-      state.votedFor === null ? 'null' : `n${state.votedFor}`,
+      state.votedFor === null ? spell('null', language) : `n${state.votedFor}`,
       String(state.commitIndex),
     ];
     const timerText = timerTexts.map((text) => text.replaceAll(' ', '\u00a0')).join(', ') || 'none';
     return { cells, log: formatLog(state), timerText: isDown ? '' : timerText };
   });
   const header = {
-    cells: ['', 'role', 'term', 'votedFor', 'commitIndex'],
+    cells: ['', 'role', 'term', 'votedFor', 'commitIndex'].map((name) => spell(name, language)),
     log: 'log',
     timerText: 'running timers',
   };

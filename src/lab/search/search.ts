@@ -9,13 +9,14 @@ import { diagnose } from '../diagnose/diagnose.ts';
 import { planFocusedRuns } from './focused-runs.ts';
 import { hideUnknownMatchIndex } from './match-index.ts';
 import { findNotes } from '../diagnose/notes.ts';
+import { type Part, type PartResult, type Progress, combineParts, planParts } from './parts.ts';
 import { PersistenceChecker } from './persistence.ts';
-import type { Failure, LabResult, StudentProgram, SentMessage, Stage, StageResult } from '../protocol.ts';
+import type { Failure, LabResult, StudentProgram, SentMessage, Stage } from '../protocol.ts';
 import { REQUIRED_STAGES, isStateMachineCall } from '../protocol.ts';
 import { PROPERTY_DEFINITIONS } from './safety.ts';
 import { type FailedRun, type RunSetup, playRun, replayWithAllChecks, replayWithPrints, shrink } from './shrink.ts';
 import type { Step } from './simulation.ts';
-import { NO_SITUATIONS, addSituations, explainShortfall } from './situations.ts';
+import { NO_SITUATIONS, addSituations } from './situations.ts';
 import { walkRandomly } from './walk.ts';
 
 /** Up to this many failing runs are shrunk, because the length of a shrunk run depends strongly on the original run. */
@@ -31,21 +32,6 @@ const LEADERSHIP_PERIODS_MAX = 6;
  */
 const UNPERSISTED_RUNS_FACTOR = 2;
 
-const NETWORK_FAULTS = ['partitions', 'lost, late and repeated messages'];
-
-/**
- * The cluster sizes of each stage, and the number of runs for each size. Small clusters come first, because their
- * failing runs are shorter.
- */
-const STAGE_PLANS: readonly { stage: Stage; sizes: readonly number[]; runCounts: readonly number[] }[] = [
-  { stage: 1, sizes: [3, 4, 5], runCounts: [280, 90, 80] },
-  { stage: 2, sizes: [3, 5], runCounts: [340, 110] },
-  { stage: 3, sizes: [3, 4, 5], runCounts: [570, 60, 520] },
-  { stage: 4, sizes: [3, 5], runCounts: [460, 90] },
-  { stage: 5, sizes: [3, 5], runCounts: [460, 90] },
-  { stage: 6, sizes: [3, 5], runCounts: [300, 120] },
-];
-
 export interface CheckOptions {
   readonly seed: number;
   /**
@@ -54,10 +40,8 @@ export interface CheckOptions {
   readonly isVerdictOnly?: boolean;
   /** This stage is checked before the others, which keep their order. */
   readonly firstStage?: Stage | undefined;
-  /** This callback runs whenever a stage begins, and receives the stages that have ended so far. */
-  readonly onProgress?: (
-    progress: { readonly stage: Stage } & Pick<LabResult, 'attempted' | 'passed' | 'untested'>,
-  ) => void;
+  /** This callback runs whenever a stage begins. */
+  readonly onProgress?: (progress: Progress) => void;
 }
 
 /**
@@ -176,6 +160,56 @@ function listAttemptedStages(program: StudentProgram): readonly Stage[] {
   return [...REQUIRED_STAGES, ...(optionalStages ?? [])];
 }
 
+/** Prepares a program for its parts, and finds out which stages it attempts. */
+export function prepareProgram(loadedProgram: StudentProgram): {
+  program: StudentProgram;
+  attempted: readonly Stage[];
+} {
+  loadedProgram.setMuted?.(true);
+  const program = hideUnknownMatchIndex(loadedProgram);
+  return { program, attempted: listAttemptedStages(program) };
+}
+
+/**
+ * Plays the runs of one part. The result does not depend on the parts that were played before.
+ *
+ * @param onRun is called after each run of the search
+ */
+export function checkPart(
+  program: StudentProgram,
+  { stage, sizes, runCounts }: Part,
+  { seed, isVerdictOnly }: CheckOptions,
+  onRun?: () => void,
+): PartResult {
+  const persistenceChecker = new PersistenceChecker();
+  let runs = 0;
+  let situations = NO_SITUATIONS;
+  const countSituations = (steps: readonly Step[]): void => {
+    situations = addSituations(situations, steps);
+  };
+
+  for (const [position, clusterSize] of sizes.entries()) {
+    const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}` };
+    const failedRuns: FailedRun[] = [];
+    for (const run of playRuns(setup, at(runCounts, position), persistenceChecker, countSituations)) {
+      runs += 1;
+      onRun?.();
+      if (run === undefined) continue;
+      failedRuns.push(run);
+      const isSlow = run.violation.details.error?.isSlow === true;
+      if (isVerdictOnly || isSlow || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX) break;
+    }
+    if (failedRuns.length === 0) continue;
+
+    const shownRun = isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(shrink(findShortest(failedRuns)));
+    return { kind: 'failed', failure: describeFailure(shownRun) };
+  }
+
+  // The experiments for the notes need a node that can hold an election.
+  const notes = stage === 1 ? findNotes(program) : [];
+  return { kind: 'clean', runs, situations, notes, persistenceNote: persistenceChecker.note };
+}
+
 /**
  * Checks a program stage by stage, until one fails. The same program and seed give the same result.
  *
@@ -184,60 +218,13 @@ function listAttemptedStages(program: StudentProgram): readonly Stage[] {
  *   if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
 export function checkProgram(loadedProgram: StudentProgram, options: CheckOptions): LabResult {
-  const { seed, firstStage, isVerdictOnly, onProgress } = options;
-  const passed: StageResult[] = [];
-  const untested: LabResult['untested'][number][] = [];
-  const persistenceChecker = new PersistenceChecker();
-  loadedProgram.setMuted?.(true);
-  const program = hideUnknownMatchIndex(loadedProgram);
-
-  const attempted = listAttemptedStages(program);
-  const plans = STAGE_PLANS.filter(({ stage }) => attempted.includes(stage)).toSorted(
-    (a, b) => Number(b.stage === firstStage) - Number(a.stage === firstStage),
-  );
-  for (const { stage, sizes, runCounts } of plans) {
-    onProgress?.({ stage, attempted, passed: [...passed], untested: [...untested] });
-    let runCount = 0;
-    let situations = NO_SITUATIONS;
-    const countSituations = (steps: readonly Step[]): void => {
-      situations = addSituations(situations, steps);
-    };
-
-    for (const [position, clusterSize] of sizes.entries()) {
-      const setup = { program, stage, clusterSize, seed: `${seed}/${stage}/${clusterSize}` };
-      const failedRuns: FailedRun[] = [];
-      for (const run of playRuns(setup, at(runCounts, position), persistenceChecker, countSituations)) {
-        runCount += 1;
-        if (run === undefined) continue;
-        failedRuns.push(run);
-        if (isVerdictOnly || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX) break;
-      }
-      if (failedRuns.length === 0) continue;
-
-      const failure = describeFailure(
-        isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(shrink(findShortest(failedRuns))),
-      );
-      // If a constructor fails at its first call, there are no steps to report.
-      if (failure.error !== undefined && failure.steps.length === 0) {
-        return { seed, attempted, passed, untested, notes: [], outcome: { kind: 'error', error: failure.error } };
-      }
-
-      // Notes report harmless deviations from Figure 2. A deviation is known to be harmless only if stage 1 has passed,
-      // and if the failure does not concern the same rule.
-      const notes = (passed.some((each) => each.stage === 1) ? findNotes(program) : []).filter(
-        ({ reread }) => !failure.reread.includes(reread),
-      );
-      return { seed, attempted, passed, untested, notes, outcome: { kind: 'failed', failure } };
-    }
-
-    const faults = stage >= 4 ? ['crashes', ...NETWORK_FAULTS] : NETWORK_FAULTS;
-    const result = { stage, runs: runCount, faults, situations };
-    const reason = explainShortfall(stage, situations);
-    // The search goes on after a stage that was not tested, because a later stage may still find a violation.
-    if (reason === undefined) passed.push(result);
-    else untested.push({ ...result, reason });
+  const { program, attempted } = prepareProgram(loadedProgram);
+  const parts = planParts(attempted, options.firstStage);
+  const results: PartResult[] = [];
+  for (;;) {
+    const status = combineParts(options.seed, attempted, parts, results);
+    if ('outcome' in status) return status;
+    if (status.stage !== parts[results.length - 1]?.stage) options.onProgress?.(status);
+    results.push(checkPart(program, at(parts, results.length), options));
   }
-
-  const notes = [...findNotes(program), ...(persistenceChecker.note === undefined ? [] : [persistenceChecker.note])];
-  return { seed, attempted, passed, untested, notes, outcome: { kind: untested.length === 0 ? 'passed' : 'untested' } };
 }

@@ -14,6 +14,8 @@ import { type Action, type FaultFreePlan, type Message, LabSimulation } from './
  * log.
  */
 const REPLAYED_STEPS_MAX = 120_000;
+/** A replay that ends in a slow error counts as this many more steps. */
+const SLOW_ERROR_STEPS = 40_000;
 /** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
 const PAIR_REMOVAL_ACTIONS_MAX = 40;
 
@@ -112,8 +114,10 @@ export function replayWithPrints(run: FailedRun): FailedRun {
 /** Returns a run that breaks the same property with as few actions as could be found. */
 export function shrink(run: FailedRun): FailedRun {
   let shortestRun = run;
+  let remainingSteps = REPLAYED_STEPS_MAX;
   const tryRun = (actions: readonly Action[], faultFreePlan: FaultFreePlan | undefined): void => {
     const result = replay(run.setup, actions, faultFreePlan);
+    if (result?.violation.details.error?.isSlow === true) remainingSteps -= SLOW_ERROR_STEPS;
     if (result?.violation.property === run.violation.property) shortestRun = result;
   };
 
@@ -126,7 +130,6 @@ export function shrink(run: FailedRun): FailedRun {
     );
   }
 
-  let remainingSteps = REPLAYED_STEPS_MAX;
   const tryActions = (actions: readonly Action[]): void => {
     const { steps, longestLogLength } = shortestRun.simulation;
     remainingSteps -= steps.length * (1 + longestLogLength / 20);

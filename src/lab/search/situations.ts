@@ -111,6 +111,13 @@ export function addSituations(earlier: Situations, steps: readonly Step[]): Situ
   return counts;
 }
 
+/** Returns the situations of two sets of runs together. */
+export function mergeSituations(first: Situations, second: Situations): Situations {
+  const counts = { ...first };
+  for (const { situation } of REQUIREMENTS) counts[situation] += second[situation];
+  return { ...counts, longestLog: Math.max(first.longestLog, second.longestLog) };
+}
+
 /** Describes the two situations that say most about a stage, such as `812 elections won and 97 contested terms`. */
 export function formatSituations(stage: Stage, situations: Situations): string {
   return listRequirements(stage)

@@ -2,6 +2,7 @@
  * Prepares a failing run for diagnosis. The purpose of a message is inferred from the step that sent it, so the names
  * and fields that a student has chosen do not matter.
  */
+import { isObject } from '../../lib/validate.ts';
 import type { Entry, NodeState } from '../protocol.ts';
 import { formatEntries } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
@@ -114,12 +115,13 @@ export function listEarlierSteps({ steps }: Trace, step: TracedStep): readonly T
 }
 
 /**
- * Returns a field of a message if the student has named it as Figure 2 does. The value may improve a hint, but must
- * never decide whether a run passes.
+ * Returns a field of a message if the student has named it as Figure 2 does, apart from case and underscores. The value
+ * may improve a hint, but must never decide whether a run passes.
  */
 export function readMessageField(message: Message | undefined, name: string): number | boolean | undefined {
   const body: unknown = JSON.parse(message?.json ?? 'null');
-  const value: unknown = typeof body === 'object' && body !== null ? Reflect.get(body, name) : undefined;
+  const isMatch = ([key]: [string, unknown]): boolean => key.replaceAll('_', '').toLowerCase() === name.toLowerCase();
+  const value = isObject(body) ? (body[name] ?? Object.entries(body).find(isMatch)?.[1]) : undefined;
   return typeof value === 'number' || typeof value === 'boolean' ? value : undefined;
 }
 

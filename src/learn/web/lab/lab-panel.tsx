@@ -4,6 +4,7 @@
  */
 import type { ReactNode } from 'react';
 import { unreachable } from '../../../lib/assert.ts';
+import { spell } from '../../../lab/languages.ts';
 import { listChanges } from '../../../lab/report/diagram.ts';
 
 import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../../../lab/protocol.ts';
@@ -94,7 +95,11 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
   const earlierSteps = [...start, ...steps.slice(0, position - 1)];
   const messageId = step?.input.kind === 'message' ? step.input.id : undefined;
   const message = earlierSteps.flatMap(({ sent }) => sent).find(({ id }) => id === messageId);
-  const changes = listChanges(earlierSteps.findLast(({ node }) => node === step?.node)?.state, step?.state);
+  const changes = listChanges(
+    earlierSteps.findLast(({ node }) => node === step?.node)?.state,
+    step?.state,
+    failure.language,
+  );
 
   const time = step?.atMs === undefined ? '' : ` · at ${Math.round(step.atMs)} ms`;
   const boundaryTitle = position === 0 ? 'The start' : 'The end of the run';
@@ -116,7 +121,7 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
       {position > steps.length && stepCount > steps.length && (
         <p>{`Steps ${position} to ${stepCount} are left out.`}</p>
       )}
-      {step !== undefined && <p>{describeInput(step, message)}</p>}
+      {step !== undefined && <p>{spell(describeInput(step, message), failure.language)}</p>}
       {message !== undefined && <pre>{formatMessage(message).slice(message.type.length).trim()}</pre>}
       {changes.length > 0 && <p>{formatText(`→ ${changes.join(', ')}`)}</p>}
       {step !== undefined && <p className="muted">{describeOutput(step)}</p>}

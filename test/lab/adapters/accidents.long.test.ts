@@ -1,0 +1,111 @@
+/** A mistake in Python or Go that has nothing to do with Raft must be reported with its cause and the student's line. */
+import { basename } from 'node:path';
+import { describe, expect, test } from 'vitest';
+import type { Language } from '../../../src/lab/languages.ts';
+import { runLab } from '../../../src/lab/run-lab.ts';
+import { readSkeleton } from '../../../src/lab/skeleton.ts';
+import type { Edit } from '../fixtures.ts';
+import { writeFiles } from '../student-files.ts';
+import { findCodeError } from '../verdicts.ts';
+import { NEEDS_LANGUAGES, writeNode } from './nodes.ts';
+
+/** Each statement goes at the start of an election. Its line must be the one that the report names. */
+type Accident = readonly [statement: string, message: RegExp, imports?: string];
+
+const PYTHON_ACCIDENTS: readonly Accident[] = [
+  ['if self.role', /^SyntaxError/],
+  ['self.log[7]', /^IndexError/],
+  ['exit(3)', /^SystemExit/],
+  ['input()', /^EOFError/],
+  ['while True: self.round += 1', /endless loop/],
+  ['sum(itertools.repeat(0))', /endless loop/, 'import itertools'],
+  ['queue.Queue().get()', /waits for ever/, 'import queue'],
+  ['self.start_election()', /calls itself/],
+  ['self.leak = [0] * 10**9', /out of memory/],
+  ['now()', /cannot run time\.time/, 'from time import time as now'],
+  ['datetime.datetime.now()', /cannot run datetime/, 'import datetime'],
+  ['threading.Timer(1, print).start()', /cannot run threading\.Timer/, 'import threading'],
+  ['os._exit(3)', /cannot run os\._exit/, 'import os'],
+  ['self.io.send(self.io.id, {})', /sends a message to itself/],
+  ['self.io.persist({"votes": self.votes})', /not plain data/],
+  ['self.io.set_timer("x", None)', /^io\.set_timer needs/],
+];
+
+const GO_ACCIDENTS: readonly Accident[] = [
+  ['count := 1', /count.* not used|not used: count/],
+  ['r.round = r.log[7].Term', /index out of range/],
+  ['for { r.round++ }', /endless loop/],
+  ['var lock sync.Mutex; lock.Lock(); lock.Lock()', /waits for ever/, 'import "sync"'],
+  ['r.OnTimer(name)', /calls itself/],
+  ['for leak := [][]byte{}; ; { leak = append(leak, make([]byte, 1<<24)) }', /out of memory/],
+  ['go r.save()', /cannot run a goroutine/],
+  ['_ = clock.Now()', /cannot run time\.Now/, 'import clock "time"'],
+  ['log.Fatal("no")', /cannot run log\.Fatal/, 'import "log"'],
+  ['r.io.Send(r.io.ID(), RequestVote{})', /sends a message to itself/],
+  ['r.io.Send(2, &RequestVote{})', /\*RequestVote is not in Messages/],
+];
+
+function insertStatement(language: Language, statement: string, imports = ''): readonly Edit[] {
+  if (language === 'python') {
+    return [
+      ['import random', `import random\n${imports}`],
+      ['self.role = "candidate"', `${statement}\n        self.role = "candidate"`],
+    ];
+  }
+  return [
+    ['package main', `package main\n${imports}`],
+    ['r.role = "candidate"', `${statement}\nr.role = "candidate"`],
+  ];
+}
+
+const VOTES_TWICE = { python: ['and is_free', ''], go: ['r.votedFor == 0 ||', 'true ||'] } as const;
+
+describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
+  test.for([
+    ...PYTHON_ACCIDENTS.map((accident) => ['python', ...accident] as const),
+    ...GO_ACCIDENTS.map((accident) => ['go', ...accident] as const),
+  ])('explains in %s: %s', async ([language, statement, message, imports]) => {
+    const result = await runLab(writeNode(language, insertStatement(language, statement, imports)), { seed: 1 });
+    expect(findCodeError(result)).toMatchObject({
+      message: expect.stringMatching(message),
+      location: { source: statement },
+    });
+  });
+
+  test.for<[Language, Edit, RegExp, string]>([
+    ['go', ['type read struct', 'var debug = true\ntype read struct'], /package variable debug/, 'var debug = true'],
+    ['go', ['Command string', 'Command string\nindex int'], /field index of Entry would be lost/, 'index int'],
+    ['python', ['self.voted_for = None', 'pass'], /no field voted_for/, 'class Raft:'],
+  ])('explains a declaration in %s: %j', async ([language, edit, message, source]) => {
+    const result = await runLab(writeNode(language, [edit]), { seed: 1 });
+    expect(findCodeError(result)).toMatchObject({ message: expect.stringMatching(message), location: { source } });
+  });
+
+  test.for([
+    ['python', 'print("a", end=""); print("b"); logging.warning("c")', 'import logging', ['ab', 'WARNING:root:c']],
+    ['go', 'fmt.Println("a"); log.Print("b"); println("c")', 'import ("fmt"; "log")', ['a', 'b', 'c']],
+  ] as const)('shows the prints of %s at their step', async ([language, statement, imports, lines]) => {
+    const edits = [...insertStatement(language, statement, imports), VOTES_TWICE[language]];
+    const { outcome } = await runLab(writeNode(language, edits), { seed: 1 });
+    const failure = outcome.kind === 'failed' ? outcome.failure : expect.unreachable(JSON.stringify(outcome));
+    expect(failure.property).toBe('Election Safety');
+    for (const { input, printed } of failure.steps) expect(printed).toEqual(input.kind === 'timer' ? lines : []);
+  });
+
+  test.for([
+    ['python', { 'util.py': 'import time\nNOW = time.time()' }, 'import util', 'util.py'],
+    ['go', { 'go.mod': 'module raft', 'util.go': 'package main\nvar now int' }, '', 'util.go'],
+  ] as const)('checks and watches a second file in %s', async ([language, otherFiles, imports, file]) => {
+    const result = await runLab(writeNode(language, insertStatement(language, '', imports), otherFiles), { seed: 1 });
+    expect(findCodeError(result)).toMatchObject({ location: { file, line: 2 } });
+    expect(result.files.map((path) => basename(path))).toContain(file);
+  });
+
+  test.for([
+    ['python', 'raft.py'],
+    ['go', 'raft.go'],
+  ] as const)('runs the skeleton in %s, which elects no leader', async ([language, name]) => {
+    const { outcome } = await runLab(writeFiles({ [name]: readSkeleton(language) }), { seed: 1 });
+    expect(outcome).toMatchObject({ failure: { property: 'A leader is elected' } });
+  });
+});

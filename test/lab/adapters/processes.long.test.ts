@@ -1,0 +1,149 @@
+/** Tests the processes around a node in Python or Go: their isolation, their exchange, and that none is left behind. */
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ChildProgram } from '../../../src/lab/adapters/child-program.ts';
+import { compile } from '../../../src/lab/adapters/compile.ts';
+import { runLab } from '../../../src/lab/run-lab.ts';
+import { requireLinux } from '../../support/requirements.ts';
+import { WatchedCluster } from '../live/runs.ts';
+import { writeFiles } from '../student-files.ts';
+import { findCodeError } from '../verdicts.ts';
+import { ADAPTED_LANGUAGES, writeNode } from './nodes.ts';
+
+const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
+const WAIT = { timeout: 200_000, interval: 100 };
+
+function createFolder(parent: string, name: string): string {
+  const folder = join(parent, name);
+  mkdirSync(folder);
+  return folder;
+}
+
+function stubEnv(name: string, value: string): void {
+  vi.stubEnv(name, value);
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
+
+function listProcesses(text: string): readonly string[] {
+  const lines = execFileSync('ps', ['-eww', '-o', 'args'], { encoding: 'utf8' }).split('\n');
+  return lines.filter((line) => line.includes(text));
+}
+
+/** Starts the command, whose temporary files go into a folder of their own. */
+function startLab(path: string, args: readonly string[], env: NodeJS.ProcessEnv = {}) {
+  const temporaryFolder = createFolder(dirname(path), 'temporary');
+  const child = spawn(process.execPath, [join(ROOT, 'dist/bin/oxide-kv.js'), 'lab', ...args, path], {
+    env: { ...process.env, TMPDIR: temporaryFolder, ...env },
+    stdio: 'ignore',
+  });
+  onTestFinished(() => void child.kill('SIGKILL'));
+  return { child, temporaryFolder };
+}
+
+describe('a node behind an adapter', { ...requireLinux('python3', 'go', 'gofmt', 'ps'), timeout: 300_000 }, () => {
+  test.for([
+    ['class Counter:\n    count = 0', 'Counter.count += 1; count = Counter.count'],
+    ['items = {"a": []}', 'items["a"].append(0); count = len(items["a"])'],
+    ['def add(items=[]):\n    items.append(0)\n    return len(items)', 'count = add()'],
+    ['import util', 'util.count += 1; count = util.count'],
+  ])('shares no variables in Python, and loses them in a crash: %j', async ([declaration, statement]) => {
+    const source = `${declaration}
+class Raft:
+    role, voted_for, log, commit_index = "follower", None, (), 0
+    def __init__(self, io, saved):
+        ${statement}
+        self.current_term, self.log = count, []`;
+    const path = writeFiles({ 'raft.py': source, 'util.py': 'count = 0' });
+    const compilation = await compile(path, createFolder(dirname(path), 'build'));
+    const build = 'build' in compilation ? compilation.build : expect.unreachable(compilation.error.message);
+    const program = new ChildProgram(build, { onSpawn: (pid) => onTestFinished(() => void process.kill(pid)) });
+
+    for (const node of [1, 2, 1]) {
+      const result = program.handle(node, { kind: 'start', peers: [3], savedState: undefined }, 0);
+      expect(result).toMatchObject({ state: { currentTerm: 1 } });
+    }
+  });
+
+  test.for(ADAPTED_LANGUAGES)('gets the same report through the relay thread in %s', async (language) => {
+    const path = writeNode(language, [language === 'go' ? ['r.votedFor == 0 ||', 'true ||'] : ['and is_free', '']]);
+    const expected = await runLab(path, { seed: 1 });
+    expect(expected.outcome.kind).toBe('failed');
+
+    const programs = createFolder(dirname(path), 'programs');
+    writeFileSync(join(programs, 'mkfifo'), '#!/bin/sh\n: > "$0.called"\nexit 1\n');
+    chmodSync(join(programs, 'mkfifo'), 0o755);
+    stubEnv('PATH', `${programs}${delimiter}${process.env['PATH']}`);
+    expect(await runLab(path, { seed: 1 })).toEqual(expected);
+    expect(readdirSync(programs)).toContain('mkfifo.called');
+  });
+
+  test.for(ADAPTED_LANGUAGES)('says what to install if %s is missing', async (language) => {
+    const path = writeNode(language);
+    stubEnv('PATH', dirname(path));
+    const error = findCodeError(await runLab(path, { seed: 1 }));
+    expect(error).toMatchObject({ kind: 'lab', message: expect.stringMatching(/^Install (?:Python 3\.10|Go 1\.19) /) });
+  });
+
+  test.for(ADAPTED_LANGUAGES)('runs live in %s, and restarts from the first version of its file', async (language) => {
+    const path = writeNode(language);
+    const temporaryFolder = createFolder(dirname(path), 'temporary');
+    stubEnv('TMPDIR', temporaryFolder);
+    const cluster = new WatchedCluster(path);
+    onTestFinished(() => cluster.close());
+    await cluster.started;
+    rmSync(path);
+
+    await cluster.recover();
+    for (const id of [1, 2, 3, 4, 5]) cluster.offerSnapshot(id);
+    await cluster.waitUntil(({ nodes }) => nodes.every(({ snapshot }) => snapshot !== undefined));
+    cluster.act('crash', 1);
+    await cluster.waitUntil(({ nodes }) => nodes[0]?.status === 'crashed');
+    await expect
+      .poll(() => listProcesses(temporaryFolder).filter((line) => /adapter/.test(line)), WAIT)
+      .toHaveLength(4);
+    await cluster.recover();
+
+    await cluster.close();
+    await expect.poll(() => listProcesses(temporaryFolder), WAIT).toEqual([]);
+    expect(readdirSync(temporaryFolder)).toEqual([]);
+  });
+
+  describe.for(['SIGINT', 'SIGKILL'] as const)('after %s', (signal) => {
+    test.for(ADAPTED_LANGUAGES)('leaves no process of a check in %s', async (language) => {
+      const { child, temporaryFolder } = startLab(writeNode(language), ['--once']);
+      const isChecking = (): boolean =>
+        listProcesses(temporaryFolder).some((line) => /adapter\./.test(line) && !line.includes(' -o '));
+      await expect.poll(isChecking, WAIT).toBe(true);
+      child.kill(signal);
+      await once(child, 'close');
+      if (signal === 'SIGINT') expect(readdirSync(temporaryFolder)).toEqual([]);
+      await expect.poll(() => listProcesses(temporaryFolder), WAIT).toEqual([]);
+    });
+
+    test.for([['--once'], ['run']])(
+      'leaves neither a compiler that never ends nor its files (lab %s)',
+      async (args) => {
+        const path = writeNode('go');
+        const programs = createFolder(dirname(path), 'programs');
+        symlinkSync(execFileSync('sh', ['-c', 'command -v tail'], { encoding: 'utf8' }).trim(), join(programs, 'tool'));
+        writeFileSync(join(programs, 'go'), `#!/bin/sh\n"${programs}/tool" -f /dev/null &\nwait\n`, { mode: 0o755 });
+        const { child, temporaryFolder } = startLab(path, args, { PATH: programs });
+        await expect.poll(() => listProcesses(`${programs}/tool`), WAIT).toHaveLength(1);
+
+        child.kill(signal);
+        await expect.poll(() => listProcesses(dirname(path)), WAIT).toEqual([]);
+        expect(readdirSync(temporaryFolder)).toEqual([]);
+      },
+    );
+  });
+
+  test('has Go sources that pass gofmt and go vet', () => {
+    const options = { cwd: join(ROOT, 'src/lab/adapters/go'), encoding: 'utf8' } as const;
+    expect(execFileSync('gofmt', ['-l', '.'], options)).toBe('');
+    execFileSync('go', ['vet', './...'], options);
+  });
+});

@@ -1,0 +1,70 @@
+/** One algorithm must get the same verdict and the same steps, whatever its language and its number of workers. */
+import { describe, expect, test } from 'vitest';
+import type { Language } from '../../../src/lab/languages.ts';
+import type { LabResult, Stage } from '../../../src/lab/protocol.ts';
+import { formatReport } from '../../../src/lab/report/report.ts';
+import { runLab } from '../../../src/lab/run-lab.ts';
+import type { Edit } from '../fixtures.ts';
+import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from './nodes.ts';
+
+type Variant = { readonly name: string; readonly stage: Stage } & Readonly<Record<Language, readonly Edit[]>>;
+
+const VOTE_NOT_SAVED: Variant = {
+  name: 'does not save its vote',
+  stage: 4,
+  typescript: [['this.votedFor = from; this.save();', 'this.votedFor = from;']],
+  python: [['self.save()  # the vote', '']],
+  go: [['r.save() // the vote', '']],
+};
+
+const WRONG_NODES: readonly Variant[] = [
+  VOTE_NOT_SAVED,
+  {
+    name: 'discards a matching suffix',
+    stage: 5,
+    typescript: [['this.at(m.lastIndex)?.term === m.lastTerm', 'false']],
+    python: [['self.term_at(index) == m["last_term"]', 'False']],
+    go: [['r.termAt(m.LastIndex) == m.LastTerm', 'false']],
+  },
+  {
+    name: 'counts an earlier round for a read',
+    stage: 6,
+    typescript: [['round: ++this.round', 'round: this.round']],
+    python: [['self.round += 1', '']],
+    go: [['r.round++', '']],
+  },
+];
+
+/** Leaves out what each language spells in its own way: the JSON of messages, and the texts. */
+function describeResult({ attempted, passed, untested, notes, outcome }: LabResult): unknown {
+  if (outcome.kind !== 'failed') return { attempted, passed, untested, noteCount: notes.length, outcome };
+  const { stage, property, steps, cause } = outcome.failure;
+  const plainSteps = steps.map((step) => ({ ...step, sent: step.sent.map(({ id, to, type }) => ({ id, to, type })) }));
+  return { attempted, passed, stage, property, steps: plainSteps, causeStep: cause?.step };
+}
+
+describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
+  test('a correct node passes six stages with the same situations', { timeout: 900_000 }, async () => {
+    const expected = await runLab(writeNode('typescript'), { seed: 1 });
+    expect(expected.passed).toHaveLength(6);
+    for (const language of ADAPTED_LANGUAGES) {
+      expect(describeResult(await runLab(writeNode(language), { seed: 1 }))).toEqual(describeResult(expected));
+    }
+  });
+
+  test.for(WRONG_NODES)('a node that $name fails in the same steps', { timeout: 300_000 }, async (variant) => {
+    const options = { seed: 1, firstStage: variant.stage };
+    const expected = await runLab(writeNode('typescript', variant.typescript), options);
+    expect(expected.outcome).toMatchObject({ failure: { stage: variant.stage } });
+
+    for (const language of ADAPTED_LANGUAGES) {
+      const result = await runLab(writeNode(language, variant[language]), options);
+      expect(describeResult(result)).toEqual(describeResult(expected));
+      if (variant !== VOTE_NOT_SAVED) continue;
+
+      const report = formatReport(result, { width: 100, isColored: false });
+      if (language === 'python') expect(report).not.toMatch(/\b[a-z]+[A-Z]|\bnull\b/);
+      expect(report).toContain(language === 'python' ? 'voted_for' : 'Persist()');
+    }
+  });
+});
