@@ -180,6 +180,7 @@ async function runLive(path: string, context: Context): Promise<number> {
   const { out, err } = context;
   const output = chooseOutputMode({}, context);
   if (output.kind === 'lines' && output.notice !== undefined) err.line(output.notice);
+  if (output.kind === 'lines' && needsAdapter(path)) err.line('Compiling your node…');
 
   const { stopped, release } = watchForStop(context);
   const printLine = createLinePrinter(out);

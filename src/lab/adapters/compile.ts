@@ -151,10 +151,13 @@ class Compiler {
     if (trace === undefined || message === undefined) return new Error(`go build has failed: ${stderr.trim()}`);
 
     const report = { trace, message: message.replaceAll('student.', '').replaceAll(/\s+/g, ' ') };
-    const remedy = 'Keep the names and signatures that the skeleton declares, and those of "oxide-kv lab conventions".';
-    const isInStudentFile = locateTrace(trace, this.#files).length > 0;
-    const details = isInStudentFile ? ({ kind: 'syntax' } as const) : ({ kind: 'convention', remedy } as const);
-    return new CodeErrorException(explainReport({ ...report, ...details }, this.#files));
+    if (locateTrace(trace, this.#files).length === 0) {
+      const remedy = 'Keep the names and signatures of the skeleton, and those of "oxide-kv lab conventions".';
+      return new CodeErrorException(explainReport({ ...report, kind: 'convention', remedy }, this.#files));
+    }
+    const mayLackFile = message.startsWith('undefined: ') && !existsSync(join(dirname(this.#path), 'go.mod'));
+    const remedy = mayLackFile ? 'If that is in another file, put a go.mod beside your files: go mod init raft' : '';
+    return new CodeErrorException(explainReport({ ...report, kind: 'syntax', remedy }, this.#files));
   }
 
   async #checkRules(command: string, args: readonly string[]): Promise<void> {

@@ -32,12 +32,17 @@ export function locateTrace(trace: string, files: SourceFiles): readonly Locatio
   });
 }
 
-function describeError({ kind, message = '', remedy }: ErrorReport, stack: readonly Location[]): CodeError {
+function describeError({ kind, message = '', remedy = '' }: ErrorReport, stack: readonly Location[]): CodeError {
   switch (kind) {
     case 'syntax':
     case 'convention':
-    case 'exception':
-      return { kind, message: truncateAndSanitize(message), ...(remedy && { remedy: truncateAndSanitize(remedy) }) };
+    case 'exception': {
+      // The innermost line is often in a small helper, and the mistake in one of its callers.
+      const callers = stack.slice(1, 4).map(({ file, line }) => `${file}:${line}`);
+      const callersText = callers.length > 0 ? `This line was called from ${callers.join(', from ')}.` : '';
+      const advice = truncateAndSanitize(`${callersText} ${remedy}`.trim());
+      return { kind, message: truncateAndSanitize(message), ...(advice && { remedy: advice }) };
+    }
     case 'recursion':
       return explainRecursion(stack);
     case 'loop': {

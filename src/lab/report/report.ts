@@ -120,13 +120,14 @@ function describeStage({ stage, runs, situations, reason }: StageResult & { read
   return { margin: '✓ ', text, style: 'passed' };
 }
 
-function describeViolation({ stage, text, property, definition, error }: Failure): readonly Line[] {
-  const title = `Stage ${stage}, ${STAGE_NAMES[stage]}: ${error === undefined ? text : `${ERROR_TITLES[error.kind]}.`}`;
+function describeViolation({ stage, text, property, definition, error, language }: Failure): readonly Line[] {
+  const summary = error === undefined ? text : spell(`${ERROR_TITLES[error.kind]}.`, language);
+  const title = `Stage ${stage}, ${STAGE_NAMES[stage]}: ${summary}`;
   const violation = { margin: '  ', text: `This violates "${property}": ${definition.replace(/\.$/, '')}.` };
   return [{ margin: '✗ ', text: title, style: 'failed' }, ...(error === undefined ? [violation] : [])];
 }
 
-function drawFinalState({ end, language }: Failure, width: number): readonly Line[] {
+function drawFinalState({ end, error, language }: Failure, width: number): readonly Line[] {
   const rows = end.map(({ node, state, isDown, timers }) => {
     const timerTexts = timers.map(({ name, remainingMs }) => `${name} in ${Math.round(remainingMs)} ms`);
     const cells = [
@@ -161,7 +162,11 @@ function drawFinalState({ end, language }: Failure, width: number): readonly Lin
   const legend = end.some(({ state }) => state.snapshot) ? `${entryLegend} ${snapshotLegend}` : entryLegend;
   const hasEntries = end.some(({ state }) => state.log.length > 0);
   return [
-    { margin: '  ', text: 'At the end', style: 'heading' },
+    {
+      margin: '  ',
+      text: error === undefined ? 'At the end' : 'At the end, with the fields from before the error',
+      style: 'heading',
+    },
     ...lines,
     ...(hasEntries ? wrapLine({ margin: '  ', text: legend, style: 'faint' }, width) : []),
   ];

@@ -101,6 +101,19 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
     expect(result.files.map((path) => basename(path))).toContain(file);
   });
 
+  test('reads a role in Go through its String method, and names the callers of a line that panics', async () => {
+    const source = readSkeleton('go')
+      .replace('role string', 'role Role')
+      .replace('"follower",\n', '0,\n')
+      .replace('// Stage 1: start the election timer.', 'io.SetTimer("election", 100)')
+      .replace(/func \(r \*Raft\) OnTimer.*/, '$& r.fail()');
+    const helpers =
+      'type Role int\nfunc (Role) String() string { return "Follower" }\nfunc (*Raft) fail() { panic(1) }';
+    const { outcome } = await runLab(writeFiles({ 'raft.go': source + helpers }), { seed: 1 });
+    const remedy = expect.stringMatching(/^This line was called from raft\.go:\d+\.$/);
+    expect(outcome).toMatchObject({ failure: { steps: [{ state: { role: 'follower' } }], error: { remedy } } });
+  });
+
   test.for([
     ['python', 'raft.py'],
     ['go', 'raft.go'],

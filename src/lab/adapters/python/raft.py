@@ -10,7 +10,7 @@
 #   messages and timers.
 # * An entry is {"term": ..., "command": ...}. log[0] is a placeholder, so that the
 #   first entry is log[1], as in the paper. To count from 0 instead, start with an empty
-#   log and a commit_index of -1.
+#   log and a commit_index of -1. An entry may also be a dataclass, and a role an Enum.
 # * Every call returns at once. There are no threads, no asyncio and no clock, and no
 #   loop can wait: a reply is a message of its own, in a later call of on_message.
 # * A node sends only to io.peers, never to itself.

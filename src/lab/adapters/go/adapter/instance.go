@@ -16,7 +16,8 @@ type reader interface{ OnRead(id int) }
 // instance is a node, and what the lab has last been told of its fields and its log.
 type instance struct {
 	node *student.Raft
-	// fields and log point into the node.
+	// fields, roleName and log point into the node. A role may be a number with a String method.
+	roleName       fmt.Stringer
 	fields         map[string]any
 	log            *[]student.Entry
 	reportedFields string
@@ -39,6 +40,9 @@ func (in *instance) handle(kind string, number int, text string) {
 		any(in.node).(reader).OnRead(number)
 	}
 
+	if in.roleName != nil {
+		in.fields["role"] = in.roleName.String()
+	}
 	if fields := encode(in.fields); fields != in.reportedFields {
 		in.reportedFields = fields
 		writeLine("fields", fields)
@@ -64,6 +68,7 @@ func (in *instance) start(id int, text string) {
 			in.fields[name] = field
 		}
 	}
+	in.roleName, _ = in.fields["role"].(fmt.Stringer)
 	if in.log, _ = in.findField("log").(*[]student.Entry); in.log == nil {
 		reject("Raft has no field log of type []Entry, which the lab reads after every step.", "Keep that field as the skeleton has it.")
 	}

@@ -22,8 +22,8 @@
 //     its fields and timers, and its state machine is empty again. Only what it last persisted
 //     survives.
 //   - The output of fmt.Println and log.Printf appears in the report, at the step that printed it.
-//   - You may import the standard library, and min and max work in every version of Go. If there
-//     is a go.mod beside this file, all files of the folder are compiled.
+//   - You may import the standard library. Before Go 1.21, the lab provides min and max.
+//   - To use several files, put a go.mod beside them.
 
 package raft
 
@@ -35,7 +35,8 @@ type IO interface {
 	Peers() []int
 	// Send sends a value of one of the types in Messages.
 	Send(to int, message any)
-	// SetTimer calls OnTimer(name) once. It replaces a running timer of the same name.
+	// SetTimer calls OnTimer(name) once, after a number of milliseconds, not a time.Duration. It
+	// replaces a running timer of the same name.
 	SetTimer(name string, delayMs float64)
 	ClearTimer(name string)
 	// Random returns a number from 0 up to, but not including, 1.
@@ -92,7 +93,7 @@ type AppendEntriesReply struct {
 
 type Raft struct {
 	io   IO
-	role string // "follower", "candidate" or "leader"
+	role string // "follower", "candidate" or "leader", or your own type whose String returns these
 
 	// Persistent state on all servers
 	currentTerm int
