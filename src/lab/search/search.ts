@@ -14,7 +14,15 @@ import { PersistenceChecker } from './persistence.ts';
 import type { Failure, LabResult, StudentProgram, SentMessage, Stage } from '../protocol.ts';
 import { REQUIRED_STAGES, isStateMachineCall } from '../protocol.ts';
 import { PROPERTY_DEFINITIONS } from './safety.ts';
-import { type FailedRun, type RunSetup, playRun, replayWithAllChecks, replayWithPrints, shrink } from './shrink.ts';
+import {
+  type FailedRun,
+  type RunSetup,
+  hasSlowError,
+  playRun,
+  replayWithAllChecks,
+  replayWithPrints,
+  shrink,
+} from './shrink.ts';
 import type { Step } from './simulation.ts';
 import { NO_SITUATIONS, addSituations } from './situations.ts';
 import { walkRandomly } from './walk.ts';
@@ -108,9 +116,16 @@ function scoreRun({ actions, faultFreePlan }: FailedRun): number {
 }
 
 function findShortest(runs: readonly FailedRun[]): FailedRun {
-  return at(
-    runs.map((run) => shrink(replayWithAllChecks(run))).toSorted((a, b) => scoreRun(a) - scoreRun(b)),
-    0,
+  // Every replay of a slow error takes long, so such a run is shrunk only once.
+  const slowRun = runs.find(hasSlowError);
+  if (slowRun !== undefined) return shrink(slowRun);
+
+  const shrunkRuns = runs.map((run) => shrink(replayWithAllChecks(run)));
+  return shrink(
+    at(
+      shrunkRuns.toSorted((a, b) => scoreRun(a) - scoreRun(b)),
+      0,
+    ),
   );
 }
 
@@ -196,12 +211,12 @@ export function checkPart(
       onRun?.();
       if (run === undefined) continue;
       failedRuns.push(run);
-      const isSlow = run.violation.details.error?.isSlow === true;
-      if (isVerdictOnly || isSlow || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX) break;
+      if (isVerdictOnly || hasSlowError(run) || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX)
+        break;
     }
     if (failedRuns.length === 0) continue;
 
-    const shownRun = isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(shrink(findShortest(failedRuns)));
+    const shownRun = isVerdictOnly ? at(failedRuns, 0) : replayWithPrints(findShortest(failedRuns));
     return { kind: 'failed', failure: describeFailure(shownRun) };
   }
 

@@ -15,7 +15,7 @@ import { type Action, type FaultFreePlan, type Message, LabSimulation } from './
  */
 const REPLAYED_STEPS_MAX = 120_000;
 /** A replay that ends in a slow error counts as this many more steps. */
-const SLOW_ERROR_STEPS = 40_000;
+const SLOW_ERROR_STEPS = 25_000;
 /** Removing pairs of actions takes quadratic time, so it is tried only on runs with at most this many actions. */
 const PAIR_REMOVAL_ACTIONS_MAX = 40;
 
@@ -36,6 +36,10 @@ export interface FailedRun {
   readonly faultFreePlan: FaultFreePlan | undefined;
   readonly simulation: LabSimulation;
   readonly violation: Violation;
+}
+
+export function hasSlowError({ violation }: FailedRun): boolean {
+  return violation.details.error?.isSlow === true;
 }
 
 /**
@@ -117,7 +121,7 @@ export function shrink(run: FailedRun): FailedRun {
   let remainingSteps = REPLAYED_STEPS_MAX;
   const tryRun = (actions: readonly Action[], faultFreePlan: FaultFreePlan | undefined): void => {
     const result = replay(run.setup, actions, faultFreePlan);
-    if (result?.violation.details.error?.isSlow === true) remainingSteps -= SLOW_ERROR_STEPS;
+    if (result !== undefined && hasSlowError(result)) remainingSteps -= SLOW_ERROR_STEPS;
     if (result?.violation.property === run.violation.property) shortestRun = result;
   };
 

@@ -4,6 +4,7 @@ import type { Language } from '../../../src/lab/languages.ts';
 import type { LabResult, Stage } from '../../../src/lab/protocol.ts';
 import { formatReport } from '../../../src/lab/report/report.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
+import type { Progress } from '../../../src/lab/search/parts.ts';
 import type { Edit } from '../fixtures.ts';
 import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from './nodes.ts';
 
@@ -44,12 +45,21 @@ function describeResult({ attempted, passed, untested, notes, outcome }: LabResu
 }
 
 describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
-  test('a correct node passes six stages with the same situations', { timeout: 900_000 }, async () => {
+  test('a correct node passes with the same situations', { timeout: 900_000 }, async () => {
     const expected = await runLab(writeNode('typescript'), { seed: 1 });
     expect(expected.passed).toHaveLength(6);
-    for (const language of ADAPTED_LANGUAGES) {
-      expect(describeResult(await runLab(writeNode(language), { seed: 1 }))).toEqual(describeResult(expected));
-    }
+    expect(describeResult(await runLab(writeNode('go'), { seed: 1 }))).toEqual(describeResult(expected));
+
+    // Python is slower, so it plays only the last stage, which has every kind of event. `EVERYTHING=1` plays all.
+    const stageCount = process.env['EVERYTHING'] === '1' ? 6 : 1;
+    const controller = new AbortController();
+    const onProgress = (progress: Progress): void => {
+      if (progress.passed.length >= stageCount) controller.abort(progress);
+    };
+    const options = { seed: 1, firstStage: 6, signal: controller.signal, onProgress } as const;
+    const { passed } = await runLab(writeNode('python'), options).catch((reason: Progress) => reason);
+    expect(passed).toHaveLength(stageCount);
+    expect(expected.passed).toEqual(expect.arrayContaining([...passed]));
   });
 
   test.for(WRONG_NODES)('a node that $name fails in the same steps', { timeout: 300_000 }, async (variant) => {
@@ -63,8 +73,8 @@ describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
       if (variant !== VOTE_NOT_SAVED) continue;
 
       const report = formatReport(result, { width: 100, isColored: false });
-      if (language === 'python') expect(report).not.toMatch(/\b[a-z]+[A-Z]|\bnull\b/);
-      expect(report).toContain(language === 'python' ? 'voted_for' : 'Persist()');
+      if (language === 'python') expect(report).not.toMatch(/\b[a-z]+[A-Z]| null\b/);
+      expect(report).toContain(language === 'python' ? 'voted_for None' : 'votedFor 0');
     }
   });
 });

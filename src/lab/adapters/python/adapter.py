@@ -32,7 +32,7 @@ MEMORY_BYTES_MAX = 256 << 20
 LOAD_SECONDS_MAX = 3
 TICK_SECONDS = 0.01
 # An event may use no CPU time for this many times as long as it may compute.
-WAIT_FACTOR = 6
+WAIT_FACTOR = 4
 
 # The node must reach neither the requests nor the replies, not even through input().
 requests = open(os.dup(0), "rb")
@@ -278,6 +278,15 @@ def end_endless_event(kind):
     os._exit(1)
 
 
+def restart_last_resort(seconds_max):
+    """A loop within a built-in function never lets the watchdog run.
+
+    Then this timer of CPU time expires, and faulthandler prints the stack.
+    """
+    if hasattr(signal, "SIGPROF"):
+        signal.setitimer(signal.ITIMER_PROF, seconds_max + 1)
+
+
 def watch():
     """Ends the process if an event does not end.
 
@@ -291,10 +300,7 @@ def watch():
             seconds_max = (
                 LOAD_SECONDS_MAX if event.is_loading else event.cpu_seconds_max
             )
-            # A loop within a built-in function never lets this thread run. Then this
-            # timer expires, and faulthandler prints the stack.
-            if hasattr(signal, "SIGPROF"):
-                signal.setitimer(signal.ITIMER_PROF, 4 * seconds_max)
+            restart_last_resort(seconds_max)
 
             cpu_seconds = time.process_time() - time.thread_time()
             if (event.count, event.is_loading) != watched_count:
@@ -326,6 +332,7 @@ def prepare_process():
     faulthandler.enable(2)
     if hasattr(signal, "SIGPROF"):
         faulthandler.register(signal.SIGPROF, 2, chain=True)
+    restart_last_resort(LOAD_SECONDS_MAX)
     event.idle_lock.acquire()
     threading.Thread(target=watch, daemon=True).start()
     limit_memory(MEMORY_BYTES_MAX)
