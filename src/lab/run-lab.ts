@@ -258,7 +258,8 @@ function startWorker(args: readonly string[]): ChildProcessByStdio<null, Readabl
   return spawn(process.execPath, [...flags, program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
 }
 
-function killAdapter(pid: number): void {
+/** @param pid the id of an adapter, or the negated id of its process group */
+export function killAdapter(pid: number): void {
   try {
     process.kill(pid, 'SIGKILL');
   } catch {

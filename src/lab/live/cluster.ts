@@ -10,7 +10,7 @@ import { NetworkFaults } from '../../cluster/network-faults.ts';
 import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { discardPath } from '../../storage/fs.ts';
 import type { CodeError } from '../protocol.ts';
-import { explainExit, STDERR_CHARACTERS_MAX } from '../run-lab.ts';
+import { explainExit, killAdapter, STDERR_CHARACTERS_MAX } from '../run-lab.ts';
 import type { LiveEvent, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
 import { NODE_IDS } from './protocol.ts';
 
@@ -66,6 +66,8 @@ export class LiveCluster {
     });
 
     this.ended = new Promise((onClose) => child.on('close', onClose)).then(() => {
+      // A suspended adapter would not notice that its thread is gone.
+      if (child.pid !== undefined && process.platform !== 'win32') killAdapter(-child.pid);
       discardPath(directory);
       return failure ?? (child.killed ? undefined : explainExit(stderr));
     });

@@ -29,7 +29,7 @@ function stubEnv(name: string, value: string): void {
 }
 
 function listProcesses(text: string): readonly string[] {
-  const lines = execFileSync('ps', ['-eww', '-o', 'args'], { encoding: 'utf8' }).split('\n');
+  const lines = execFileSync('ps', ['-eww', '-o', 'pid,args'], { encoding: 'utf8' }).split('\n');
   return lines.filter((line) => line.includes(text));
 }
 
@@ -110,6 +110,18 @@ class Raft:
     await cluster.close();
     await expect.poll(() => listProcesses(temporaryFolder), WAIT).toEqual([]);
     expect(readdirSync(temporaryFolder)).toEqual([]);
+  });
+
+  test('ends a suspended adapter with its live cluster', async () => {
+    const path = writeNode('python');
+    const cluster = new WatchedCluster(path);
+    onTestFinished(() => cluster.close());
+    await cluster.started;
+    const adapters = listProcesses(path).filter((line) => line.includes('adapter.py'));
+    process.kill(Number.parseInt(adapters.at(-1) ?? ''), 'SIGSTOP');
+
+    await cluster.close();
+    await expect.poll(() => listProcesses(path), WAIT).toEqual([]);
   });
 
   describe.for(['SIGINT', 'SIGKILL'] as const)('after %s', (signal) => {
