@@ -83,6 +83,7 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
 
   test.for([
     ['python', 'print("a", end=""); print("b"); logging.warning("c")', 'import logging', ['ab', 'WARNING:root:c']],
+    ['python', 'log = getLogger("a"); log.addHandler(StreamHandler()); log.error("b")', 'from logging import *', ['b']],
     ['go', 'fmt.Println("a"); log.Print("b"); println("c")', 'import ("fmt"; "log")', ['a', 'b', 'c']],
   ] as const)('shows the prints of %s at their step', async ([language, statement, imports, lines]) => {
     const edits = [...insertStatement(language, statement, imports), VOTES_TWICE[language]];

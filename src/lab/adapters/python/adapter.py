@@ -5,6 +5,7 @@ import enum
 import faulthandler
 import io
 import json
+import logging
 import math
 import os
 import random
@@ -318,9 +319,16 @@ def watch():
                 waiting_ticks += 1
 
 
+def replace_handler(logger, handler):
+    """All nodes share the loggers, and each start may add the same handler again."""
+    others = [each for each in logger.handlers if type(each) is not type(handler)]
+    logger.handlers = [*others, handler]
+
+
 def prepare_process():
     sys.path[0] = STUDENT_FOLDER
     sys.stdout = sys.stderr = Output()
+    logging.Logger.addHandler = replace_handler
 
     # Every generator draws from the lab. The adversary expects a small random value to
     # give a short timeout, which _randbelow ensures for randint and its relatives.
