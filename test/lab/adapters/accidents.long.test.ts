@@ -102,6 +102,12 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
     expect(result.files.map((path) => basename(path))).toContain(file);
   });
 
+  test('blames the node for a field in Python that is infinite', async () => {
+    const edits = insertStatement('python', 'self.commit_index = float("inf")');
+    const result = await runLab(writeNode('python', edits), { seed: 1 });
+    expect(findCodeError(result)).toMatchObject({ kind: 'exception', fields: { commit_index: 'inf' } });
+  });
+
   test('reads a role in Go through its String method, and names the callers of a line that panics', async () => {
     const source = readSkeleton('go')
       .replace('role string', 'role Role')

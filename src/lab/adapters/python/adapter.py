@@ -42,7 +42,9 @@ os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
 os.dup2(2, 1)
 
 encode_data = json.JSONEncoder(separators=(",", ":"), allow_nan=False).encode
-encode_anything = json.JSONEncoder(skipkeys=True, default=reprlib.repr).encode
+encode_anything = json.JSONEncoder(
+    skipkeys=True, default=reprlib.repr, allow_nan=False
+).encode
 decode = json.JSONDecoder().raw_decode
 
 
