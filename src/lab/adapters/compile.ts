@@ -134,6 +134,7 @@ class Compiler {
     // The student may use all that the installed version of the language has.
     writeFileSync(join(this.#directory, 'go.mod'), `module lab\n\ngo 1.${minorVersion}\n`);
     await this.#checkRules('go', ['run', getAdapterPath('go/rules/main.go'), '--']);
+    this.#watchedPaths = [...this.#watchedPaths, join(dirname(this.#path), 'go.mod')];
 
     const adapterFolder = dirname(getAdapterPath('go/adapter/main.go'));
     for (const name of readdirSync(adapterFolder)) {

@@ -166,9 +166,11 @@ class Instance:
         self.log = []
         if self.modules is None or self.modules.has_changed():
             event.is_loading = True
+            restart_last_resort(LOAD_SECONDS_MAX)
             self.modules = Modules()
             event.is_loading = False
             event.random_count = 0
+        restart_last_resort(event.cpu_seconds_max)
         if not hasattr(self.modules.entry, "Raft"):
             raise ConventionError("The file has no class Raft.", "Write: class Raft:")
 
@@ -342,7 +344,6 @@ def prepare_process():
     faulthandler.enable(2)
     if hasattr(signal, "SIGPROF"):
         faulthandler.register(signal.SIGPROF, 2, chain=True)
-    restart_last_resort(LOAD_SECONDS_MAX)
     event.idle_lock.acquire()
     threading.Thread(target=watch, daemon=True).start()
     limit_memory(MEMORY_BYTES_MAX)
