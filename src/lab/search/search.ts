@@ -211,8 +211,8 @@ export function checkPart(
       onRun?.();
       if (run === undefined) continue;
       failedRuns.push(run);
-      if (isVerdictOnly || hasSlowError(run) || run.actions.length === 0 || failedRuns.length === FAILED_RUNS_MAX)
-        break;
+      const isEnough = run.actions.length === 0 || hasSlowError(run) || failedRuns.length === FAILED_RUNS_MAX;
+      if (isVerdictOnly || isEnough) break;
     }
     if (failedRuns.length === 0) continue;
 
