@@ -21,6 +21,7 @@ const ARGUMENT_LINES = [
   'export FILE',
   'import FILE',
   'lab FILE',
+  'lab conventions FILE',
   'lab init FILE',
   'lab run FILE',
   'lesson FILE',

@@ -21,11 +21,11 @@ const VOTE_NOT_SAVED: Variant = {
 const WRONG_NODES: readonly Variant[] = [
   VOTE_NOT_SAVED,
   {
-    name: 'discards a matching suffix',
-    stage: 5,
-    typescript: [['this.at(m.lastIndex)?.term === m.lastTerm', 'false']],
-    python: [['self.term_at(index) == m["last_term"]', 'False']],
-    go: [['r.termAt(m.LastIndex) == m.LastTerm', 'false']],
+    name: 'votes twice',
+    stage: 1,
+    typescript: [['this.votedFor === null ||', 'true ||']],
+    python: [['and is_free', '']],
+    go: [['r.votedFor == 0 ||', 'true ||']],
   },
   {
     name: 'counts an earlier round for a read',
@@ -58,7 +58,9 @@ describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
     };
     const options = { seed: 1, firstStage: 6, signal: controller.signal, onProgress } as const;
     const { passed } = await runLab(writeNode('python'), options).catch((reason: Progress) => reason);
-    expect(passed).toHaveLength(stageCount);
+    // Another worker may have finished further stages meanwhile.
+    expect(passed.length).toBeGreaterThanOrEqual(stageCount);
+    expect(passed[0]?.stage).toBe(6);
     expect(expected.passed).toEqual(expect.arrayContaining([...passed]));
   });
 
