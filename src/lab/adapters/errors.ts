@@ -37,8 +37,9 @@ function describeError({ kind, message = '', remedy = '' }: ErrorReport, stack: 
     case 'syntax':
     case 'convention':
     case 'exception': {
-      // The innermost line is often in a small helper, and the mistake in one of its callers.
-      const callers = stack.slice(1, 4).map(({ file, line }) => `${file}:${line}`);
+      // The innermost line is often in a small helper, and the mistake in one of its callers. A compiler's further
+      // lines are not callers.
+      const callers = (kind === 'syntax' ? [] : stack.slice(1, 4)).map(({ file, line }) => `${file}:${line}`);
       const callersText = callers.length > 0 ? `This line was called from ${callers.join(', from ')}.` : '';
       const advice = truncateAndSanitize(`${callersText} ${remedy}`.trim());
       return { kind, message: truncateAndSanitize(message), ...(advice && { remedy: advice }) };

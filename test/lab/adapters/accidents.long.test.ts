@@ -108,6 +108,14 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
     expect(findCodeError(result)).toMatchObject({ kind: 'exception', fields: { commit_index: 'inf' } });
   });
 
+  test('does not take the second line that a compiler names for a caller', async () => {
+    const result = await runLab(writeNode('go', [['type read struct', 'type Entry int\ntype read struct']]), {
+      seed: 1,
+    });
+    expect(findCodeError(result)).toMatchObject({ kind: 'syntax', location: { source: 'type Entry int' } });
+    expect(findCodeError(result)?.remedy).toBeUndefined();
+  });
+
   test('reads a role in Go through its String method, and names the callers of a line that panics', async () => {
     const source = readSkeleton('go')
       .replace('role string', 'role Role')
