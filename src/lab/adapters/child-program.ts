@@ -42,6 +42,8 @@ import { explainCrash, explainReport, locateTrace } from './errors.ts';
 
 /** The CPU time after which an adapter takes an event for endless. An ordinary event takes far less than 1 ms. */
 const EVENT_CPU_MS_MAX = 500;
+/** The limit grows with the log up to this. It must end an endless loop before the lab takes the adapter for silent. */
+const RAISED_CPU_MS_MAX = 15_000;
 
 interface ChildOptions {
   /** Returns the factor by which the limits on calls, time and sizes are raised for the next event. The default is 1. */
@@ -92,7 +94,8 @@ export class ChildProgram implements StudentProgram {
 
     const { isMuted } = this.#sandbox;
     const request = `${event.kind}\t${instanceId}\t${randomValue}\t${this.#formatArguments(node, event)}`;
-    const reply = adapter.exchange(`settings\t${isMuted}\t${limitFactor * EVENT_CPU_MS_MAX}`, request);
+    const cpuMsMax = Math.min(limitFactor * EVENT_CPU_MS_MAX, RAISED_CPU_MS_MAX);
+    const reply = adapter.exchange(`settings\t${isMuted}\t${cpuMsMax}`, request);
     if (reply === undefined) return { kind: 'error', effects: [], error: this.#explainExit(adapter) };
 
     if (!isMuted) for (const line of adapter.takeOutput().match(/.+/g) ?? []) this.#sandbox.print([line]);
