@@ -1,23 +1,32 @@
 /**
  * Prepares a clone for the launchers and for npm's scripts: installs the dependencies unless they are installed, and
- * builds unless the build is current or `--install-only` is given. This file is plain JavaScript, because it runs
- * before there is a compiler.
+ * builds unless the build is current. `--install-only` never builds, and `--rebuild` always does. This file is plain
+ * JavaScript, because it runs before there is a compiler.
+ *
+ * The build depends only on the names and contents of its inputs. It always begins with an empty dist/, and is current
+ * while the inputs have the hash that it has recorded.
  */
 import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { isDeepStrictEqual } from 'node:util';
 import './check-node.mjs';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
+const DIST = join(ROOT, 'dist');
 /** This folder has an empty file for each process that installs or builds, named by its id. */
-const LOCKS = join(ROOT, 'dist/.setup');
-/** The build writes this file last, so an interrupted build does not count as current. */
-const LAST_OUTPUT = join(ROOT, 'dist/oxide-kv.html');
+const LOCKS = join(DIST, '.setup');
+/** The hash of the inputs. It is written last, so a failed or interrupted build does not count as current. */
+const BUILD_RECORD = join(DIST, 'inputs.sha256');
+const BUILD_ATTEMPTS_MAX = 5;
 const SOURCE_FOLDERS = ['src', 'workers', 'bin'];
+/** Matches the sources that the build reads. It excludes hidden files, in which editors keep locks and backups. */
+const SOURCE_NAME = /^[^.].*\.(?:[cm]?ts|tsx|jsx?|json|css|html)$/;
 const BUILD_SETTINGS = ['package.json', 'package-lock.json', 'tsconfig.json', 'rolldown.config.mjs'];
 /**
  * Matches the packages of the compiler, the bundler and the test runner, including their native parts for each system.
@@ -54,22 +63,34 @@ function findMissing() {
     if (readJson('node_modules', name, 'package.json').version !== version) return `node_modules/${name}`;
   }
   // A current build runs on every system without the tools, but npm's scripts go on to use them.
-  const needsTools = basename(process.argv[1] ?? '') === 'setup.mjs' || !isBuilt();
+  const needsTools = basename(process.argv[1] ?? '') === 'setup.mjs' || !wasBuilt;
   // npm writes its hidden lock file when an installation is complete.
   const paths = ['node_modules/.package-lock.json', ...(needsTools ? listToolPaths() : [])];
   return paths.find((path) => !existsSync(join(ROOT, path)));
 }
 
-function isBuilt() {
-  if (!existsSync(LAST_OUTPUT)) return false;
-  const builtMs = statSync(LAST_OUTPUT).mtimeMs;
+/** Returns the hash of the build's inputs, and a text that changes whenever one of them is saved. */
+function readInputs() {
   const sources = SOURCE_FOLDERS.flatMap((folder) =>
-    readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' }).map((name) => join(folder, name)),
+    readdirSync(join(ROOT, folder), { recursive: true, encoding: 'utf8' })
+      .filter((name) => SOURCE_NAME.test(basename(name)))
+      .map((name) => `${folder}/${name.replaceAll('\\', '/')}`),
   );
-  // Some editors leave dangling symbolic links as lock files.
-  return [...sources, ...BUILD_SETTINGS].every(
-    (path) => (statSync(join(ROOT, path), { throwIfNoEntry: false })?.mtimeMs ?? 0) <= builtMs,
-  );
+
+  const hash = createHash('sha256');
+  const saveTimesMs = [];
+  for (const path of [...sources.toSorted((a, b) => (a < b ? -1 : 1)), ...BUILD_SETTINGS]) {
+    const stats = statSync(join(ROOT, path), { throwIfNoEntry: false });
+    if (!stats?.isFile()) continue;
+    hash.update(`${path} ${stats.size}\n`).update(readFileSync(join(ROOT, path)));
+    saveTimesMs.push(stats.mtimeMs);
+  }
+  return { hash: hash.digest('hex'), saveTimes: saveTimesMs.join() };
+}
+
+function isBuilt() {
+  if (process.argv.includes('--rebuild') || !existsSync(BUILD_RECORD)) return false;
+  return readFileSync(BUILD_RECORD, 'utf8') === readInputs().hash;
 }
 
 function isRunning(pid) {
@@ -83,8 +104,8 @@ function isRunning(pid) {
 /**
  * On Windows, a virus scanner may hold the new file for a moment. Node.js repeats only a removal that is `recursive`.
  */
-function removeLock(name) {
-  return rm(join(LOCKS, name), { recursive: true, force: true, maxRetries: 10 });
+function remove(folder, name) {
+  return rm(join(folder, name), { recursive: true, force: true, maxRetries: 10 });
 }
 
 /**
@@ -97,14 +118,14 @@ async function acquireLock() {
     writeFileSync(join(LOCKS, `${process.pid}`), '');
     const owner = readdirSync(LOCKS).find((name) => name !== `${process.pid}` && isRunning(Number(name)));
     if (owner === undefined) return;
-    await removeLock(`${process.pid}`);
+    await remove(LOCKS, `${process.pid}`);
     if (attempt === 2) process.stderr.write(`Waiting for process ${owner}. If it is not a setup, delete ${LOCKS}\n`);
     await sleep(100 + 200 * Math.random());
   }
 }
 
 /** Runs a command, and exits if it fails. Standard input and output are left to the program that follows. */
-async function run(activity, command) {
+async function run(activity, command, retryCommand = command) {
   process.stderr.write(`${activity}...\n`);
   // On Windows npm is a batch file, which only a shell can start.
   const child = spawn(command, { cwd: ROOT, shell: true, stdio: ['ignore', 2, 2] });
@@ -113,7 +134,7 @@ async function run(activity, command) {
   const [status] = await once(child, 'exit');
   if (status === 0) return;
   process.stderr.write(
-    `${activity} failed on Node.js ${process.version}. To try again, run this in ${ROOT}: ${command}\n`,
+    `${activity} failed on Node.js ${process.version}. To try again, run this in ${ROOT}: ${retryCommand}\n`,
   );
   process.exit(status ?? 1);
 }
@@ -137,12 +158,31 @@ async function install() {
   process.exit(1);
 }
 
-const needsBuild = () => !process.argv.includes('--install-only') && !isBuilt();
-if (findMissing() !== undefined || needsBuild()) {
+/** Builds, and repeats the build if an input was saved meanwhile, because its steps may have read different versions. */
+async function build() {
+  for (let attempt = 0; attempt < BUILD_ATTEMPTS_MAX; attempt++) {
+    await remove(DIST, basename(BUILD_RECORD));
+    for (const name of readdirSync(DIST)) {
+      if (name !== basename(LOCKS)) await remove(DIST, name);
+    }
+
+    const inputs = readInputs();
+    await run('Building Oxide-KV', 'npm run --silent build:steps', 'npm run build');
+    if (!isDeepStrictEqual(readInputs(), inputs)) continue;
+    writeFileSync(BUILD_RECORD, inputs.hash);
+    return;
+  }
+  process.stderr.write(`The sources changed during each of ${BUILD_ATTEMPTS_MAX} builds. Try again.\n`);
+  process.exit(1);
+}
+
+const canBuild = !process.argv.includes('--install-only');
+const wasBuilt = canBuild && isBuilt();
+if (findMissing() !== undefined || (canBuild && !wasBuilt)) {
   await acquireLock();
   if (findMissing() !== undefined) await install();
-  if (needsBuild()) await run('Building Oxide-KV', 'npm run --silent build');
+  if (canBuild && !isBuilt()) await build();
   for (const name of readdirSync(LOCKS)) {
-    if (name === `${process.pid}` || !isRunning(Number(name))) await removeLock(name);
+    if (name === `${process.pid}` || !isRunning(Number(name))) await remove(LOCKS, name);
   }
 }

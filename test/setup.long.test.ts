@@ -1,7 +1,7 @@
 /**
  * Tests how the launchers prepare a clone. A small script stands in for npm; .ci/first-command.mjs uses the real one.
  */
-import { spawn, spawnSync } from 'node:child_process';
+import { execSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,7 +10,10 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { installNode } from './support/npm-packages.ts';
 import { ROOT } from './support/packed-package.ts';
 
-/** Logs its first argument, and waits while the file `hold` exists. The program that it builds prints its directory. */
+/**
+ * Logs its first argument, and waits while the file `hold` exists. A build copies src/, writes a program that prints
+ * its directory, and then runs the script `during-build`, if there is one.
+ */
 const FAKE_NPM = `#!/bin/sh
 echo "$1" >> log
 while [ -e hold ]; do sleep 0.05; done
@@ -19,7 +22,8 @@ echo "npm's output"
 if [ "$1" = ci ]; then mkdir -p node_modules $(cat provided 2>/dev/null); touch node_modules/.package-lock.json; exit; fi
 mkdir -p dist/bin
 echo 'console.log(process.cwd())' | tee dist/bin/oxide-kv.js > dist/bin/oxide-etcd.js
-touch dist/oxide-kv.html
+cp -R src dist
+[ ! -e during-build ] || . ./during-build
 `;
 
 let clone = '';
@@ -65,6 +69,56 @@ test.each(['oxide-kv', 'oxide-etcd'])('%s installs and builds once, and keeps it
   expect(await launch(name).result).toEqual({ ...expected, stderr: expect.stringMatching(/^Installing.*Building/s) });
   expect(await launch(name).result).toEqual({ ...expected, stderr: '' });
   expect(readNpmCalls()).toEqual(['ci', 'run']);
+});
+
+test.for([
+  { change: 'echo new > src/a.ts', builds: 1 },
+  { change: 'cp -p src/a.ts old; echo new > src/a.ts; touch -r old src/a.ts', builds: 1 },
+  { change: 'mv src/a.ts src/b.ts', builds: 1 },
+  { change: 'rm src/a.ts', builds: 1 },
+  { change: 'touch -t 200001010000 src/b.tsx', builds: 1 },
+  { change: 'touch src/a.css', builds: 1 },
+  { change: 'touch src/a.html', builds: 1 },
+  { change: 'touch workers/a.ts', builds: 1 },
+  { change: 'touch tsconfig.json', builds: 1 },
+  { change: 'touch -t 203701010000 src/a.ts', builds: 0 },
+  { change: 'echo new > src/guide.md', builds: 0 },
+  { change: 'ln -s nowhere "src/.#a.ts"', builds: 0 },
+])('the build follows the names and contents of its inputs: $change', async ({ change, builds }) => {
+  writeFileSync(join(clone, 'src/a.ts'), 'old\n');
+  await launch().result;
+
+  execSync(change, { cwd: clone });
+  await launch().result;
+  expect(await launch().result).toMatchObject({ code: 0, stderr: '' });
+  expect(readNpmCalls()).toHaveLength(2 + builds);
+  execSync('diff -r -x "*.md" -x ".*" src dist/src', { cwd: clone });
+});
+
+test.for([
+  { name: 'a save', script: 'echo new > src/a.ts', text: 'new\n' },
+  { name: 'the undoing of a save', script: 'echo new > src/a.ts; cp -R src dist; echo old > src/a.ts', text: 'old\n' },
+])('$name during a build is built before the program starts', async ({ script, text }) => {
+  writeFileSync(join(clone, 'src/a.ts'), 'old\n');
+  writeFileSync(join(clone, 'during-build'), `rm during-build; ${script}`);
+  expect(await launch().result).toMatchObject({ code: 0 });
+  expect(readFileSync(join(clone, 'dist/src/a.ts'), 'utf8')).toBe(text);
+});
+
+test('the program does not start if the sources change during every build', async () => {
+  writeFileSync(join(clone, 'during-build'), 'echo more >> src/a.ts');
+  expect(await launch().result).toEqual({ code: 1, stdout: '', stderr: expect.stringContaining('sources changed') });
+});
+
+test('the output of a failed build does not count once the change is undone', async () => {
+  await launch().result;
+  writeFileSync(join(clone, 'src/a.ts'), 'broken');
+  writeFileSync(join(clone, 'during-build'), 'rm during-build; exit 2');
+  expect(await launch().result).toMatchObject({ code: 2, stderr: expect.stringMatching(/npm run build\n$/) });
+
+  rmSync(join(clone, 'src/a.ts'));
+  expect(await launch().result).toMatchObject({ code: 0 });
+  expect(readdirSync(join(clone, 'dist/src'))).toEqual([]);
 });
 
 test('launchers that start together install and build once', async () => {
