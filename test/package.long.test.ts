@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { installPackage } from './support/npm-packages.ts';
 import { makeProject } from './support/readme.ts';
+import { DEEP } from './support/tags.ts';
 
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-test('TypeScript 5.6 compiles against the package without skipLibCheck', () => {
+test('TypeScript 5.6 compiles against the package without skipLibCheck', { ...DEEP, timeout: 300_000 }, () => {
   const program = `
     import { Cluster, StartError, connect } from 'oxide-kv';
     import { simulate } from 'oxide-kv/simulate';
@@ -26,4 +27,4 @@ test('TypeScript 5.6 compiles against the package without skipLibCheck', () => {
     encoding: 'utf8',
   });
   expect({ status, stdout }, stderr).toEqual({ status: 0, stdout: '' });
-}, 300_000);
+});

@@ -24,6 +24,7 @@ import {
   expectDocumentedOutput,
 } from './support/readme.ts';
 import { requirePrograms } from './support/requirements.ts';
+import { DEEP } from './support/tags.ts';
 
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -79,24 +80,28 @@ test('the docstring that an editor shows for `error.code` explains every code', 
   expect(explainedCodes).toEqual(ERROR_CODES);
 });
 
-test('Jest passes the Vitest examples, once the Vitest import is removed and the other imports use `require`', async () => {
-  for (const [index, code] of findCodeBlocks('vitest').entries()) {
-    const commonJsCode = raiseTimeLimit(code)
-      .replace(/^import .* from 'vitest';$/m, '')
-      .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
-    writeFileSync(join(folder, `jest-${index}.test.js`), commonJsCode);
-  }
-  const config = {
-    globalSetup: './global-0.mjs',
-    globalTeardown: './global-1.mjs',
-    testTimeout: 60_000,
-    testMatch: ['**/jest-*.js'],
-  };
-  writeFileSync(join(folder, 'jest.config.json'), JSON.stringify(config));
-  const jest = join(installPackage('jest', '30'), 'bin', 'jest.js');
-  const report = await runAndReadOutput([jest, '--json'], folder);
-  expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
-}, 300_000);
+test(
+  'Jest passes the Vitest examples, once the Vitest import is removed and the other imports use `require`',
+  { ...DEEP, timeout: 300_000 },
+  async () => {
+    for (const [index, code] of findCodeBlocks('vitest').entries()) {
+      const commonJsCode = raiseTimeLimit(code)
+        .replace(/^import .* from 'vitest';$/m, '')
+        .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
+      writeFileSync(join(folder, `jest-${index}.test.js`), commonJsCode);
+    }
+    const config = {
+      globalSetup: './global-0.mjs',
+      globalTeardown: './global-1.mjs',
+      testTimeout: 60_000,
+      testMatch: ['**/jest-*.js'],
+    };
+    writeFileSync(join(folder, 'jest.config.json'), JSON.stringify(config));
+    const jest = join(installPackage('jest', '30'), 'bin', 'jest.js');
+    const report = await runAndReadOutput([jest, '--json'], folder);
+    expect(JSON.parse(report)).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
+  },
+);
 
 test('Vitest passes the examples, some of which share one cluster', async () => {
   for (const [index, code] of findCodeBlocks('vitest').entries()) {
@@ -127,8 +132,11 @@ test('the simulator finds the race condition in the example, and prints the docu
   });
 });
 
-test('the global setup for node:test starts one cluster for all test files on Node.js 24', async () => {
-  const code = `
+test(
+  'the global setup for node:test starts one cluster for all test files on Node.js 24',
+  { ...DEEP, timeout: 300_000 },
+  async () => {
+    const code = `
     import { test } from 'node:test';
     import { connect } from 'oxide-kv/client';
     test('connects to the shared cluster', async () => {
@@ -137,10 +145,11 @@ test('the global setup for node:test starts one cluster for all test files on No
       await client.close();
     });
   `;
-  writeFileSync(join(folder, 'shared.mjs'), code);
-  const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
-  expect(await runAndReadOutput(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
-}, 300_000);
+    writeFileSync(join(folder, 'shared.mjs'), code);
+    const args = ['--test', '--test-reporter=tap', '--test-global-setup=global-2.mjs', 'shared.mjs'];
+    expect(await runAndReadOutput(args, folder, { binary: installNode('24') })).toMatch(/^# pass 1$/m);
+  },
+);
 
 test('node-cron runs each occurrence of a job on only one of several servers', async () => {
   installNodeCron();

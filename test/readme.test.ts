@@ -13,6 +13,7 @@ import { at } from '../src/lib/assert.ts';
 import { CliProcess } from './cli/processes.ts';
 import { findFreePorts } from './support/ports.ts';
 import { README, findCodeBlocks, replaceDocumentedPorts } from './support/readme.ts';
+import { LONG } from './support/tags.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -120,7 +121,7 @@ function listFeatures(): readonly (readonly [feature: string, commands: readonly
     });
 }
 
-test.for(listFeatures())('the feature table shows: %s', async ([feature, [first = '', second = '']]) => {
+test.for(listFeatures())('the feature table shows: %s', LONG, async ([feature, [first = '', second = '']]) => {
   const check = FEATURE_CHECKS[feature];
   if (check === undefined) throw new Error(`The row "${feature}" has no entry in FEATURE_CHECKS`);
   await check(first, second);

@@ -13,6 +13,7 @@ import { requireLinux } from '../support/requirements.ts';
 import { createRequest } from './grpc.ts';
 import { COMPARE_AND_SWAP, GET, LoadRunner, PUT } from './requests.ts';
 import { PORT_COUNT, StoreCluster, findExecutable } from './store-cluster.ts';
+import { DEEP } from '../support/tags.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const BUNDLE = join(ROOT, 'dist/test/bench/bundle.js');
@@ -45,38 +46,46 @@ beforeAll(async () => {
   await build({ input: join(ROOT, 'test/bench/bench.ts'), platform: 'node', output: { file: BUNDLE } });
 });
 
-test('the benchmark has a figure in every row, for etcd and for an engine', requireLinux('etcd'), async () => {
-  const { data, output, exitCode } = await startBench(
-    '--stores etcd,lsm --keys 1200 --rounds 5 --requests 600 --warm 0 --starts 1 --fills 1',
-  );
-  expect(await exitCode, output.stderr).toBe(0);
-  const [comparison = '', details = ''] = output.stdout.split('\n\n');
-  expect(
-    comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm),
-  ).toHaveLength(5);
-  expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
-  expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
-  expect(details).toContain('puts, 64 in flight, less than a flush cycle, p99 in ms');
-  expect(readdirSync(data)).toEqual([]);
-});
+test(
+  'the benchmark has a figure in every row, for etcd and for an engine',
+  { ...requireLinux('etcd'), ...DEEP },
+  async () => {
+    const { data, output, exitCode } = await startBench(
+      '--stores etcd,lsm --keys 1200 --rounds 5 --requests 600 --warm 0 --starts 1 --fills 1',
+    );
+    expect(await exitCode, output.stderr).toBe(0);
+    const [comparison = '', details = ''] = output.stdout.split('\n\n');
+    expect(
+      comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm),
+    ).toHaveLength(5);
+    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
+    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
+    expect(details).toContain('puts, 64 in flight, less than a flush cycle, p99 in ms');
+    expect(readdirSync(data)).toEqual([]);
+  },
+);
 
-test('a store that fails says so in its cell, and the next one is still measured', requireLinux(), async () => {
-  const baseline = createDirectory();
-  mkdirSync(dirname(findExecutable(baseline)), { recursive: true });
-  writeFileSync(findExecutable(baseline), 'process.stderr.write("broken"); process.exitCode = 3;');
-  const { output, exitCode } = await startBench(
-    `--stores memory --baseline ${baseline} --keys 100 --rounds 0 --fills 1 --json`,
-  );
-  expect(await exitCode).toBe(1);
-  expect(JSON.parse(output.stdout)).toMatchObject({
-    results: {
-      'filling with 100 keys, keys per second': {
-        'baseline memory': { figure: null, errors: [expect.stringContaining('ended with code 3: broken')] },
-        'Oxide-KV memory': { figure: expect.any(Number), errors: [] },
+test(
+  'a store that fails says so in its cell, and the next one is still measured',
+  { ...requireLinux(), ...DEEP },
+  async () => {
+    const baseline = createDirectory();
+    mkdirSync(dirname(findExecutable(baseline)), { recursive: true });
+    writeFileSync(findExecutable(baseline), 'process.stderr.write("broken"); process.exitCode = 3;');
+    const { output, exitCode } = await startBench(
+      `--stores memory --baseline ${baseline} --keys 100 --rounds 0 --fills 1 --json`,
+    );
+    expect(await exitCode).toBe(1);
+    expect(JSON.parse(output.stdout)).toMatchObject({
+      results: {
+        'filling with 100 keys, keys per second': {
+          'baseline memory': { figure: null, errors: [expect.stringContaining('ended with code 3: broken')] },
+          'Oxide-KV memory': { figure: expect.any(Number), errors: [] },
+        },
       },
-    },
-  });
-});
+    });
+  },
+);
 
 test('Ctrl-C leaves neither processes nor files', requireLinux('ps'), async () => {
   const { child, data, output, exitCode } = await startBench('--stores lsm --rounds 0 --starts 0');

@@ -10,6 +10,7 @@ import { type TortureResult, torture } from '../live/torture-run.ts';
 import { SEED } from '../support/seed.ts';
 import { crashRepeatedly } from './crash-loop.ts';
 import { startCluster } from './support.ts';
+import { DEEP } from '../support/tags.ts';
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
@@ -47,7 +48,7 @@ describe('short runs of the live tests', () => {
     expect(result.undecidedGroups).toBe(0);
   });
 
-  test('failover: a client writes again after its leader has died', async () => {
+  test('failover: a client writes again after its leader has died', DEEP, async () => {
     const result = await measureFailover({ rounds: 3, nodes: 3, inflight: 16, seed: SEED }, print);
     print(`failover, seed ${SEED}: ${JSON.stringify(result.failoverMs)}`);
     expect(result.violations).toEqual([]);
@@ -65,7 +66,7 @@ describe('short runs of the live tests', () => {
     expect(result.acknowledged).toBeGreaterThan(100);
   });
 
-  test('elections: none happens needlessly while idle, under full load, or while followers freeze', async () => {
+  test('elections: none happens needlessly while idle, under full load, or while followers freeze', DEEP, async () => {
     const result = await countElections({ seconds: 6, nodes: 3, inflight: 64, seed: SEED }, print);
     expect(result.phases.map((phase) => phase.name)).toEqual(['idle', 'full load', 'freezing followers']);
     expect(result.violations).toEqual([]);

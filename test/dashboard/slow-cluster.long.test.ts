@@ -6,8 +6,9 @@ import { test } from 'vitest';
 import { startSlowCluster } from '../../src/dashboard/slow-cluster.ts';
 import { parseCommand } from '../../src/sim/script/commands.ts';
 import { Executor } from '../../src/sim/script/executor.ts';
+import { sampleRows } from '../support/tags.ts';
 
-test.concurrent.for(['channel', 'tcp'] as const)(
+test.concurrent.for(sampleRows(['channel', 'tcp'] as const, 2))(
   'shows each phase of an election after a cluster reset, a membership change and a leader crash, over %s',
   async (transport, { expect, onTestFinished }) => {
     const cluster = await startSlowCluster({ nodes: 3, transport });

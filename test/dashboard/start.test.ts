@@ -11,8 +11,9 @@ import { LOAD_KEYS } from '../../src/sim/script/workload.ts';
 import { temporaryDirectory, until } from '../cluster/support.ts';
 import { expectWellFormed } from './frames.ts';
 import { drawScreen, openSession, SMALL_TERMINAL } from './support.ts';
+import { LONG } from '../support/tags.ts';
 
-test('if a port is taken, the header keeps showing an address that reaches the cluster', async () => {
+test('if a port is taken, the header keeps showing an address that reaches the cluster', LONG, async () => {
   const reservation = await reservePort({ host: '127.0.0.1', port: 0 });
   onTestFinished(() => reservation.release());
   const { cluster, session, draw } = await openRealSession({ nodes: 3, clientPorts: { basePort: reservation.port } });
@@ -38,7 +39,7 @@ async function openRealSession(options: ClusterOptions) {
   return { cluster, session, close, draw: () => drawScreen(session.getState(), SMALL_TERMINAL) };
 }
 
-test('a second start says what it recovered, and the details show the whole path of the directory', async () => {
+test('a second start says what it recovered, and the details show the whole path of the directory', LONG, async () => {
   const dataDir = join(temporaryDirectory(), 'd'.repeat(80));
   const first = await openRealSession({ nodes: 1, dataDir });
   await until("the leader's no-op is committed", () => first.session.getState().nodes[0]?.commitIndex === 1);

@@ -14,6 +14,7 @@ import { ALL_KEYS, createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { validateRequest } from '../../src/net/limits.ts';
 import { createLogCommand } from '../support/requests.ts';
 import { ENGINES, K_PREFIX, PUT_X, Replica, deleteRange, formatKey, readRange, txn } from './budget-fixture.ts';
+import { LONG } from '../support/tags.ts';
 
 const PUT_IGNORING_VALUE = { ...createPut('k0000', ''), ignoreValue: true };
 
@@ -144,7 +145,7 @@ describe.each(ENGINES)('the budget of an entry, on the %s engine', (engine) => {
 });
 
 describe('the budget', () => {
-  it('limits read-only transactions', () => {
+  it('limits read-only transactions', LONG, () => {
     const { machine } = new Replica('memory').putKeys(5000);
     // 101 scans of 5,000 keys exceed the default limit on visited keys.
     const countQueries = Array.from({ length: 101 }, () => readRange({ countOnly: true }));

@@ -31,6 +31,7 @@ import { Random } from '../../src/lib/random.ts';
 import { generateOperation, generateRangeQuery, generateTxn } from '../support/kv-generators.ts';
 import { ModelEngine } from '../support/model-engine.ts';
 import { getStride } from '../support/iterations.ts';
+import { LONG } from '../support/tags.ts';
 
 const OPERATION = createCodec('operation', operationSchema);
 const QUERY = createCodec('query', querySchema);
@@ -229,20 +230,24 @@ describe('the codecs of operations, queries and results', () => {
     );
   });
 
-  it('encode an operation in a log entry with or without a session, and report invalid entries as corruption', () => {
-    for (const operation of operations) {
-      const sessionless = createLogCommand(operation);
-      expect(decodeCommand(encodeCommand(sessionless))).toEqual(sessionless);
-      const withSession = createLogCommand(operation, { id: 3, seq: 4, ackedBelow: 2 });
-      const bytes = encodeCommand(withSession);
-      expect(decodeCommand(bytes)).toEqual(withSession);
-      // The value of a put without options has no length prefix, so a truncated value cannot be detected.
-      const unprefixedBytes = operation.kind === 'put' && isPlainPut(operation) ? operation.value.length : 0;
-      for (let length = 0; length < bytes.length - unprefixedBytes; length++) {
-        expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
+  it(
+    'encode an operation in a log entry with or without a session, and report invalid entries as corruption',
+    LONG,
+    () => {
+      for (const operation of operations) {
+        const sessionless = createLogCommand(operation);
+        expect(decodeCommand(encodeCommand(sessionless))).toEqual(sessionless);
+        const withSession = createLogCommand(operation, { id: 3, seq: 4, ackedBelow: 2 });
+        const bytes = encodeCommand(withSession);
+        expect(decodeCommand(bytes)).toEqual(withSession);
+        // The value of a put without options has no length prefix, so a truncated value cannot be detected.
+        const unprefixedBytes = operation.kind === 'put' && isPlainPut(operation) ? operation.value.length : 0;
+        for (let length = 0; length < bytes.length - unprefixedBytes; length++) {
+          expect(() => decodeCommand(bytes.subarray(0, length))).toThrow(CorruptionError);
+        }
       }
-    }
-  });
+    },
+  );
 });
 
 describe('getSingleKey()', () => {

@@ -11,6 +11,7 @@ import { createCodec } from '../../src/lib/codec/schema.ts';
 import { PAGE_BYTES_MAX, PAGE_KEYS_MAX, type PageResult, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { LONG } from '../support/tags.ts';
 
 const QUERY = createCodec('query', querySchema);
 const QUERY_RESULT = createCodec('result', queryResult);
@@ -43,7 +44,7 @@ class TestStore {
 }
 
 describe('a page query', () => {
-  test('ends a page with the key that reaches the limit on keys or bytes', () => {
+  test('ends a page with the key that reaches the limit on keys or bytes', LONG, () => {
     const store = new TestStore();
     const keys = Array.from({ length: PAGE_KEYS_MAX + 1 }, (_, i) => `k${String(i).padStart(6, '0')}`);
     for (const name of keys) store.set(name, encodeUtf8('v'));

@@ -8,6 +8,7 @@ import { checkProgram } from '../../src/lab/search/search.ts';
 import { withFixture } from './fixtures.ts';
 import { COMPLETE_SOLUTION, OPTIONAL_BUGS, OPTIONAL_SOLUTIONS, type OptionalFixture } from './optional-stages.ts';
 import { checkFixture, findCodeError } from './verdicts.ts';
+import { sampleRows } from '../support/tags.ts';
 
 type StageOutcome = Omit<LabResult, 'seed' | 'notes' | 'outcome'> & Partial<LabResult>;
 
@@ -37,12 +38,15 @@ describe.for(process.env['EVERYTHING'] === '1' ? [1, 2, 3] : [1])('with seed %i'
     expect(failure.reread).toContain(bug.rule);
   });
 
-  test.for(OPTIONAL_SOLUTIONS)('the solution "$name" attempts and passes stage $stage', async (solution) => {
-    const { attempted, passed, untested, outcome } = await checkStage(solution, seed);
-    expect({ untested, outcome }).toEqual({ untested: [], outcome: undefined });
-    expect(attempted).toEqual([1, 2, 3, 4, solution.stage]);
-    expect(passed).toMatchObject([{ stage: solution.stage }]);
-  });
+  test.for(sampleRows(OPTIONAL_SOLUTIONS, 3))(
+    'the solution "$name" attempts and passes stage $stage',
+    async (solution) => {
+      const { attempted, passed, untested, outcome } = await checkStage(solution, seed);
+      expect({ untested, outcome }).toEqual({ untested: [], outcome: undefined });
+      expect(attempted).toEqual([1, 2, 3, 4, solution.stage]);
+      expect(passed).toMatchObject([{ stage: solution.stage }]);
+    },
+  );
 
   test('a node with both methods attempts six stages, and gets snapshots in stage 6 too', async () => {
     const { attempted, passed } = await checkStage({ ...COMPLETE_SOLUTION, stage: 6 }, seed);

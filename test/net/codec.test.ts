@@ -22,6 +22,7 @@ import { HOSTILE_BYTES } from '../kv/hostile.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { findTypeError } from './find-type-error.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
+import { LONG } from '../support/tags.ts';
 
 const MAX_SAFE = Number.MAX_SAFE_INTEGER;
 const NO_BYTES = new Uint8Array(0);
@@ -435,7 +436,7 @@ describe('an encoded frame', () => {
     expect(NODE_FRAME_CODEC.decodeIfValid(ENVELOPES_CODEC.encode(ALL_ENVELOPES))).toBeUndefined();
   });
 
-  it('is rejected when it is truncated or has trailing bytes', () => {
+  it('is rejected when it is truncated or has trailing bytes', LONG, () => {
     for (const envelope of ALL_ENVELOPES) {
       const singleFrame = ENVELOPES_CODEC.encode([envelope]);
       for (let length = 0; length < singleFrame.length; length++) {

@@ -7,6 +7,7 @@ import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 import { SoloNode, createHello, omitHellosAndAlarms, createPutEntries, createSnapshotPart } from './solo.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import { LONG } from '../support/tags.ts';
 
 const FAIL_WITH_EIO: CallInterceptor = () => ({ kind: 'error', errno: 'EIO' });
 
@@ -231,7 +232,7 @@ describe('Node and its snapshots', () => {
 });
 
 describe('Node and many committed entries', () => {
-  test('applies at most 4,096 entries per turn, and requests more turns until all are applied', () => {
+  test('applies at most 4,096 entries per turn, and requests more turns until all are applied', LONG, () => {
     const solo = new SoloNode().completeHandshakes();
     const entries = createPutEntries(1, 1, 10_000);
     const prev = { index: 0, term: 0 };

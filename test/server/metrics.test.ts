@@ -6,6 +6,7 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { FakeService } from './fake-service.ts';
 import { sendAndReadLines, openRawConnection } from './raw-connection.ts';
+import { LONG } from '../support/tags.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -177,13 +178,13 @@ test('the CPU time counts from the start of the process, not from the first scra
   expect((await fetchSamples()).get('process_cpu_seconds_total')).toBeGreaterThanOrEqual((user + system) / 1e6);
 });
 
-test('the lag shows a thread that was blocked right after the previous scrape', async () => {
+test('the lag shows a thread that was blocked right after the previous scrape', LONG, async () => {
   await fetchSamples();
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
   expect((await fetchSamples()).get('nodejs_eventloop_lag_max_seconds')).toBeGreaterThan(0.19);
 });
 
-test('scrapes that overlap or follow each other at once all report a measured lag', async () => {
+test('scrapes that overlap or follow each other at once all report a measured lag', LONG, async () => {
   // The first scrape of a thread starts the measurement.
   await fetchSamples();
   const overlapping = await Promise.all([fetchSamples(), fetchSamples()]);

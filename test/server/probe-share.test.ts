@@ -4,11 +4,12 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { FairSocket } from '../../src/server/turns.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { HOST, send, startServer } from './turns-fixture.ts';
+import { LONG } from '../support/tags.ts';
 
 const CONNECTION_COUNT = 8;
 const RENDER_MS = 5;
 
-test('the thread rests after each costly scrape, even if the node answers many at once', async () => {
+test('the thread rests after each costly scrape, even if the node answers many at once', LONG, async () => {
   const service = new FakeService();
   const renderedAtMs: number[] = [];
   service.deliver = (reply) => void setImmediate(reply);

@@ -6,6 +6,7 @@ import util from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { simulate } from '../../src/simulate.ts';
 import { requireNode } from '../support/requirements.ts';
+import { LONG } from '../support/tags.ts';
 
 const NEEDS_NODE_26 = requireNode(26);
 
@@ -72,7 +73,7 @@ test.each([
   });
 });
 
-test('virtual time waits for a job of WebCrypto, however long it takes', async () => {
+test('virtual time waits for a job of WebCrypto, however long it takes', LONG, async () => {
   // Each reading of the real clock is ten seconds later than the one before.
   let realMs = 0;
   const clock = vi.spyOn(performance, 'now').mockImplementation(() => (realMs += 10_000));

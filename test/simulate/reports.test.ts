@@ -7,6 +7,7 @@ import { formatText } from '../../src/simulate/event-log.ts';
 import { FailureTrace } from '../../src/simulate/failure-trace.ts';
 import { type Simulation, simulate } from '../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
+import { LONG } from '../support/tags.ts';
 
 function removeTime(line: string): string {
   return line.replace(/^ +([\d.]+ s)? */, '').replaceAll(/ +/g, ' ');
@@ -22,7 +23,7 @@ async function listEvents(body: (simulation: Simulation) => Promise<unknown>): P
   return events.split('\n').map(removeTime);
 }
 
-test('a report shows watches, restarts, TTLs and expiries', async () => {
+test('a report shows watches, restarts, TTLs and expiries', LONG, async () => {
   const events = await listEvents(async ({ spawn, client }) => {
     const indexer = spawn('indexer', async ({ client: own }) => {
       for await (const _ of own.watch('doc/')) await sleep(1);
@@ -61,7 +62,7 @@ test('a report tells increment() from a get and a set', async () => {
   ]);
 });
 
-test('a report shows that a lock expires, and that its holder learns of it', async () => {
+test('a report shows that a lock expires, and that its holder learns of it', LONG, async () => {
   const events = await listEvents(async ({ spawn }) => {
     const anna = spawn('anna', ({ client }) => client.lock('job', () => sleep(30_000)).catch(() => undefined));
     await sleep(100);
@@ -76,19 +77,23 @@ test('a report shows that a lock expires, and that its holder learns of it', asy
   expect(events.at(-1)).toMatch(/^anna \w+ job → refused: the lock is lost$/);
 });
 
-test('a report of a sharded store shows the keys of the program, and not the bookkeeping of the client', async () => {
-  const events = await listEvents(async () => {
-    const client = await connect('a:9001+b:9001');
-    await client.transaction(async (tx) => {
-      await tx.get('ann');
-      for (const name of ['ann', 'bob', 'cleo', 'dora']) tx.set(name, '1');
+test(
+  'a report of a sharded store shows the keys of the program, and not the bookkeeping of the client',
+  LONG,
+  async () => {
+    const events = await listEvents(async () => {
+      const client = await connect('a:9001+b:9001');
+      await client.transaction(async (tx) => {
+        await tx.get('ann');
+        for (const name of ['ann', 'bob', 'cleo', 'dora']) tx.set(name, '1');
+      });
     });
-  });
 
-  expect(events[0]).toBe('test get ann → nothing');
-  expect(events.join('\n')).toMatch(/transaction: .* if ann is unchanged/);
-  expect(events.join('\n')).not.toContain('␀');
-});
+    expect(events[0]).toBe('test get ann → nothing');
+    expect(events.join('\n')).toMatch(/transaction: .* if ann is unchanged/);
+    expect(events.join('\n')).not.toContain('␀');
+  },
+);
 
 class Bank {
   async pay(order: unknown, onPaid?: (amount: number) => void): Promise<number> {
@@ -99,7 +104,7 @@ class Bank {
   }
 }
 
-test('a report shows the calls of a service and its callbacks, with short and harmless values', async () => {
+test('a report shows the calls of a service and its callbacks, with short and harmless values', LONG, async () => {
   const events = await listEvents(async ({ spawn, service }) => {
     const bank = service(new Bank());
     await spawn('anna', async () => {
@@ -186,17 +191,21 @@ test('polls that differ only in a random id are folded, but numbered keys are no
   expect(formatTrace(Array.from({ length: 10 }, (_, i) => `web customer${i}`))).toHaveLength(10);
 });
 
-test.each(['a:9001', 'a:9001+b:9001'])('a report of %s shows scans and watches with their options', async (address) => {
-  const events = await listEvents(async () => {
-    const client = await connect(address);
-    await client.set('{feed}/3', 'x');
-    await client.scan('{feed}/', { after: '{feed}/2', limit: 5 });
-    for await (const _ of client.watch('{feed}/', { after: 0 })) break;
-  });
+test.each(['a:9001', 'a:9001+b:9001'])(
+  'a report of %s shows scans and watches with their options',
+  LONG,
+  async (address) => {
+    const events = await listEvents(async () => {
+      const client = await connect(address);
+      await client.set('{feed}/3', 'x');
+      await client.scan('{feed}/', { after: '{feed}/2', limit: 5 });
+      for await (const _ of client.watch('{feed}/', { after: 0 })) break;
+    });
 
-  expect(events).toContain('test scan {feed}/ after {feed}/2 limit 5 → {feed}/3=x');
-  expect(events).toContain('test watch {feed}/ after revision 0 → {feed}/3=x');
-});
+    expect(events).toContain('test scan {feed}/ after {feed}/2 limit 5 → {feed}/3=x');
+    expect(events).toContain('test watch {feed}/ after revision 0 → {feed}/3=x');
+  },
+);
 
 test('a watch that fails while it reads the existing keys is not called a scan', async () => {
   const { message } = await captureFailure({ seeds: 10 }, async ({ spawn, client }) => {
@@ -223,14 +232,18 @@ test.each(['test', 'fake'])('a report gives no advice on passing if a check of t
   expect(message).not.toMatch(/requestFailures|cause/);
 });
 
-test.each(['a:9001', 'a:9001+b:9001'])('a commit on %s names only the scanned part of a prefix', async (address) => {
-  const events = await listEvents(async () => {
-    const client = await connect(address);
-    for (const key of ['{jobs}/1', '{jobs}/2']) await client.set(key, 'x');
-    await client.transaction(async (tx) => {
-      for (const { key } of await tx.scan('{jobs}/', { limit: 1 })) tx.delete(key);
+test.each(['a:9001', 'a:9001+b:9001'])(
+  'a commit on %s names only the scanned part of a prefix',
+  LONG,
+  async (address) => {
+    const events = await listEvents(async () => {
+      const client = await connect(address);
+      for (const key of ['{jobs}/1', '{jobs}/2']) await client.set(key, 'x');
+      await client.transaction(async (tx) => {
+        for (const { key } of await tx.scan('{jobs}/', { limit: 1 })) tx.delete(key);
+      });
     });
-  });
 
-  expect(events.at(-1)).toBe('test transaction: del {jobs}/1 if {jobs}/1, {jobs}/* up to {jobs}/1 are unchanged');
-});
+    expect(events.at(-1)).toBe('test transaction: del {jobs}/1 if {jobs}/1, {jobs}/* up to {jobs}/1 are unchanged');
+  },
+);

@@ -8,6 +8,7 @@ import { expect, test } from 'vitest';
 import type { ProcessContext, Simulation, SimulationReport } from '../../src/simulate.ts';
 import { captureError, simulatePlannedFaults } from './failure.ts';
 import { Bank, type Pay, payOrders } from './payment-server.ts';
+import { sampleRows } from '../support/tags.ts';
 
 /** Creates the function of a server, and whatever the servers share. */
 type Shape = (pay: Pay, simulation: Simulation) => (context: ProcessContext) => unknown;
@@ -121,7 +122,7 @@ test.each(PROGRAMS)('a single fault finds the double payment in %s', async (_, p
   expect(message).toMatch(/^order\/17 was paid twice\n\nSeed \d+ fails [^\n]* with 1 fault:/);
 });
 
-test.each(PROGRAMS)('an idempotent payment passes in %s', async (_, program) => {
+test.each(sampleRows(PROGRAMS, 4))('an idempotent payment passes in %s', async (_, program) => {
   const { faults } = await trySingleFaults(program, true);
   for (const name of program.names ?? ['anna', 'ben']) expect(faults[name]).toBeGreaterThan(2);
 });

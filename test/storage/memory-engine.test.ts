@@ -16,6 +16,7 @@ import {
   finishBackgroundWork,
 } from '../support/version-model.ts';
 import { createFilledEngine, listRetainedWithTombstones } from './memory-engine-support.ts';
+import { LONG } from '../support/tags.ts';
 
 function createEngineUnderTest(): EngineUnderTest {
   const engine = new MemoryEngine();
@@ -84,23 +85,27 @@ describe('MemoryEngine', () => {
     expect(engine.get('y', LATEST_REVISION)).toBeUndefined();
   });
 
-  test('doBackgroundWork() drops exactly the versions that compact() has made obsolete, and the statistics count the remaining ones', () => {
-    for (const compactedRevision of [0, 1, 100, 777, 2000]) {
-      const { engine, model } = createFilledEngine('drop', 2000);
-      engine.compact(compactedRevision);
-      engine.compact(0);
-      finishBackgroundWork(engine);
-      const retained = listRetainedWithTombstones(model, compactedRevision);
-      expect(Array.from(engine.changes(ALL_KEYS, 0, LATEST_REVISION), describeVersion)).toEqual(
-        retained.map(describeVersion),
-      );
-      const bytes = [...engine.changes(ALL_KEYS, 0, LATEST_REVISION)].reduce(
-        (sum, { key, value }) => sum + key.length + value.length,
-        0,
-      );
-      expect(engine.stats).toEqual({ kind: 'memory', versions: retained.length, bytes });
-    }
-  });
+  test(
+    'doBackgroundWork() drops exactly the versions that compact() has made obsolete, and the statistics count the remaining ones',
+    LONG,
+    () => {
+      for (const compactedRevision of [0, 1, 100, 777, 2000]) {
+        const { engine, model } = createFilledEngine('drop', 2000);
+        engine.compact(compactedRevision);
+        engine.compact(0);
+        finishBackgroundWork(engine);
+        const retained = listRetainedWithTombstones(model, compactedRevision);
+        expect(Array.from(engine.changes(ALL_KEYS, 0, LATEST_REVISION), describeVersion)).toEqual(
+          retained.map(describeVersion),
+        );
+        const bytes = [...engine.changes(ALL_KEYS, 0, LATEST_REVISION)].reduce(
+          (sum, { key, value }) => sum + key.length + value.length,
+          0,
+        );
+        expect(engine.stats).toEqual({ kind: 'memory', versions: retained.length, bytes });
+      }
+    },
+  );
 
   test.each([false, true])('changesByRevision() agrees with changes() across blocks (reloaded: %s)', (isReloaded) => {
     const engine = new MemoryEngine();

@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { LONG } from '../support/tags.ts';
 
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -83,7 +84,7 @@ describe('MemoryStore', () => {
     }
   });
 
-  test('completes a checkpoint that has to skip many versions that were added after it began', () => {
+  test('completes a checkpoint that has to skip many versions that were added after it began', LONG, () => {
     const fs = newDisk();
     const store = openStore(fs);
     const writer = new VersionWriter([store.engine]);

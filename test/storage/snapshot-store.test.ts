@@ -1,4 +1,5 @@
 import { describe, expect, test } from 'vitest';
+import { LONG } from '../support/tags.ts';
 
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
@@ -144,7 +145,7 @@ describe('SnapshotStore', () => {
     expect(readNewest(store)).toEqual({ meta: { index: 1_000_000, term: 2 }, lines: ['again'] });
   });
 
-  test('save() leaves the old snapshot or the new one after a power cut at any call', () => {
+  test('save() leaves the old snapshot or the new one after a power cut at any call', LONG, () => {
     let powerCuts = 0;
     for (let n = 1; ; n++) {
       let isDone = false;

@@ -27,6 +27,13 @@ export default class ProgressReporter implements Reporter {
 
   /** Prints the reasons that requirements.ts has recorded. Tests that a name filter has left out have none. */
   onTestRunEnd(files: readonly TestModule[]): void {
+    const slowTests = files
+      .flatMap((file) => [...file.children.allTests('skipped')])
+      .filter(({ tags }) => tags.length > 0);
+    if (slowTests.length > 0) {
+      this.#logger?.log(` Skipped ${slowTests.length} slow tests, which "npm run test:deep" runs`);
+    }
+
     for (const file of files) {
       const reasons = Array.from(file.children.allTests('skipped'), (test) => test.meta().skipReason);
       for (const reason of new Set(reasons)) {

@@ -57,7 +57,7 @@ export function requireKernel(programs: readonly string[], probe: () => void): T
   }
 }
 
-/** Skips on a Node.js older than `major`. `.ci/run` repeats only the quick tests on the newest version. */
+/** Skips on a Node.js older than `major`. `.ci/run` also runs the tests on the newest version. */
 export function requireNode(major: number): TestOptions {
   if (Number.parseInt(process.versions.node) >= major) return {};
   return { skip: true, meta: { skipReason: `needs Node.js ${major}`, isUnavoidable: true } };

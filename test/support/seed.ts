@@ -1,6 +1,6 @@
 /**
  * The seed of tests that should pass with any seed. It is fixed, so that the same commit gets the same verdict, unless
- * `OXIDE_KV_SEED` names another. `npm run test:search` gives a fresh one to each long test file that imports this
+ * `OXIDE_KV_SEED` names another. `npm run test:search` gives a fresh one to each test file that imports this
  * module directly. Put the seed in the message of a failure, and never in the name of a test.
  */
 

@@ -12,9 +12,10 @@ import {
   searchClientDeaths,
 } from './search.ts';
 import { ProtocolViolation } from './model.ts';
+import { IS_DEEP_RUN, sampleRows } from '../../support/tags.ts';
 
 describe('two-phase commit is strictly serializable', () => {
-  test.each([...SCENARIOS])(
+  test.each(sampleRows([...SCENARIOS], 3))(
     'in every run with at most one fault and one preemption: %s',
     { timeout: 300_000 },
     async (_, scenario) => {
@@ -24,15 +25,15 @@ describe('two-phase commit is strictly serializable', () => {
     },
   );
 
-  test.each([...SCENARIOS].filter(([name]) => SLOW_SCENARIOS.get(name) !== 'infeasible'))(
-    'in every run without faults: %s',
-    { timeout: 300_000 },
-    async (_, scenario) => {
-      const result = await searchExhaustively(scenario, { attemptsMax: 2 });
-      expect(explainFailure(result)).toBe('');
-      expect(result.isExhaustive).toBe(true);
-    },
-  );
+  test.each(
+    [...SCENARIOS].filter(([name]) =>
+      IS_DEEP_RUN ? SLOW_SCENARIOS.get(name) !== 'infeasible' : !SLOW_SCENARIOS.has(name),
+    ),
+  )('in every run without faults: %s', { timeout: 300_000 }, async (_, scenario) => {
+    const result = await searchExhaustively(scenario, { attemptsMax: 2 });
+    expect(explainFailure(result)).toBe('');
+    expect(result.isExhaustive).toBe(true);
+  });
 
   test('in 1,000 random runs', async () => {
     expect(explainFailure(await searchRandomly({ firstSeed: SEED, count: 1000 }))).toBe('');

@@ -13,6 +13,7 @@ import { WatchedCluster } from '../live/runs.ts';
 import { writeFiles } from '../student-files.ts';
 import { findCodeError } from '../verdicts.ts';
 import { ADAPTED_LANGUAGES, writeNode } from './nodes.ts';
+import { sampleRows } from '../../support/tags.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 const WAIT = { timeout: 200_000, interval: 100 };
@@ -68,18 +69,21 @@ class Raft:
     }
   });
 
-  test.for(ADAPTED_LANGUAGES)('gets the same report through the relay thread in %s', async (language) => {
-    const path = writeNode(language, [language === 'go' ? ['r.votedFor == 0 ||', 'true ||'] : ['and is_free', '']]);
-    const expected = await runLab(path, { seed: 1 });
-    expect(expected.outcome.kind).toBe('failed');
+  test.for(sampleRows(ADAPTED_LANGUAGES, 2))(
+    'gets the same report through the relay thread in %s',
+    async (language) => {
+      const path = writeNode(language, [language === 'go' ? ['r.votedFor == 0 ||', 'true ||'] : ['and is_free', '']]);
+      const expected = await runLab(path, { seed: 1 });
+      expect(expected.outcome.kind).toBe('failed');
 
-    const programs = createFolder(dirname(path), 'programs');
-    writeFileSync(join(programs, 'mkfifo'), '#!/bin/sh\n: > "$0.called"\nexit 1\n');
-    chmodSync(join(programs, 'mkfifo'), 0o755);
-    stubEnv('PATH', `${programs}${delimiter}${process.env['PATH']}`);
-    expect(await runLab(path, { seed: 1 })).toEqual(expected);
-    expect(readdirSync(programs)).toContain('mkfifo.called');
-  });
+      const programs = createFolder(dirname(path), 'programs');
+      writeFileSync(join(programs, 'mkfifo'), '#!/bin/sh\n: > "$0.called"\nexit 1\n');
+      chmodSync(join(programs, 'mkfifo'), 0o755);
+      stubEnv('PATH', `${programs}${delimiter}${process.env['PATH']}`);
+      expect(await runLab(path, { seed: 1 })).toEqual(expected);
+      expect(readdirSync(programs)).toContain('mkfifo.called');
+    },
+  );
 
   test.for(ADAPTED_LANGUAGES)('says what to install if %s is missing', async (language) => {
     const path = writeNode(language);

@@ -7,6 +7,7 @@ import { runLab } from '../../../src/lab/run-lab.ts';
 import type { Progress } from '../../../src/lab/search/parts.ts';
 import type { Edit } from '../fixtures.ts';
 import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from './nodes.ts';
+import { DEEP, sampleRows } from '../../support/tags.ts';
 
 type Variant = { readonly name: string; readonly stage: Stage } & Readonly<Record<Language, readonly Edit[]>>;
 
@@ -45,7 +46,7 @@ function describeResult({ attempted, passed, untested, notes, outcome }: LabResu
 }
 
 describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
-  test('a correct node passes with the same situations', { timeout: 900_000 }, async () => {
+  test('a correct node passes with the same situations', { ...DEEP, timeout: 900_000 }, async () => {
     const expected = await runLab(writeNode('typescript'), { seed: 1 });
     expect(expected.passed).toHaveLength(6);
     expect(describeResult(await runLab(writeNode('go'), { seed: 1 }))).toEqual(describeResult(expected));
@@ -64,19 +65,23 @@ describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
     expect(expected.passed).toEqual(expect.arrayContaining([...passed]));
   });
 
-  test.for(WRONG_NODES)('a node that $name fails in the same steps', { timeout: 300_000 }, async (variant) => {
-    const options = { seed: 1, firstStage: variant.stage };
-    const expected = await runLab(writeNode('typescript', variant.typescript), options);
-    expect(expected.outcome).toMatchObject({ failure: { stage: variant.stage } });
+  test.for(sampleRows(WRONG_NODES, 3))(
+    'a node that $name fails in the same steps',
+    { timeout: 300_000 },
+    async (variant) => {
+      const options = { seed: 1, firstStage: variant.stage };
+      const expected = await runLab(writeNode('typescript', variant.typescript), options);
+      expect(expected.outcome).toMatchObject({ failure: { stage: variant.stage } });
 
-    for (const language of ADAPTED_LANGUAGES) {
-      const result = await runLab(writeNode(language, variant[language]), options);
-      expect(describeResult(result)).toEqual(describeResult(expected));
-      if (variant !== VOTE_NOT_SAVED) continue;
+      for (const language of ADAPTED_LANGUAGES) {
+        const result = await runLab(writeNode(language, variant[language]), options);
+        expect(describeResult(result)).toEqual(describeResult(expected));
+        if (variant !== VOTE_NOT_SAVED) continue;
 
-      const report = formatReport(result, { width: 100, isColored: false });
-      if (language === 'python') expect(report).not.toMatch(/\b[a-z]+[A-Z]| null\b/);
-      expect(report).toContain(language === 'python' ? 'voted_for None' : 'votedFor 0');
-    }
-  });
+        const report = formatReport(result, { width: 100, isColored: false });
+        if (language === 'python') expect(report).not.toMatch(/\b[a-z]+[A-Z]| null\b/);
+        expect(report).toContain(language === 'python' ? 'voted_for None' : 'votedFor 0');
+      }
+    },
+  );
 });

@@ -9,6 +9,7 @@ import { checkProgram } from '../../../src/lab/search/search.ts';
 import { BUGS } from '../bugs.ts';
 import { type Edit, withFixture } from '../fixtures.ts';
 import { checkFixture } from '../verdicts.ts';
+import { IS_DEEP_RUN } from '../../support/tags.ts';
 
 test.for([
   ['always truncates', 'follower', 'message', RULES.conflict],
@@ -20,7 +21,9 @@ test.for([
   ['Figure 8', 'leader', 'message', RULES.earlierTermEntries],
 ] as const)('"%s" is blamed on a %s', async ([name, role, kind, rule]) => {
   const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
-  const { outcome } = await checkFixture(bug, 1);
+  const { outcome } = await withFixture(bug, (path) =>
+    checkProgram(loadProgram(path), { seed: 1, firstStage: IS_DEEP_RUN ? 1 : bug.stage }),
+  );
   const { cause, steps, reread } = outcome.kind === 'failed' ? outcome.failure : expect.unreachable();
   expect(reread).toEqual([rule]);
   expect(steps[cause?.step ?? -1]).toMatchObject({ node: cause?.node, input: { kind }, state: { role } });

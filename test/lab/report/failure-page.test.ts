@@ -6,6 +6,7 @@ import { deleteFailurePage, serializeFailure, writeFailurePage } from '../../../
 import { createTrace } from '../../../src/lab/report/failure-trace.ts';
 import type { Failure, NodeState, FailureStep } from '../../../src/lab/protocol.ts';
 import { writeFiles } from '../student-files.ts';
+import { LONG } from '../../support/tags.ts';
 
 const STATE: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
 const TICK_STEP: FailureStep = {
@@ -29,16 +30,20 @@ const FAILURE: Failure = {
   reread: [],
 };
 
-test('the page of a long run keeps only the first 1000 steps, but its trace still ends in the final state', () => {
-  const step = { ...TICK_STEP, printed: ['x'.repeat(2000)] };
-  const steps = Array.from({ length: 2000 }, () => step);
-  const decodedFailure = JSON.parse(serializeFailure({ ...FAILURE, steps }));
-  expect(decodedFailure).toEqual({ ...FAILURE, steps: steps.slice(0, 1000), stepCount: 2000 });
-  const frames = createTrace(decodedFailure).map(({ servers }) =>
-    servers.map(({ status, currentTerm }) => `${status} ${currentTerm}`).join(', '),
-  );
-  expect([...new Set(frames)]).toEqual(['running 0, running 0', 'running 0, crashed 7', 'running 7, crashed 7']);
-});
+test(
+  'the page of a long run keeps only the first 1000 steps, but its trace still ends in the final state',
+  LONG,
+  () => {
+    const step = { ...TICK_STEP, printed: ['x'.repeat(2000)] };
+    const steps = Array.from({ length: 2000 }, () => step);
+    const decodedFailure = JSON.parse(serializeFailure({ ...FAILURE, steps }));
+    expect(decodedFailure).toEqual({ ...FAILURE, steps: steps.slice(0, 1000), stepCount: 2000 });
+    const frames = createTrace(decodedFailure).map(({ servers }) =>
+      servers.map(({ status, currentTerm }) => `${status} ${currentTerm}`).join(', '),
+    );
+    expect([...new Set(frames)]).toEqual(['running 0, running 0', 'running 0, crashed 7', 'running 7, crashed 7']);
+  },
+);
 
 test("a text from the student's code cannot leave the attribute that holds the run", async () => {
   const text = `"><script>&quot; $& $' </script>`;

@@ -10,6 +10,7 @@ import type { FailedRun } from '../../../src/lab/search/shrink.ts';
 import { BUGS, DEVIATIONS } from '../bugs.ts';
 import { SOLUTIONS, withFixture } from '../fixtures.ts';
 import { SHAPE_BUGS } from '../shapes.ts';
+import { LONG } from '../../support/tags.ts';
 
 function findFailedRun(program: StudentProgram, stage: Stage, seed: string): FailedRun | undefined {
   for (const play of planReceiverRuns(stage)) {
@@ -35,7 +36,7 @@ test.for([
   ['commits beyond a full batch of 8', RULES.followerCommit],
   ['commits beyond a full batch of 64', RULES.followerCommit],
   ['outbox: commits beyond the last new entry', RULES.followerCommit],
-] as const)('a script finds the bug "%s" with each seed', async ([name, rule]) => {
+] as const)('a script finds the bug "%s" with each seed', LONG, async ([name, rule]) => {
   const bug = [...BUGS, ...SHAPE_BUGS].find((each) => each.name === name) ?? expect.unreachable();
   await withFixture(bug, (path) => {
     const program = loadProgram(path);
@@ -46,7 +47,7 @@ test.for([
   });
 });
 
-test('a leader that sends its whole log with every heartbeat gets a note, and no solution does', async () => {
+test('a leader that sends its whole log with every heartbeat gets a note, and no solution does', LONG, async () => {
   const deviation = DEVIATIONS.find(({ name }) => name === 'whole log in every heartbeat') ?? expect.unreachable();
   for (const fixture of [deviation, ...SOLUTIONS]) {
     const notes = await withFixture(fixture, (path) => findNotes(loadProgram(path)));

@@ -8,6 +8,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/sim/script/executor.ts';
 import { waitForNextLine } from '../../../src/sim/script/script.ts';
 import { startExecutor } from './start-executor.ts';
+import { LONG } from '../../support/tags.ts';
 
 let executor: Executor;
 
@@ -326,19 +327,23 @@ function expectFacts(text: string, fromIndex: number): void {
   ).toEqual([]);
 }
 
-test.each(ALL_SECTIONS.flatMap(listRuns))('the texts of $name agree with the state of the servers', async (section) => {
-  const [start = '', ...captionFacts] = defined(EXPECTED_FACTS[section.name], section.name);
-  await startLesson(section, executor);
-  const startIndex = executor.time.trace().length;
-  expectFacts(start, startIndex);
-  for (const [line = '', caption] of section.script.map((each) => each.split(' => '))) {
-    const action = parseAction(line);
-    await waitForNextLine(action, executor.perform(action));
-    if (caption !== undefined) expectFacts(defined(captionFacts.shift(), caption), startIndex);
-  }
-  expect(captionFacts).toEqual([]);
-  expect(executor.time.violation()?.property).toBe(VIOLATIONS[section.name]);
-});
+test.each(ALL_SECTIONS.flatMap(listRuns))(
+  'the texts of $name agree with the state of the servers',
+  LONG,
+  async (section) => {
+    const [start = '', ...captionFacts] = defined(EXPECTED_FACTS[section.name], section.name);
+    await startLesson(section, executor);
+    const startIndex = executor.time.trace().length;
+    expectFacts(start, startIndex);
+    for (const [line = '', caption] of section.script.map((each) => each.split(' => '))) {
+      const action = parseAction(line);
+      await waitForNextLine(action, executor.perform(action));
+      if (caption !== undefined) expectFacts(defined(captionFacts.shift(), caption), startIndex);
+    }
+    expect(captionFacts).toEqual([]);
+    expect(executor.time.violation()?.property).toBe(VIOLATIONS[section.name]);
+  },
+);
 
 test.each(ALL_SECTIONS)('$name has the answer that its run shows', (section) => {
   expect(section.question?.choices.get(section.question.correctKey)).toBe(CORRECT_ANSWERS[section.name]);
@@ -346,7 +351,7 @@ test.each(ALL_SECTIONS)('$name has the answer that its run shows', (section) => 
   expect(section.question === undefined).toBe(section.action !== undefined);
 });
 
-test('only n1 to n3 can win with the logs of Figure 7', async () => {
+test('only n1 to n3 can win with the logs of Figure 7', LONG, async () => {
   const section = at(listRuns(at(SECOND_PART.sections, 0)), 1);
   const winners: number[] = [];
   for (const id of [1, 2, 3, 4, 5]) {

@@ -16,6 +16,7 @@ import { defined } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { ADVICE_WALKS } from './advice-walks.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
+import { sampleRows } from '../../support/tags.ts';
 
 const IS_COMPLETE = process.env['EVERYTHING'] === '1';
 
@@ -39,7 +40,7 @@ async function findProblems(level: Level, share = 0, fragment = level.name): Pro
   return problems.join('\n');
 }
 
-test.each(LEVELS)(
+test.each(sampleRows(LEVELS, 3))(
   'a student of $name reads no false statement, and never waits long',
   async (level) => {
     const share = LEVELS.indexOf(level) % 5 === 0 ? 0.001 : 0;

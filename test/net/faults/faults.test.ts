@@ -6,11 +6,12 @@ import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LinkFaultTable, LINK_NODE_ID_MAX } from '../../../src/net/faults/faults.ts';
+import { LONG } from '../../support/tags.ts';
 
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
 describe('LinkTable', () => {
-  test('has no faults on any link initially', () => {
+  test('has no faults on any link initially', LONG, () => {
     const links = new LinkFaultTable();
     const random = new Random(1);
     for (let from = 1; from <= LINK_NODE_ID_MAX; from++) {

@@ -18,6 +18,7 @@ import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
 import { MessageSplitter, PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { createGetRequest } from '../../support/requests.ts';
+import { LONG } from '../../support/tags.ts';
 
 /** Decodes the messages, and returns the items of each. */
 function decodeAll<T>(messages: readonly Uint8Array[], decode: (message: Uint8Array) => readonly T[]): T[][] {
@@ -96,7 +97,7 @@ const roundTrip = (count: number, query: Txn): readonly ClientItem[] => {
   return decodeAll(encodeClientItems(items), decodeClientItems).flat();
 };
 
-test('a message with too many nested items is refused, but a batch of valid transactions never is', () => {
+test('a message with too many nested items is refused, but a batch of valid transactions never is', LONG, () => {
   const smallestStep = createTxn(0, createRangeQuery(createPrefixRange('')));
   expect(roundTrip(400, createTxn(100, smallestStep))).toHaveLength(400);
   expect(() => roundTrip(1, createTxn(400, createTxn(100, smallestStep)))).toThrow('too many items');

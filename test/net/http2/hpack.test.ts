@@ -5,6 +5,7 @@ import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/
 import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { LONG } from '../../support/tags.ts';
 
 function formatFields(fields: readonly HeaderField[]): readonly string[] {
   return fields.map(({ name, value }) => `${name}: ${value}`);
@@ -170,7 +171,7 @@ test('encodeFields() writes blocks that decode the same in any state of the read
   expect(reader.read(encodeFields(fields.slice(0, 2)))).toEqual(fields.slice(0, 2));
 });
 
-test('FieldReader throws only Http2Error on corrupted blocks', () => {
+test('FieldReader throws only Http2Error on corrupted blocks', { ...LONG, timeout: 60_000 }, () => {
   const random = new Random('header fields');
   const generateField = (): HeaderField => ({
     name: random.pick([':path', ':method', 'te', 'user-agent', 'x']),
@@ -197,7 +198,7 @@ test('FieldReader throws only Http2Error on corrupted blocks', () => {
   // The fuzzing is useful only if some blocks are rejected and some are accepted.
   expect(rejectedCount).toBeGreaterThan(rounds / 5);
   expect(rejectedCount).toBeLessThan(0.95 * rounds);
-}, 60_000);
+});
 
 test('FieldReader caches a copy of a block, so the caller may reuse the buffer', () => {
   const reader = new FieldReader();

@@ -21,6 +21,7 @@ import {
   append,
   formatLog,
 } from './log-store-fixture.ts';
+import { LONG } from '../../support/tags.ts';
 
 /** The serialized state of a state machine that has applied nothing. */
 const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();
@@ -108,7 +109,7 @@ describe('LogStore', () => {
     expect(formatLog(recovered)).toEqual([]);
   });
 
-  test('compaction removes only segments that a snapshot covers completely', () => {
+  test('compaction removes only segments that a snapshot covers completely', LONG, () => {
     for (let compactIndex = 0; compactIndex <= 30; compactIndex++) {
       const fs = createDisk();
       const { store } = openReplica(fs, 300);
@@ -337,7 +338,7 @@ describe('LogStore', () => {
     expect(() => openReplica(fs)).toThrow('entries are missing before 5');
   });
 
-  test('recovers the same log when it is opened twice', () => {
+  test('recovers the same log when it is opened twice', LONG, () => {
     const fs = createDisk();
     const { store } = openReplica(fs, 300);
     for (let i = 1; i <= 30; i++) append(store, 1, i, i);

@@ -6,6 +6,7 @@ import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { BootIds, readBootIds } from '../../../src/node/peers/boot-ids.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { LONG } from '../../support/tags.ts';
 
 const MINUTE_MS = 60_000;
 
@@ -62,7 +63,7 @@ describe('BootIds', () => {
     expect(readBootIds(fs, 'data')).toEqual(bootIds.all);
   });
 
-  test('never loses a boot id once the constructor has returned, whenever the power is cut', () => {
+  test('never loses a boot id once the constructor has returned, whenever the power is cut', LONG, () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(seed);
       let fs = createDisk();

@@ -16,6 +16,7 @@ import {
   restoreNode,
   startRestoredNodes,
 } from './restored-cluster.ts';
+import { LONG } from '../../support/tags.ts';
 
 const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
 const ALL_KEYS = { start: '', end: undefined };
@@ -234,7 +235,7 @@ describe('a restored cluster', () => {
     expectOneStore(cluster, [1, 2, 3, 4]);
   });
 
-  test('keeps its identity through a power cut after every original member was replaced', () => {
+  test('keeps its identity through a power cut after every original member was replaced', LONG, () => {
     const cluster = startRestoredNodes([1, 1, 1]);
     for (const node of [1, 2, 3]) {
       addMember(cluster);

@@ -25,6 +25,7 @@ import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { RequestFixture, FIRST_ID } from './request-fixture.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { PUT, SELF } from './request-fixture.ts';
+import { LONG } from '../../support/tags.ts';
 
 const SESSION_PUT: WriteRequest = createWriteRequest(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
 const GET: ReadRequest = createGetRequest('k');
@@ -563,7 +564,7 @@ describe('Requests over a limit', () => {
     expect(fixture.tracker.deadlineMs).toBe(Infinity);
   });
 
-  test('are rejected while too many are pending, and accepted again once some have ended', () => {
+  test('are rejected while too many are pending, and accepted again once some have ended', LONG, () => {
     const { tracker } = new RequestFixture();
     const counts = new Map<string, number>();
     const submitRead = (): void =>

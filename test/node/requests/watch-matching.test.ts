@@ -7,8 +7,9 @@ import { type KeyRange, contains, createPrefixRange, createSingleKeyRange } from
 import { Watches } from '../../../src/node/requests/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { createLogCommand } from '../../support/requests.ts';
+import { LONG } from '../../support/tags.ts';
 
-test('many changes reach exactly their watches, without being compared with every watch', () => {
+test('many changes reach exactly their watches, without being compared with every watch', LONG, () => {
   const machine = new StateMachine(new MemoryEngine());
   const watches = new Watches({
     machine,

@@ -5,6 +5,7 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
 import { SoloNode } from '../solo.ts';
+import { LONG } from '../../support/tags.ts';
 
 /** A memtable of this size holds about 12,800 small versions, which take 25 steps to write. */
 const MEMTABLE_BYTES = 4 * 2 ** 20;
@@ -33,11 +34,11 @@ function writeThroughFlush(txnsPerTurn: number, value = 'v'): readonly number[] 
   return ratios;
 }
 
-test('a flush that keeps up with the writes takes one step in each turn', () => {
+test('a flush that keeps up with the writes takes one step in each turn', LONG, () => {
   expect(writeThroughFlush(1).length).toBeGreaterThan(25);
 });
 
-test('a flush takes several steps in a turn if the next memtable would otherwise fill up first', () => {
+test('a flush takes several steps in a turn if the next memtable would otherwise fill up first', LONG, () => {
   const ratios = writeThroughFlush(5);
   expect(ratios.length).toBeGreaterThan(5);
   expect(Math.max(...ratios)).toBeLessThan(1);

@@ -6,6 +6,7 @@ import { HistoryCompaction } from '../../../src/node/space/history-compaction.ts
 import { QuotaUsage } from '../../../src/node/space/quota-usage.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
+import { LONG } from '../../support/tags.ts';
 
 const KEY = 'key';
 const SMALL_BYTES = 128;
@@ -56,21 +57,21 @@ class Leader {
   }
 }
 
-test.each([128, 30_000])('the last 100,000 small changes always remain, in transactions of %i', (batchSize) => {
+test.each([128, 30_000])('the last 100,000 small changes always remain, in transactions of %i', LONG, (batchSize) => {
   const leader = new Leader();
   leader.write('update', 10, 1, 1_000_000);
   leader.write('update', 180_000, batchSize, SMALL_BYTES, HISTORY_REVISIONS);
   expect(leader.canResume(160_000)).toBe(false);
 });
 
-test('single writes do not push out the transactions before them', () => {
+test('single writes do not push out the transactions before them', LONG, () => {
   const leader = new Leader();
   leader.write('update', 120_000, 128, SMALL_BYTES);
   leader.write('update', 10_000, 1, SMALL_BYTES);
   expect([leader.canResume(HISTORY_REVISIONS), leader.canResume(120_000)]).toEqual([true, false]);
 });
 
-test('the last 100,000 deletions in transactions remain after the compaction of a large deletion', () => {
+test('the last 100,000 deletions in transactions remain after the compaction of a large deletion', LONG, () => {
   const leader = new Leader();
   leader.write('create', 140_000, 1000, SMALL_BYTES);
   leader.write('delete', 140_000, 128, SMALL_BYTES, HISTORY_REVISIONS);
@@ -78,16 +79,20 @@ test('the last 100,000 deletions in transactions remain after the compaction of 
   expect([leader.canResume(HISTORY_REVISIONS), leader.canResume(140_000)]).toEqual([true, false]);
 });
 
-test('a store that retains more revisions retains as many changes in transactions', () => {
+test('a store that retains more revisions retains as many changes in transactions', LONG, () => {
   const leader = new Leader(200_000);
   leader.write('update', 240_000, 128, 60, 240_000);
 });
 
-test.each([100, HISTORY_REVISIONS, 1e9])('large values are limited to 16 MiB with %i revisions', (historyRevisions) => {
-  const leader = new Leader(historyRevisions);
-  for (let i = 0; i < 50; i++) {
-    leader.write('update', 1, 1, 1_000_000);
-    expect(leader.store.historyBytes).toBeLessThan(HISTORY_BYTES_MAX);
-  }
-  expect(leader.canResume(13)).toBe(true);
-});
+test.each([100, HISTORY_REVISIONS, 1e9])(
+  'large values are limited to 16 MiB with %i revisions',
+  LONG,
+  (historyRevisions) => {
+    const leader = new Leader(historyRevisions);
+    for (let i = 0; i < 50; i++) {
+      leader.write('update', 1, 1, 1_000_000);
+      expect(leader.store.historyBytes).toBeLessThan(HISTORY_BYTES_MAX);
+    }
+    expect(leader.canResume(13)).toBe(true);
+  },
+);

@@ -13,6 +13,7 @@ import { NodeServer } from '../../../src/server/node-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { base64 as b64 } from './placeholders.ts';
 import { StoreService } from './store-service.ts';
+import { LONG } from '../../support/tags.ts';
 
 const LOCK = '/v3lockpb.Lock/Lock';
 const UNLOCK = '/v3lockpb.Lock/Unlock';
@@ -154,23 +155,27 @@ describe('a client that waits for a lock', () => {
     await closed;
   });
 
-  test('does not block other clients, and causes no further requests to the node until it is first in the queue', async () => {
-    const count = 300; // This exceeds the in-flight limit of a connection.
-    for (let id = 100; id < 100 + count; id++) service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
-    const calls = Array.from({ length: count }, (_, i) => {
-      const call = client.open(i % 2 === 0 ? LOCK : CAMPAIGN);
-      call.send({ name: b64('l'), lease: 100 + i });
-      return call;
-    });
-    // The first client gets the lock with one request. Each other client also looks up its predecessor once.
-    await waitUntil(() => service.requests.length === 1 + 2 * count);
-    await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
-    expect(service.requests).toHaveLength(2 + 2 * count);
-    await client.call(UNLOCK, { key: b64('l/7') });
-    expect(await calls[0]?.outcome).toMatchObject({ code: 0 });
-    // The two new requests are the unlock and one lookup by the next client.
-    expect(service.requests).toHaveLength(4 + 2 * count);
-  });
+  test(
+    'does not block other clients, and causes no further requests to the node until it is first in the queue',
+    LONG,
+    async () => {
+      const count = 300; // This exceeds the in-flight limit of a connection.
+      for (let id = 100; id < 100 + count; id++) service.apply({ kind: 'leaseGrant', id: BigInt(id), ttlSeconds: 60 });
+      const calls = Array.from({ length: count }, (_, i) => {
+        const call = client.open(i % 2 === 0 ? LOCK : CAMPAIGN);
+        call.send({ name: b64('l'), lease: 100 + i });
+        return call;
+      });
+      // The first client gets the lock with one request. Each other client also looks up its predecessor once.
+      await waitUntil(() => service.requests.length === 1 + 2 * count);
+      await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
+      expect(service.requests).toHaveLength(2 + 2 * count);
+      await client.call(UNLOCK, { key: b64('l/7') });
+      expect(await calls[0]?.outcome).toMatchObject({ code: 0 });
+      // The two new requests are the unlock and one lookup by the next client.
+      expect(service.requests).toHaveLength(4 + 2 * count);
+    },
+  );
 });
 
 /** Returns the values that an observer has received. */
@@ -194,7 +199,7 @@ describe('an observer of an election', () => {
     expect(listValues(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
-  test('uses little memory while it does not read, and gets the newest value when it resumes', async () => {
+  test('uses little memory while it does not read, and gets the newest value when it resumes', LONG, async () => {
     service.apply(createPut('l/7', 'x', 7n));
     const call = client.open(OBSERVE);
     call.send({ name: b64('l') });

@@ -5,6 +5,7 @@
 import { describe, expect, test } from 'vitest';
 import type { FakeNode } from '../engine/fake-node.ts';
 import { FakeCluster, expectViolation } from './fake-cluster.ts';
+import { LONG } from '../../support/tags.ts';
 
 const POWER_CUT = { cause: 'powerCut', reason: 'the power was cut' } as const;
 
@@ -497,7 +498,7 @@ describe('the invariant "assertion"', () => {
 });
 
 describe('InvariantChecker', () => {
-  test('accepts a long valid run', () => {
+  test('accepts a long valid run', LONG, () => {
     const cluster = new FakeCluster().elect('').commit();
     for (let round = 0; round < 400; round++) {
       const [leader, ...others] = cluster.nodes;

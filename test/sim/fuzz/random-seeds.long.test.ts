@@ -5,6 +5,7 @@ import { expect, test } from 'vitest';
 import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { replayEntry } from '../../support/corpus.ts';
 import { listSeeds } from '../../support/seed.ts';
+import { DEEP } from '../../support/tags.ts';
 
 /** Whether the fault plan of this seed changes the membership continuously. */
 function hasMemberChurn(seed: number): boolean {
@@ -20,7 +21,7 @@ test.each([
   ['lease', 2],
   ['damage', 2],
   ['steady', 2],
-] as const)('finds no violation: profile %s, %i seeds', (profile, count) => {
+] as const)('finds no violation: profile %s, %i seeds', DEEP, (profile, count) => {
   for (const seed of listSeeds(count)) {
     expect(replayEntry({ profile, seed, finding: '' }), `seed ${seed}`).toBeUndefined();
   }

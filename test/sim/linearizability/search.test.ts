@@ -19,6 +19,7 @@ import {
   generateCorrectHistory,
   parseHistoryScript,
 } from './history-script.ts';
+import { LONG } from '../../support/tags.ts';
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
@@ -31,7 +32,7 @@ describe('checkHistory() within limits', () => {
     ].join('\n'),
   );
 
-  test('returns `undecided` at the step limit, deterministically', () => {
+  test('returns `undecided` at the step limit, deterministically', LONG, () => {
     const easyHistory = parseHistoryScript('1 set e a 0-1');
     const verdict = checkHistory([...hardHistory, ...easyHistory], { stepsMax: 50_000 });
     expect(verdict).toMatchObject({ kind: 'undecided', keys: ['k'] });

@@ -18,6 +18,7 @@ import {
 } from '../linearizability/history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { LONG } from '../../support/tags.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };
 
@@ -87,7 +88,7 @@ describe('a long history', () => {
     }
   });
 
-  test('is checked with bounded work after heavy load, even if half of the writes have unknown outcomes', () => {
+  test('is checked with bounded work after heavy load, even if half of the writes have unknown outcomes', LONG, () => {
     const history = createHistory();
     for (let i = 0; i < 20_000; i++) {
       const write = { kind: 'set', key: `k${i % 5}`, value: `${i}` } as const;

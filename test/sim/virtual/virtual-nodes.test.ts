@@ -2,6 +2,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { LINK_NODE_ID_MAX } from '../../../src/net/faults/faults.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
+import { LONG } from '../../support/tags.ts';
 
 async function startCluster(): Promise<VirtualCluster> {
   const cluster = await VirtualCluster.start({ nodes: 1, seed: 5, autoAdvances: true });
@@ -18,7 +19,7 @@ test('an id is free again in a new run', async () => {
   expect(await addLearner()).toBe(2);
 });
 
-test('the id of a removed node is reused only after all other ids', async () => {
+test('the id of a removed node is reused only after all other ids', LONG, async () => {
   const cluster = await startCluster();
   for (let expectedId = 2; expectedId <= LINK_NODE_ID_MAX; expectedId++) {
     const { id } = await cluster.addNode({ learner: true });

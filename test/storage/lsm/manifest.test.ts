@@ -11,6 +11,7 @@ import { RecordEncoder } from '../../../src/storage/wal/record.ts';
 import { scaleIterations, getStride } from '../../support/iterations.ts';
 import { DIRECTORY } from './lsm-support.ts';
 import { STATES, countEdits, createEdit, createEmptyDisk, openManifest, readState } from './manifest-support.ts';
+import { LONG } from '../../support/tags.ts';
 
 function writeManifest(editCount: number, editBytesMax?: number): CrashFileSystem {
   const fs = createEmptyDisk();
@@ -190,7 +191,7 @@ describe('Manifest with damaged files', () => {
     expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });
 
-  test('a manifest truncated at any length yields a complete earlier state, or is reported as damaged', () => {
+  test('a manifest truncated at any length yields a complete earlier state, or is reported as damaged', LONG, () => {
     const name = 'MANIFEST-000001';
     const bytes = files.get(name) ?? expect.fail();
     let detectedCount = 0;

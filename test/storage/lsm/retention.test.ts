@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { FileRetention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';
+import { LONG } from '../../support/tags.ts';
 
 function createFile(name: string, addedEpoch: number, removedFiles: string[]): UnusedFile {
   return { addedEpoch, remove: () => void removedFiles.push(name) };
@@ -34,7 +35,7 @@ describe('FileRetention', () => {
     expect(removedFiles).toEqual(['between', 'old']);
   });
 
-  test('keeps exactly the files that some reader may use, in whatever order the readers start and finish', () => {
+  test('keeps exactly the files that some reader may use, in whatever order the readers start and finish', LONG, () => {
     const random = new Random('retention');
     const retention = new FileRetention();
     const filesOnDisk = new Set<string>();

@@ -1,5 +1,6 @@
 /** Tests the preallocation of segment files. A preallocated file ends with zeros after its last record. */
 import { describe, expect, test } from 'vitest';
+import { LONG } from '../../support/tags.ts';
 
 import { concatBytes } from '../../../src/lib/bytes.ts';
 import { defined } from '../../../src/lib/assert.ts';
@@ -21,7 +22,7 @@ import {
 const FIRST_SEGMENT = 'wal/000001.wal';
 
 describe('segment preallocation', () => {
-  test('the file is longer than its records, and is truncated after the last record when the log rolls', () => {
+  test('the file is longer than its records, and is truncated after the last record when the log rolls', LONG, () => {
     const fs = newDisk();
     const { wal } = openWal(fs);
     const sizes = new Set<number>();
