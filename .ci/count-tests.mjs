@@ -1,14 +1,14 @@
 /**
  * Reads a JSON report of Vitest for `.ci/run`. It prints "PASSED FAILED", and appends failures and skipped tests to the
  * summary. As root everything can be installed, so a skipped test counts as failed unless the kernel refused what it
- * needs, or it is meant for a newer Node.js.
+ * needs, or it is meant for a newer Node.js. The seconds of each file are appended to TIMES.
  *
- * Usage: node count-tests.mjs REPORT SUMMARY
+ * Usage: node count-tests.mjs REPORT SUMMARY TIMES [TAG…], where the tags are those that the run has left out
  */
 import { appendFileSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 
-const [reportPath, summaryPath] = process.argv.slice(2);
+const [reportPath, summaryPath, timesPath, ...omittedTags] = process.argv.slice(2);
 const isRoot = process.getuid() === 0;
 const summarize = (text) => appendFileSync(summaryPath, `${text}\n`);
 
@@ -16,13 +16,14 @@ let passed = 0;
 let failed = 0;
 for (const file of JSON.parse(readFileSync(reportPath, 'utf8')).testResults) {
   const path = relative('.', file.name);
-  for (const { status, fullName, failureMessages, meta } of file.assertionResults) {
+  appendFileSync(timesPath, `${Math.round((file.endTime - file.startTime) / 1000)} s\t${path}\n`);
+  for (const { status, fullName, failureMessages, meta, tags } of file.assertionResults) {
     if (status === 'passed') {
       passed++;
     } else if (status === 'failed') {
       failed++;
       summarize(`FAILED ${path}: ${fullName}\n${failureMessages.join('\n').slice(0, 3000)}\n`);
-    } else {
+    } else if (!tags.some((tag) => omittedTags.includes(tag))) {
       const isAllowed = !isRoot || meta?.isUnavoidable === true;
       if (!isAllowed) failed++;
       const label = isAllowed ? 'SKIPPED' : 'FAILED (skipped as root)';

@@ -48,7 +48,7 @@ async function checkFirstCommand(options) {
 const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-first-'));
 try {
   const [clone, cache] = [join(folder, 'clone'), join(folder, 'cache')];
-  const filter = (path) => !['.git', 'dist', 'node_modules'].includes(relative(ROOT, path));
+  const filter = (path) => !['.git', '.tools', 'dist', 'node_modules'].includes(relative(ROOT, path));
   cpSync(ROOT, clone, { recursive: true, filter });
   mkdirSync(cache);
   const downloads = join(execFileSync('npm', ['config', 'get', 'cache'], { encoding: 'utf8' }).trim(), '_cacache');

@@ -11,7 +11,7 @@ permissions:
 jobs:
   package:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
@@ -19,7 +19,7 @@ jobs:
           node-version: '24'
       - name: The tag is the version of the package
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
-      - run: .ci/run
+      - run: .ci/run deep
       - name: Name the repository and the web site
         run: |
           npm pkg set repository.type=git "repository.url=git+https://github.com/$GITHUB_REPOSITORY.git"

@@ -1,4 +1,5 @@
-# Each night: the randomized tests with a fresh seed. A failure blocks no change, and its log says how to repeat it.
+# Each night: the randomized tests with a fresh seed, at their full scale. A failure blocks no change, and its log
+# says how to repeat it.
 name: search
 on:
   schedule:
@@ -11,13 +12,15 @@ permissions:
 jobs:
   search:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6]
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
           node-version: '20'
           cache: npm
-      - run: npm run test:search
-        env:
-          EVERYTHING: '1'
+      - run: .ci/run search ${{ matrix.shard }}/6
