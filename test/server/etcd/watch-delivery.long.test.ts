@@ -110,7 +110,9 @@ test('an idle watch of a client that is behind survives compactions', () => {
 test('each watch receives exactly the changes that it asked for, however slowly the client reads and wherever it resumes', async () => {
   vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
   const counts = { events: 0, compacted: 0, waits: 0, progress: 0, notifications: 0 };
-  for (let seed = 1; seed <= scaleIterations(60); seed++) {
+  // Fewer seeds would not reach the counts that the end of this test requires.
+  const seedCount = Math.max(9, scaleIterations(60));
+  for (let seed = 1; seed <= seedCount; seed++) {
     const random = new Random(`etcd watches ${seed}`);
     const store = new FakeWatchService();
     const model = new KvModel();
