@@ -120,6 +120,8 @@ export interface NodeOptions {
    * fuzzer set it.
    */
   readonly readWorkPerTurn?: number | undefined;
+  /** How often and how fast the files are verified (recovery/scrubber.ts). Only tests and the fuzzer set it. */
+  readonly scrubPace?: { readonly intervalMs: number; readonly bytesPerTurn: number } | undefined;
   readonly segmentBytesMax?: number;
   /**
    * The free space that client writes must leave for elections and other needs of the cluster, in addition to the space

@@ -15,6 +15,7 @@ import type { LogStore } from './log/log-store.ts';
 import type { LogWriter } from './log/log-writer.ts';
 import type { MemoryQuota } from './space/memory-quota.ts';
 import type { Peers } from './peers/peers.ts';
+import type { Scrubber } from './recovery/scrubber.ts';
 import type { RequestTracker } from './requests/requests.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
@@ -35,11 +36,13 @@ interface StatusContext {
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
+  readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
   const { raft, machine, peers, diskQuota, memoryQuota, logStore, checkpoints, options } = node;
+  const { completedAtMs } = node.scrubber;
   // The status reports whichever quota is closer to its limit.
   const { usedBytes, limitBytes } =
     memoryQuota.usage.ratio > diskQuota.usage.ratio ? memoryQuota.usage : diskQuota.usage;
@@ -57,6 +60,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     quotaUsedBytes: Math.ceil(usedBytes),
     quotaBytes: Number.isFinite(limitBytes) ? Math.ceil(limitBytes) : undefined,
     walBytes: logStore.walBytes,
+    scrubAgeMs: completedAtMs === undefined ? undefined : Math.max(0, Math.round(node.env.nowMs() - completedAtMs)),
     snapshotIndex: checkpoints.position.index,
     storage: diskQuota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : diskQuota.state,
     isDisputed: peers.corruptionCheck.disputeReason !== undefined,
@@ -121,14 +125,14 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
 
 function listProblems(node: StatusContext): readonly string[] {
   const { raft, logWriter, storageFailure, diskQuota, memoryQuota, peers, env } = node;
-  const failureProblems = storageFailure === undefined ? [] : [`It has stopped: ${storageFailure}`];
+  const storageProblem = storageFailure === undefined ? node.scrubber.problem : `It has stopped: ${storageFailure}`;
   const quotaProblems = [diskQuota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
   const abstentionProblems =
     abstainReason === undefined ? [] : [`It does not fully take part in elections: ${abstainReason}`];
 
   return [
-    ...failureProblems,
+    ...(storageProblem === undefined ? [] : [storageProblem]),
     ...quotaProblems,
     ...(logWriter.slowSyncProblem === undefined ? [] : [`It knows no leader: ${logWriter.slowSyncProblem}`]),
     ...abstentionProblems,

@@ -130,6 +130,14 @@ export interface CheckpointStore {
    */
   openSource(): SnapshotSource;
   /**
+   * Verifies the files of the newest checkpoint, past the block cache. Each step reads a slice, and yields its size in
+   * bytes. A file that is replaced between two steps is skipped.
+   *
+   * @throws SnapshotDamageError if the next checkpoint replaces the damaged file, DiskDamageError for other damage, and
+   *   StorageError if a file cannot be read
+   */
+  scrub(): Generator<number, void>;
+  /**
    * Begins to receive a checkpoint from a peer, or resumes an earlier attempt. Other incoming checkpoints are deleted.
    */
   receive(identity: SnapshotIdentity): IncomingCheckpoint;

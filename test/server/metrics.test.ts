@@ -52,6 +52,13 @@ async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
   return samples;
 }
 
+test('/metrics gives the time of the last complete scrub', async () => {
+  const beforeSeconds = Math.floor(Date.now() / 1000);
+  const seconds = (await fetchSamples()).get('oxide_kv_last_scrub_timestamp_seconds');
+  expect(seconds).toBeGreaterThanOrEqual(beforeSeconds - 60);
+  expect(seconds).toBeLessThanOrEqual(Date.now() / 1000 - 60);
+});
+
 test('/metrics reports the status of the node under the metric names of etcd', async () => {
   const samples = await fetchSamples();
   const expected = {

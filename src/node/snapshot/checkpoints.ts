@@ -129,6 +129,11 @@ export class Checkpoints {
     return this.#store.openSource();
   }
 
+  /** See {@link CheckpointStore.scrub}. */
+  scrub(): Generator<number, void> {
+    return this.#store.scrub();
+  }
+
   /** Receives a checkpoint from a peer. */
   receive(identity: SnapshotIdentity): IncomingCheckpoint {
     return this.#store.receive(identity);

@@ -38,7 +38,7 @@ interface TransferContext extends EventSink {
   readonly diskQuota: Pick<DiskGuard, 'spareBytes' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
-  readonly snapshotter: { abort(): void; isNewestDamaged: boolean };
+  readonly snapshotter: { abort(): void; replaceDamagedSnapshot(error: Error): void; isNewestDamaged: boolean };
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -196,8 +196,7 @@ export class SnapshotTransfer {
       if (!snapshotter.isNewestDamaged && diskQuota.tryInBackground('sending a snapshot', run)) return;
     } catch (error) {
       if (!(error instanceof SnapshotDamageError)) throw error;
-      snapshotter.isNewestDamaged = true;
-      this.#node.logEvent('notice', 'storage', `writes a new snapshot to replace a damaged one: ${error.message}`);
+      snapshotter.replaceDamagedSnapshot(error);
     }
 
     this.sender.clear();

@@ -41,6 +41,21 @@ export function flipRecentBit(fs: CrashFileSystem, directory: string, random: Ra
   return flipBitAt(fs, at(segments, i), offset, random);
 }
 
+/**
+ * Flips a bit in the oldest table, which is the least likely to be read or compacted. Returns undefined if there is no
+ * table. `isRepaired` tells whether the damaged file has left its place.
+ */
+export function flipTableBit(
+  fs: CrashFileSystem,
+  directory: string,
+  random: Random,
+): { readonly description: string; readonly isRepaired: () => boolean } | undefined {
+  const table = listChecksummedFiles(fs, directory).find(({ path }) => path.endsWith('.sst'));
+  if (table === undefined) return undefined;
+  const description = flipBitAt(fs, table, random.int(0, table.end - 1), random);
+  return { description, isRepaired: () => !fs.exists(table.path) };
+}
+
 function flipBitAt(fs: CrashFileSystem, { path, bytes }: DamageableFile, offset: number, random: Random): string {
   const bit = random.int(0, 7);
   const damaged = bytes.slice();

@@ -30,7 +30,7 @@ export interface SimNodeSettings
       NodeOptions,
       'id' | 'voters' | 'cluster' | 'requestTimeoutMs' | 'snapshotEntries' | 'shouldCampaignOnBootstrap'
     >,
-    Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn'> {
+    Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn' | 'scrubPace'> {
   /** Seeds the node's random numbers, together with its id and its boot id. */
   readonly seed: string;
   readonly storage: StorageChoice;

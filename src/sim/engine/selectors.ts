@@ -54,6 +54,8 @@ const MESSAGE_KIND_NAMES: Readonly<Record<MessageKindName, true>> = {
   rejection: true,
   alarm: true,
   corruptionCheck: true,
+  scrub: true,
+  scrubReply: true,
 };
 
 /** Thrown when a script's `expect` command fails, or when its `run until` command times out. */

@@ -315,7 +315,10 @@ function generateNodeSettings(
   };
 }
 
-type StorageSettings = Pick<SimNodeSettings, 'historyRevisions' | 'reserveBytes' | 'storage' | 'readWorkPerTurn'>;
+type StorageSettings = Pick<
+  SimNodeSettings,
+  'historyRevisions' | 'reserveBytes' | 'storage' | 'readWorkPerTurn' | 'scrubPace'
+>;
 
 /**
  * Generates the storage settings. The size limits of the LSM tree are so low that it flushes and compacts constantly.
@@ -343,6 +346,8 @@ function generateStorageSettings(profile: NodeProfile, seedName: string): Storag
   return {
     // In some runs, the share of reads is so small that a scan of a few keys pauses.
     readWorkPerTurn: pauseRandom.chance(0.25) ? pauseRandom.pick([1, 8, 24]) : undefined,
+    // A slow and frequent pass meets the compactions and snapshots that remove its files.
+    scrubPace: usesLsm && pauseRandom.chance(0.5) ? { intervalMs: 1000, bytesPerTurn: 1 } : undefined,
     historyRevisions,
     reserveBytes,
     storage: usesLsm ? { kind: 'lsm', options } : { kind: 'memory' },

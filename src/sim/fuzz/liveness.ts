@@ -215,7 +215,7 @@ function ensureRunning(run: RunState, id: NodeId, delayMs: number): void {
  * An idle cluster may have stopped its timers (quiescence), and would then never elect a leader. A request restarts the
  * timers.
  */
-function wakeNodes({ scheduler }: RunState, ids: readonly NodeId[]): void {
+export function wakeNodes({ scheduler }: RunState, ids: readonly NodeId[]): void {
   const request = { kind: 'query', query: { kind: 'get', key: 'live' } } as const;
   for (const id of ids) scheduler.schedule(STARTUP_MS_MAX, () => void scheduler.submit(id, request));
 }

@@ -27,7 +27,7 @@ import { TrafficMeter } from './availability.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
 import { SteadyRun } from './steady.ts';
 import { Supervisor } from './supervisor.ts';
-import { checkMissingSegments, checkTampering, corruptDeposedLeader } from './tampering.ts';
+import { checkMissingSegments, checkTampering, corruptColdTable, corruptDeposedLeader } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
 import type { RunState } from './run-state.ts';
@@ -55,6 +55,7 @@ export class Simulation implements RunState, SchedulerObserver {
   readonly traffic: TrafficMeter;
   readonly profile: NodeProfile;
   readonly options: RunOptions;
+  readonly #host: InProcessHost;
   readonly #invariants: InvariantChecker;
   readonly #responses: ResponseChecker = new ResponseChecker();
   readonly #leadership: LeaderChecker;
@@ -87,12 +88,13 @@ export class Simulation implements RunState, SchedulerObserver {
     const getRaftOverrides = (id: NodeId): SimNodeSettings['raft'] => ({
       timeoutOffset: at(plan.timeoutOffsets, plan.nodes.indexOf(id)),
     });
+    this.#host = new InProcessHost({ seed, mutantRegistry });
     const scheduler = new Scheduler({
       ...plan,
       ...options,
       getRaftOverrides,
       quality,
-      host: new InProcessHost({ seed, mutantRegistry }),
+      host: this.#host,
       observer: this,
     });
     this.scheduler = scheduler;
@@ -144,6 +146,7 @@ export class Simulation implements RunState, SchedulerObserver {
         checkResourceExhaustion(this);
         checkTampering(this);
       }
+      if (profile === 'full' || profile === 'damage') corruptColdTable(this, this.#host);
       if (profile === 'damage') corruptDeposedLeader(this);
       if (profile === 'disk' || profile === 'damage') checkMissingSegments(this);
       return workload.checkLinearizable();
@@ -215,6 +218,9 @@ export class Simulation implements RunState, SchedulerObserver {
     this.#invariants.checkNode(node, result);
     this.#steady?.checkTurn(node, result);
     for (const { kind, text } of result.events) {
+      const isFalseAlarm = kind === 'damage' && !this.nemesis.diskFaults.damagedNodes.has(node);
+      if (isFalseAlarm) fail('durability', `n${node} has an undamaged disk, but ${text}`);
+
       const invariant = VIOLATION_EVENTS.get(kind);
       if (invariant === undefined || (kind === 'logLoss' && this.#hasLostData)) continue;
       fail(invariant, `n${node} ${text}`);

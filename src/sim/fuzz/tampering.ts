@@ -16,11 +16,17 @@ import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { RunState } from './run-state.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import { SCRUB_RETRY_MS } from '../../node/recovery/scrubber.ts';
+import { flipTableBit } from '../engine/damage.ts';
+import type { InProcessHost } from '../engine/in-process-host.ts';
+import { DATA_DIRECTORY } from '../engine/sim-disk.ts';
+import { wakeNodes } from './liveness.ts';
 import { fail } from './violation.ts';
 import { createPut } from '../../kv/operation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 
 const WRITE_COUNT = 5;
+const SCRUB_ATTEMPTS_MAX = 30;
 /** The time limit for each step, in units of the longest election timeout (`2 * electionMs`). */
 const STEP_LIMIT_IN_TIMEOUTS = 20;
 
@@ -81,6 +87,37 @@ export function corruptDeposedLeader(run: RunState): void {
   if (!isRepaired) {
     fail('liveness', `the log of n${id} is damaged, and its leader has not repaired it after ${withinMs} ms`);
   }
+}
+
+/**
+ * Damages a table of one node while no client reads, and requires that the scrubber has it repaired. Throws if an
+ * invariant is violated.
+ */
+export function corruptColdTable(run: RunState, host: InProcessHost): void {
+  const { plan, scheduler, nemesis, supervisor } = run;
+  const { voters, storage, seed } = plan.nodeSettings;
+  const { damagedNodes } = nemesis.diskFaults;
+  const hasHealthyPeers =
+    voters.length >= 3 && damagedNodes.size === 0 && run.recoverableNodes.length === voters.length;
+  if (storage.kind !== 'lsm' || !hasHealthyPeers || plan.nodes.length > voters.length) return;
+
+  const random = new Random(`${seed}/cold-table`);
+  const id = random.pick(voters);
+  const damage = flipTableBit(host.node(id).fs, DATA_DIRECTORY, random);
+  if (damage === undefined) return;
+  scheduler.annotate(`${damage.description} of n${id}`);
+  damagedNodes.add(id);
+
+  // The next pass follows a start. It begins only in a turn, so a cluster that has quiesced is woken.
+  supervisor.resumeRestarts();
+  scheduler.crash(id);
+  for (let attempt = 0; !scheduler.run(scheduler.nowMs + SCRUB_RETRY_MS, damage.isRepaired); attempt++) {
+    if (attempt === SCRUB_ATTEMPTS_MAX) fail('durability', `n${id} keeps a damaged table`);
+    wakeNodes(run, voters);
+  }
+  performWrites(run);
+  awaitConvergence(run, `n${id} had a damaged table`);
+  damagedNodes.delete(id);
 }
 
 /**

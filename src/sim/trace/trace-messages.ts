@@ -110,6 +110,8 @@ export function describeEnvelope(
     case 'rejection':
     case 'alarm':
     case 'corruptionCheck':
+    case 'scrub':
+    case 'scrubReply':
       return undefined;
     default:
       return unreachable(envelope);

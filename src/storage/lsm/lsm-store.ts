@@ -25,6 +25,7 @@ import { findIncomingFiles } from './incoming-files.ts';
 import { IncomingLsmCheckpoint, discardIncomingFiles } from './incoming-tables.ts';
 import { EMPTY_LEVELS, applyLevelsEdit, sumTableBytes } from './levels.ts';
 import { LsmEngine } from './lsm-engine.ts';
+import { scrubTree } from './scrub.ts';
 import { readStateFile } from './state-file.ts';
 import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-format.ts';
 import { LsmCheckpointSource } from './checkpoint-source.ts';
@@ -96,6 +97,10 @@ export class LsmStore implements CheckpointStore {
   openSource(): LsmCheckpointSource {
     assert(this.newestCheckpoint !== undefined, 'Expected a checkpoint to send');
     return new LsmCheckpointSource(this.#tree);
+  }
+
+  scrub(): Generator<number, void> {
+    return scrubTree(this.#tree);
   }
 
   receive(identity: SnapshotIdentity): IncomingCheckpoint {

@@ -15,7 +15,7 @@
 import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError, SnapshotDamageError, StorageError } from '../../lib/errors.ts';
 import { describeOtherFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord } from '../wal/record.ts';
@@ -104,6 +104,8 @@ export class Manifest {
     this.#directory = options.directory;
     this.#editBytesMax = options.editBytesMax ?? MANIFEST_EDIT_BYTES_MAX;
 
+    // Directory entries that were created or removed just before a crash may not be durable yet.
+    this.#fs.syncDirectory(this.#directory);
     const stored = readManifest(options);
     if (stored !== undefined) options.verify?.(stored);
     this.hadTornTail = stored?.isTorn ?? false;
@@ -197,6 +199,19 @@ export class Manifest {
     this.#supersededNumbers = [];
   }
 
+  /** Reads the manifest again. Throws SnapshotDamageError if it is damaged, and the next edit then starts a new one. */
+  scrub(): void {
+    try {
+      const stored = readManifest({ fs: this.#fs, directory: this.#directory });
+      const isComplete = this.#hasFailedWrite || stored?.endOffset === this.#endOffset;
+      if (!isComplete) throw createDamageError(this.#getPath(this.#number), 'its last records are damaged');
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) throw error;
+      this.#hasFailedWrite = true;
+      throw new SnapshotDamageError(error.message);
+    }
+  }
+
   close(): void {
     this.#file?.close();
     this.#file = undefined;
@@ -237,8 +252,6 @@ export class Manifest {
  * first start.
  */
 export function readManifest({ fs, directory }: ManifestOptions): StoredManifest | undefined {
-  // Directory entries that were created or removed just before a crash may not be durable yet.
-  fs.syncDirectory(directory);
   const current = readCurrent(fs, directory);
   if (current === undefined) return undefined;
   const path = `${directory}/${formatManifestName(current.number)}`;

@@ -98,6 +98,16 @@ export class Tree {
     return this.#tableCache.get(fileNumber);
   }
 
+  /** Returns whether the table or state file with this number belongs to the current state. */
+  hasFile(fileNumber: number): boolean {
+    return this.#addedEpochs.has(fileNumber);
+  }
+
+  /** See {@link Manifest.scrub}. */
+  scrubManifest(): void {
+    this.#manifest.scrub();
+  }
+
   /**
    * Deletes the orphans, which are the files that the manifest does not list. The first write calls this method
    * automatically.
@@ -291,7 +301,7 @@ function verifyFilesExist(fs: FileSystem, directory: string, { state, isTorn }: 
 
 /**
  * Throws if a table was truncated, as an interrupted copy leaves it. The contents of a table are checked only when they
- * are read, and until then the node would count as having its data.
+ * are read or scrubbed, and until then the node would count as having its data.
  */
 function verifyTableSizes(fs: FileSystem, directory: string, state: TreeState): void {
   for (const { fileNumber, bytes } of iterateTableMetas(state)) {

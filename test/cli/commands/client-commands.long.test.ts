@@ -238,6 +238,7 @@ const LEADER_STATUS: NodeStatus = {
   walBytes: 3_145_728,
   freeBytes: 5 * 2 ** 30,
   quotaUsedBytes: 2 ** 23,
+  scrubAgeMs: 60_000,
   quotaBytes: 2 ** 31,
 };
 

@@ -1,0 +1,238 @@
+/**
+ * Finds damage in data that nobody reads, as the scrubbers of ZFS and TigerBeetle do. Without it, flipped bits would
+ * add up on one node after another, until no intact copy is left. A _pass_ reads all files of the newest checkpoint, a
+ * slice at a time, and verifies their checksums.
+ *
+ * If the content of a damaged file is still in memory, the node saves it again. A damaged table can only be repaired by
+ * setting all data aside (state-loss.ts). That would make things worse if the peers were damaged too, or down. So the
+ * node goes on serving, and asks the other voters to scrub. It gives up its data only when a majority of all voters
+ * confirms a clean pass that began after the request.
+ */
+import { CorruptionError, DiskDamageError, SnapshotDamageError, StorageError } from '../../lib/errors.ts';
+import type { EnvelopeOf } from '../../net/protocol.ts';
+import type { NodeId } from '../../raft/entry.ts';
+import { isVoter } from '../../raft/membership.ts';
+import { isMajority } from '../../raft/quorum.ts';
+import type { Raft } from '../../raft/raft.ts';
+import { RULES } from '../../raft/rules.ts';
+import type { NodeEnv, NodeOptions } from '../env.ts';
+import type { EventSink } from '../events.ts';
+import type { DiskGuard } from '../log/disk-guard.ts';
+import type { Handshakes } from '../peers/handshakes.ts';
+import type { Outbox } from '../peers/outbox.ts';
+import type { Checkpoints } from '../snapshot/checkpoints.ts';
+import type { CatchUp } from './catch-up.ts';
+
+const SCRUB_PACE = { intervalMs: 24 * 3_600_000, bytesPerTurn: 256 * 1024 };
+/** The delay of the first pass, of a pass after a failed one, and between two requests to the peers. */
+export const SCRUB_RETRY_MS = 5000;
+/** After a slice, and after a pass that is to be repeated, the scrubber rests for this multiple of its duration. */
+const REST_FACTOR = 10;
+const REST_MS_MIN = 10;
+
+interface Pass {
+  readonly slices: Generator<number, void>;
+  readonly startMs: number;
+  /** The ids of the peers' requests that arrived before this pass began. */
+  readonly requestIds: ReadonlyMap<NodeId, number>;
+}
+
+/** This node's request that the other voters scrub. */
+interface OwnRequest {
+  readonly id: number;
+  /** The peers that have confirmed a clean pass since the request was last sent. */
+  readonly cleanPeers: Set<NodeId>;
+  resendAtMs: number;
+}
+
+interface ScrubberContext extends EventSink {
+  readonly env: Pick<NodeEnv, 'nowMs' | 'ids'>;
+  readonly options: Pick<NodeOptions, 'id' | 'scrubPace'>;
+  readonly checkpoints: Pick<Checkpoints, 'scrub'>;
+  readonly raft: Pick<Raft, 'log' | 'abstainReason'>;
+  readonly catchUp: Pick<CatchUp, 'isDone'>;
+  readonly handshakes: Pick<Handshakes, 'handshakenPeers'>;
+  readonly outbox: Pick<Outbox, 'add'>;
+  readonly diskQuota: Pick<DiskGuard, 'canWrite' | 'isRetryableError'>;
+  readonly snapshotter: { replaceDamagedSnapshot(error: SnapshotDamageError): void };
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
+export class Scrubber {
+  readonly #node: ScrubberContext;
+  readonly #pace: typeof SCRUB_PACE;
+  #pass: Pass | undefined;
+  #nextSliceMs = -Infinity;
+  #nextPassMs: number;
+  /** The earliest time for a pass that only repeats the last one. */
+  #repeatAtMs = -Infinity;
+  /** Why the last pass failed. It is undefined after a clean pass. */
+  #error: Error | undefined;
+  #ownRequest: OwnRequest | undefined;
+  /** The id of each peer's newest request. */
+  readonly #requestIds: Map<NodeId, number> = new Map();
+  /** The requests that the last pass answers. It is empty unless that pass was clean. */
+  #answeredIds: Pass['requestIds'] = new Map();
+  /** The time at which the last clean pass ended. */
+  completedAtMs: number | undefined;
+
+  constructor(node: ScrubberContext) {
+    this.#node = node;
+    this.#pace = node.options.scrubPace ?? SCRUB_PACE;
+    this.#nextPassMs = node.nowMs + Math.min(SCRUB_RETRY_MS, this.#pace.intervalMs);
+  }
+
+  /** The time at which {@link work} must be called. A routine pass needs no turn of its own, and begins in any turn. */
+  get deadlineMs(): number {
+    const resendAtMs = this.#ownRequest?.resendAtMs ?? Infinity;
+    if (this.#pass !== undefined) return Math.min(resendAtMs, this.#nextSliceMs);
+    return this.#error === undefined ? Infinity : Math.min(resendAtMs, this.#nextPassMs);
+  }
+
+  /** Describes why the last pass has failed, and what happens next. */
+  get problem(): string | undefined {
+    return this.#error === undefined ? undefined : `It has ${this.#describe(this.#error)}`;
+  }
+
+  #describe(error: Error): string {
+    const finding = error instanceof CorruptionError ? 'a damaged file' : 'an unreadable file';
+    return `${finding}: ${error.message}; ${this.#describeRemedy()}`;
+  }
+
+  #describeRemedy(): string {
+    if (this.#error instanceof SnapshotDamageError) return 'it saves that file again';
+    if (this.#ownRequest === undefined) return 'check the disk, and put the file back or replace this node';
+
+    const { raft, options } = this.#node;
+    const canBeConfirmed = isMajority(RULES.quorums(raft.log.config), (voter) => voter !== options.id);
+    return canBeConfirmed
+      ? 'its peers will repair it once a majority of the voters is running and has verified its own data'
+      : 'there are too few other voters for a safe repair, so replace this node or restore a backup';
+  }
+
+  /**
+   * Does the work that is due. Call it in every turn.
+   *
+   * @throws DiskDamageError if a table is damaged, and enough peers are known to be able to repair this node
+   */
+  work(): void {
+    const { checkpoints, nowMs } = this.#node;
+    if (this.#pass === undefined && nowMs >= this.#nextPassMs) {
+      this.#pass = { slices: checkpoints.scrub(), startMs: nowMs, requestIds: new Map(this.#requestIds) };
+      this.#nextPassMs = nowMs + this.#pace.intervalMs;
+    }
+
+    if (this.#pass !== undefined && nowMs >= this.#nextSliceMs) this.#continuePass(this.#pass);
+    if (this.#ownRequest !== undefined && nowMs >= this.#ownRequest.resendAtMs) this.#sendRequest(this.#ownRequest);
+  }
+
+  handleRequest(from: NodeId, { id }: EnvelopeOf<'scrub'>): void {
+    this.forgetConfirmation(from);
+    // While the peer keeps asking, this node keeps scrubbing at a lower rate, so that its answer does not grow old.
+    const isRepeated = this.#requestIds.get(from) === id;
+    if (!isRepeated) this.#nextPassMs = this.#node.nowMs;
+    else if (this.#pass === undefined) this.#nextPassMs = Math.min(this.#nextPassMs, this.#repeatAtMs);
+
+    this.#requestIds.set(from, id);
+    const isPassDue = this.#node.nowMs >= this.#nextPassMs;
+    if (!isPassDue && this.#answeredIds.get(from) === id) this.#confirm(from, id);
+  }
+
+  handleReply(from: NodeId, { id }: EnvelopeOf<'scrubReply'>): void {
+    if (id !== this.#ownRequest?.id) return;
+    this.#ownRequest.cleanPeers.add(from);
+    // Another pass must find the damage again, because a snapshot may have replaced the table in the meantime.
+    if (this.#hasCleanMajority) this.#nextPassMs = this.#node.nowMs;
+  }
+
+  /** Stops counting on a peer that is damaged itself, or may be down. */
+  forgetConfirmation(peer: NodeId): void {
+    this.#ownRequest?.cleanPeers.delete(peer);
+  }
+
+  /** Closes the file that is being read. */
+  close(): void {
+    this.#pass?.slices.return();
+    this.#pass = undefined;
+  }
+
+  get #hasCleanMajority(): boolean {
+    const quorums = RULES.quorums(this.#node.raft.log.config);
+    return isMajority(quorums, (voter) => this.#ownRequest?.cleanPeers.has(voter) === true);
+  }
+
+  #continuePass(pass: Pass): void {
+    const { env } = this.#node;
+    const startMs = env.nowMs();
+    try {
+      for (let bytes = 0; bytes < this.#pace.bytesPerTurn;) {
+        const slice = pass.slices.next();
+        if (slice.done === true) return this.#completePass(pass);
+        bytes += slice.value;
+      }
+      this.#nextSliceMs = env.nowMs() + Math.max(REST_MS_MIN, REST_FACTOR * (env.nowMs() - startMs));
+    } catch (error) {
+      if (!(error instanceof StorageError || error instanceof CorruptionError)) throw error;
+      this.#failPass(pass, error);
+    }
+  }
+
+  #endPass({ startMs }: Pass): void {
+    const { nowMs } = this.#node;
+    this.#pass = undefined;
+    this.#repeatAtMs = nowMs + REST_FACTOR * (nowMs - startMs);
+  }
+
+  #completePass(pass: Pass): void {
+    this.#endPass(pass);
+    if (this.#error !== undefined) {
+      this.#node.logEvent('notice', 'storage', 'has verified that its data are intact again');
+    }
+    this.#error = undefined;
+    this.#ownRequest = undefined;
+    this.completedAtMs = this.#node.nowMs;
+
+    this.#answeredIds = pass.requestIds;
+    for (const [peer, id] of pass.requestIds) this.#confirm(peer, id);
+  }
+
+  #failPass(pass: Pass, error: Error): void {
+    const { env, diskQuota, snapshotter, nowMs } = this.#node;
+    this.#endPass(pass);
+    this.#nextPassMs = Math.max(this.#repeatAtMs, nowMs + SCRUB_RETRY_MS);
+    this.#answeredIds = new Map();
+    // A lack of file descriptors says nothing about the data.
+    if (diskQuota.isRetryableError(error)) return;
+
+    const isNew = error.message !== this.#error?.message;
+    this.#error = error;
+    const needsPeers = error instanceof DiskDamageError && !(error instanceof SnapshotDamageError);
+    if (needsPeers && this.#hasCleanMajority) throw error;
+    if (needsPeers) this.#ownRequest ??= { id: env.ids.uint32(), cleanPeers: new Set(), resendAtMs: nowMs };
+    else this.#ownRequest = undefined;
+
+    if (error instanceof SnapshotDamageError) {
+      snapshotter.replaceDamagedSnapshot(error);
+    } else if (isNew) {
+      this.#node.logEvent('notice', needsPeers ? 'damage' : 'storage', `finds ${this.#describe(error)}`);
+    }
+  }
+
+  /** Earlier confirmations end here, so that a peer that has since gone down or found damage no longer counts. */
+  #sendRequest(request: OwnRequest): void {
+    const { raft, handshakes, outbox, nowMs } = this.#node;
+    request.cleanPeers.clear();
+    request.resendAtMs = nowMs + SCRUB_RETRY_MS;
+    for (const peer of handshakes.handshakenPeers) {
+      if (isVoter(raft.log.config, peer)) outbox.add(peer, { kind: 'scrub', id: request.id });
+    }
+  }
+
+  /** The files of a node that has lost its data are clean too, but that node could neither repair nor replace a peer. */
+  #confirm(peer: NodeId, id: number): void {
+    const { raft, catchUp, diskQuota, outbox } = this.#node;
+    const canRepair = raft.abstainReason === undefined && catchUp.isDone && diskQuota.canWrite;
+    if (canRepair) outbox.add(peer, { kind: 'scrubReply', id });
+  }
+}
