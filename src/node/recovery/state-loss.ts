@@ -34,10 +34,17 @@ export function readRecordedDamage(fs: FileSystem, directory: string): string | 
 
 /** Records damage durably, so that the next start quarantines the data. */
 export function recordDamage(fs: FileSystem, directory: string, reason: string): void {
-  const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
   if (fs.exists(`${directory}/${DAMAGE_FILE}`)) return;
-  if (fs.exists(quarantinePath)) for (const name of fs.list(quarantinePath)) fs.remove(`${quarantinePath}/${name}`);
+  removeQuarantinedData(fs, directory);
   writeChecksummedJson(fs, directory, DAMAGE_FILE, { reason });
+}
+
+/** Deletes the data files that were quarantined, and returns their number. */
+export function removeQuarantinedData(fs: FileSystem, directory: string): number {
+  const quarantinePath = `${directory}/${QUARANTINE_DIRECTORY}`;
+  const names = fs.exists(quarantinePath) ? fs.list(quarantinePath) : [];
+  for (const name of names) fs.remove(`${quarantinePath}/${name}`);
+  return names.length;
 }
 
 /**

@@ -15,6 +15,8 @@ import {
 } from '../../lib/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { NodeStatus } from '../../net/protocol.ts';
+import { hasOtherVoters } from '../../raft/membership.ts';
+import type { Raft } from '../../raft/raft.ts';
 import { readFreeBytes } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import type { NodeOptions } from '../env.ts';
@@ -22,9 +24,12 @@ import type { EventSink, NodeEventDetail } from '../events.ts';
 import type { Handshakes } from '../peers/handshakes.ts';
 import { BLOCK_REASON_TEXTS, type DiskGuard, type WriteBlockReason } from '../log/disk-guard.ts';
 import type { LogStore } from '../log/log-store.ts';
-import { QuotaUsage } from './quota-usage.ts';
+import { QuotaUsage, isNearlyFull } from './quota-usage.ts';
+import type { CatchUp } from '../recovery/catch-up.ts';
+import { removeQuarantinedData } from '../recovery/state-loss.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
+import type { SnapshotTransfer } from '../snapshot/transfer.ts';
 
 /** Background work pauses this long before it restarts, because it may need much more space than a write. */
 const BACKGROUND_PAUSE_MS = 1000;
@@ -43,11 +48,14 @@ const RESERVE_BYTES = 4 * 2 ** 20;
 const RESERVE_ADVICE = 'the rest is reserved for the next snapshot and for elections; delete keys or free some space';
 
 interface DiskQuotaContext extends EventSink {
-  readonly options: Pick<NodeOptions, 'directory' | 'reserveBytes'>;
+  readonly options: Pick<NodeOptions, 'id' | 'directory' | 'reserveBytes'>;
+  readonly raft: Pick<Raft, 'log' | 'abstainReason'>;
+  readonly catchUp: Pick<CatchUp, 'isDone'>;
+  readonly snapshots: Pick<SnapshotTransfer, 'receiver'>;
   readonly safetyHooks: Pick<SafetyHooks, 'shouldWaitAfter'>;
   readonly fs: FileSystem;
   readonly handshakes: Pick<Handshakes, 'bootIds'>;
-  readonly checkpoints: Pick<Checkpoints, 'estimateMergeBytes' | 'fileBytes'>;
+  readonly checkpoints: Pick<Checkpoints, 'kind' | 'estimateCheckpointBytes' | 'estimateMergeBytes' | 'fileBytes'>;
   readonly logStore: Pick<LogStore, 'hasFailed' | 'isSegmentFileCurrent' | 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store'>;
   /** Tells how much disk space the next snapshot needs. */
@@ -67,6 +75,7 @@ export class DiskQuota implements DiskGuard {
   /** The files, including their compacted versions, and the reserved space count as used. */
   readonly usage: QuotaUsage = new QuotaUsage();
   isDirectoryMissing = false;
+  #mayHaveDamagedData = true;
   #nextDirectoryCheckMs = -Infinity;
   #nextSpaceCheckMs = -Infinity;
   /** The free space on the disk at the last check, or Infinity if the file system does not report it. */
@@ -120,14 +129,17 @@ export class DiskQuota implements DiskGuard {
     if (nowMs < this.#nextSpaceCheckMs || this.#node.storageFailure !== undefined) return;
     this.#nextSpaceCheckMs = nowMs + SPACE_CHECK_INTERVAL_MS;
 
-    const { fs, options, checkpoints, machine, snapshotter, logStore } = this.#node;
+    const { fs, options, checkpoints, snapshots, logStore } = this.#node;
     const { directory, reserveBytes = RESERVE_BYTES } = options;
     this.freeBytes = readFreeBytes(fs, directory);
     if (reserveBytes === 0) return;
 
-    const reservedBytes = reserveBytes + snapshotter.neededBytes + checkpoints.estimateMergeBytes(machine.store);
+    // An incoming snapshot fills the space that was reserved for it.
+    const incomingBytes = snapshots.receiver.incoming?.checkpoint.receivedBytes ?? 0;
+    const reservedBytes = reserveBytes + Math.max(0, this.#estimateNewFileBytes() - incomingBytes);
+    const usedBytes = checkpoints.fileBytes + logStore.walBytes + incomingBytes + reservedBytes;
+    if (isNearlyFull(usedBytes, this.freeBytes - reservedBytes)) this.#removeDamagedData();
     this.spareBytes = this.freeBytes - reservedBytes;
-    const usedBytes = checkpoints.fileBytes + logStore.walBytes + reservedBytes;
     const previousLevel = this.usage.update(usedBytes, this.spareBytes, reserveBytes);
 
     const { level } = this.usage;
@@ -138,6 +150,38 @@ export class DiskQuota implements DiskGuard {
       this.#logEvent('has free disk space again', { kind: 'diskSpace', isLow: false });
     }
     if (level === 'nearlyFull') this.#logEvent(`warns that its disk is nearly full: ${this.#warning}`);
+  }
+
+  /** Estimates the space for files that must be complete before the files that they replace can be deleted. */
+  #estimateNewFileBytes(): number {
+    const { options, checkpoints, machine, snapshotter, raft } = this.#node;
+    // A node that has fallen behind receives all tables beside its own, and that space serves compactions too. The
+    // memory engine needs no more than the space for its next snapshot, which is a whole copy already.
+    const mayReceiveTables = checkpoints.kind === 'lsm' && hasOtherVoters(raft.log.config, options.id);
+    const tableBytes = mayReceiveTables
+      ? checkpoints.fileBytes + checkpoints.estimateCheckpointBytes(machine.store)
+      : checkpoints.estimateMergeBytes(machine.store);
+    return snapshotter.neededBytes + tableBytes;
+  }
+
+  /** Frees the space of the data that were set aside, but only once the peers have replaced all of them. */
+  #removeDamagedData(): void {
+    const { fs, options, raft, catchUp } = this.#node;
+    const isRepaired = raft.abstainReason === undefined && catchUp.isDone;
+    if (!isRepaired || !this.#mayHaveDamagedData) return;
+
+    try {
+      const fileCount = removeQuarantinedData(fs, options.directory);
+      if (fileCount > 0) {
+        this.#logEvent('deletes the files in "damaged-data", because it is repaired and needs their space');
+      }
+    } catch (error) {
+      if (this.isRetryableError(error)) return;
+      if (!(error instanceof StorageError)) throw error;
+      this.#logEvent(`cannot delete the files in "damaged-data": ${getErrorMessage(error)}`);
+    }
+    this.#mayHaveDamagedData = false;
+    this.freeBytes = readFreeBytes(fs, options.directory);
   }
 
   get #warning(): string {

@@ -9,6 +9,10 @@
 const WARNING_RATIO = 3 / 4;
 const WARNING_END_RATIO = 2 / 3;
 
+export function isNearlyFull(usedBytes: number, spareBytes: number): boolean {
+  return usedBytes >= WARNING_RATIO * (usedBytes + spareBytes);
+}
+
 export class QuotaUsage {
   usedBytes = 0;
   /** Writes stop when `usedBytes` exceeds this limit. It is Infinity if there is no quota. */
