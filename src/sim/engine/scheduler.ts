@@ -278,13 +278,9 @@ export class Scheduler {
     this.#host.call(id, { kind: 'disk', state });
   }
 
-  /** Ends all faults of a node's disk. If the node is blocked on a slow sync, that sync completes at once. */
+  /** Ends all faults of a node's disk. A slow sync still takes its time, because the node has already seen its end. */
   healDisk(id: NodeId): void {
     this.setDiskFaults(id, HEALTHY_DISK);
-    const node = this.node(id);
-    node.busyUntilMs = Math.min(node.busyUntilMs, this.nowMs);
-    for (const batch of node.delayedBatches) this.#sendBatch(node, batch);
-    if (node.isUp) this.#scheduleTurn(node);
   }
 
   /** Pauses a node. Its clock keeps running, and its input is queued until the pause ends. */
@@ -321,7 +317,8 @@ export class Scheduler {
   setClockRate(id: NodeId, rate: number): void {
     const node = this.node(id);
     const deadlineMs = node.clock.read(node.timerMs);
-    node.clock.setRate(rate, this.nowMs);
+    // A node in a slow sync has already seen the time at its end, so the old rate lasts until then.
+    node.clock.setRate(rate, node.isUp ? Math.max(this.nowMs, node.busyUntilMs) : this.nowMs);
     node.timerMs = node.clock.toTrueTime(deadlineMs);
     this.#scheduleTurn(node);
   }

@@ -43,14 +43,20 @@ const CATCH_UP_MS = 30_000;
 export function checkRecovery(run: RunState): Outage | undefined {
   const random = new Random(`${run.plan.nodeSettings.seed}/recovery`);
   run.supervisor.pauseRestarts();
+
+  // The time limits of the recovery begin when the last slow sync has ended.
+  const { scheduler } = run;
+  for (const { id } of scheduler.nodes) scheduler.healDisk(id);
+  scheduler.run(Math.max(scheduler.nowMs, ...scheduler.runningNodes.map(({ busyUntilMs }) => busyUntilMs)));
+
   if (run.plan.nodes.length > run.plan.nodeSettings.voters.length) finishMemberChanges(run);
   if (run.plan.mayDamageMajority && run.nemesis.diskFaults.damagedNodes.size > 0) return recoverFromDamage(run);
   const availableNodes = healMajority(run, pickMajority(run, random), random);
   awaitElection(run, availableNodes);
-  run.traffic.reset(run.scheduler.nowMs);
+  run.traffic.reset(scheduler.nowMs);
   checkWrites(run, availableNodes, random);
   healAll(run);
-  run.traffic.check(run.scheduler.nowMs);
+  run.traffic.check(scheduler.nowMs);
   return undefined;
 }
 

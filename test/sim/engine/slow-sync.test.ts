@@ -127,12 +127,24 @@ describe('a node on a slow disk', () => {
     expect([disconnected.host.arrivalTimesMs.length, disconnected.responses]).toEqual([0, ['ok']]);
   });
 
-  test('sends at once when its disk is repaired', () => {
+  test('finishes its sync when its disk is repaired, because it has seen the time at the end of the sync', () => {
     const { host, scheduler, responses } = createCluster(500);
     scheduler.run(300);
     scheduler.healDisk(1);
-    scheduler.run(310);
+    scheduler.run(500);
+    expect([host.arrivalTimesMs.length, responses]).toEqual([0, []]);
+    expect(scheduler.node(1).busyUntilMs).toBeGreaterThan(510);
+    scheduler.run(520);
     expect([host.arrivalTimesMs.length, responses]).toEqual([1, ['ok']]);
+  });
+
+  test('does not see its clock go back if the clock slows down during the sync', () => {
+    const { scheduler } = createCluster(500);
+    scheduler.run(300);
+    const node = scheduler.node(1);
+    const seenMs = node.clock.read(node.busyUntilMs);
+    scheduler.setClockRate(1, 0.1);
+    expect(node.clock.read(node.busyUntilMs)).toBe(seenMs);
   });
 });
 
