@@ -225,7 +225,7 @@ async function expectLeaderAfterMove(): Promise<void> {
   expect(await client.scan(LOCK_QUEUE_PREFIX)).toHaveLength(1);
   // The deletion saves the wait for the old leader's lock to expire.
   expect(await client.delete('leader')).toBe(true);
-  await client.lock('leader', () => undefined);
+  await client.lock('leader', () => undefined, { wait: false });
 }
 
 /** Starts the mirror, and waits until the new store has some of the keys. */

@@ -12,7 +12,6 @@ import {
   type KeyValue,
   type Txn,
   createDelete,
-  createEmptyRangeCompare,
   createLockTokenCompare,
   createModRevisionCompare,
   createRangeQuery,
@@ -82,7 +81,9 @@ export class Waiter {
   extendLockTxn(txn: Txn): Txn {
     if (!this.#usesQueue) return txn;
     if (this.#hasWaited) return { ...txn, success: [...txn.success, createDelete(this.#place.key)] };
-    return { ...txn, compares: [...txn.compares, createEmptyRangeCompare(this.#queueRange)] };
+    // A place without a lease has no waiter. The compare also holds for an empty queue.
+    const hasNoWaiter = { kind: 'lease', range: this.#queueRange, result: 'equal', operand: 0n } as const;
+    return { ...txn, compares: [...txn.compares, hasNoWaiter] };
   }
 
   /**

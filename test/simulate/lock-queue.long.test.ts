@@ -142,6 +142,16 @@ test('a waiter removes the places that have no lease, but not those of live wait
   });
 });
 
+test('a lock that does not wait overtakes a place without a lease, but not one with a lease', async () => {
+  await simulate(ONE_RUN, async ({ client }) => {
+    const tryLock = (): Promise<string> => client.lock('job', () => 'ran', { wait: false });
+    await client.set('\0queue\0"job"copied', '');
+    expect(await tryLock()).toBe('ran');
+    await client.set('\0queue\0"job"live', '', { ttlMs: 600_000 });
+    await expect(tryLock()).rejects.toMatchObject({ code: 'compare_failed' });
+  });
+});
+
 test('a waiter notices that the place before it has lost its lease', async () => {
   await simulate(ONE_RUN, async (simulation) => {
     const { turns, ben } = await spawnContenders(simulation, 1000);
