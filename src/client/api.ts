@@ -252,7 +252,7 @@ export interface ClusterClient {
   transaction<T>(run: (transaction: Transaction) => T | Promise<T>): Promise<T>;
   /**
    * Atomically adds `by` (1 by default) to the integer that a key holds as text. An absent key counts as 0, and an
-   * existing key keeps its time to live. Conflicts with other writes are retried without a limit. Concurrent calls for
+   * existing key keeps its time to live. Conflicts with other writes are retried for `timeoutMs`. Concurrent calls for
    * one key share a transaction, but each returns its own sum, and an invalid one fails alone.
    *
    * @example
@@ -260,7 +260,8 @@ export interface ClusterClient {
    *   const isAllowed = (await client.increment('requests/ada', 1, { ttlMs: 60_000 })) <= 100;
    *
    * @returns the sum
-   * @throws OxideError `bad_request` when the value or the sum is not a safe integer (at most 2^53 - 1)
+   * @throws OxideError `bad_request` when the value or the sum is not a safe integer (at most 2^53 - 1), and
+   *   `overloaded` when a call that is older than `timeoutMs` has a conflict
    */
   increment(key: Data, by?: number, options?: IncrementOptions): Promise<number>;
   /**

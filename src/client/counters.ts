@@ -7,6 +7,7 @@ import { checkArgument } from '../lib/options.ts';
 import { type Validator, describeValue, throwValidationError } from '../lib/validate.ts';
 import { createExpiringPut, createPut } from '../kv/operation.ts';
 import type { Data, IncrementOptions } from './api.ts';
+import type { Clock } from './clock.ts';
 import { decodeTextValue, parseData, parseTtlOption } from './data.ts';
 import type { KeyQueues } from './key-queue.ts';
 import { rethrow } from './rethrow.ts';
@@ -21,6 +22,7 @@ interface Increment {
   readonly delta: number;
   /** The time to live that the key gets if this call creates it. */
   readonly ttlMs: number | undefined;
+  readonly startMs: number;
   readonly resolve: (sum: number) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -30,19 +32,20 @@ type Outcomes = ReadonlyMap<Increment, number | OxideError>;
 
 type Transact = (
   run: (transaction: TransactionAttempt) => Promise<Outcomes>,
-  attemptsMax: number,
+  onConflict: () => void,
 ) => Promise<CommitResult<Outcomes>>;
+type CounterOptions = { readonly clock: Clock; readonly queues: KeyQueues; readonly timeoutMs: number };
 
 /** The counters of one client. The store of a lock has its own, because its writes fail when the lock is lost. */
 export class Counters {
   readonly #transact: Transact;
-  readonly #queues: KeyQueues;
+  readonly #options: CounterOptions;
   /** For each key that is being incremented, the calls that wait for the next attempt. */
   readonly #waitingByKey: Map<string, Increment[]> = new Map();
 
-  constructor(transact: Transact, queues: KeyQueues) {
+  constructor(transact: Transact, options: CounterOptions) {
     this.#transact = transact;
-    this.#queues = queues;
+    this.#options = options;
   }
 
   /** @throws OxideError `bad_request` at once, if an argument is invalid */
@@ -51,10 +54,10 @@ export class Counters {
     checkArgument('increment()', 'by', delta, validateInteger);
     const ttlMs = parseTtlOption(options, 'increment()');
     // The shared transaction belongs to no caller, so each call is checked here against the transactions around it.
-    checkNoSelfConflict(this.#queues, createPut(key, ''));
+    checkNoSelfConflict(this.#options.queues, createPut(key, ''));
 
     const sum = new Promise<number>((resolve, reject) => {
-      const increment = { delta, ttlMs, resolve, reject };
+      const increment = { delta, ttlMs, startMs: this.#options.clock.nowMs(), resolve, reject };
       const waiting = this.#waitingByKey.get(key);
       if (waiting === undefined) void leaveTransactions(() => this.#commitAll(key, [increment]));
       else waiting.push(increment);
@@ -77,9 +80,19 @@ export class Counters {
       return addAll(transaction, key, batch);
     };
 
+    // A client that is nearer to the store can win every race. Only after a conflict is it certain that a call has had
+    // no effect, so calls time out here and not by a timer.
+    const onConflict = (): void => {
+      const { clock, timeoutMs } = this.#options;
+      const startMsMin = clock.nowMs() - timeoutMs;
+      const error = new OxideError('overloaded', `The increment still had a conflict after ${timeoutMs} ms`);
+      for (const { startMs, reject } of batch) if (startMs < startMsMin) reject(error);
+      batch = batch.filter(({ startMs }) => startMs >= startMsMin);
+      if (batch.length === 0) throw error;
+    };
+
     try {
-      // A conflict means that another write has succeeded, so the store makes progress, and there is no reason to give up.
-      const { value: outcomes } = await this.#transact(runAttempt, Infinity);
+      const { value: outcomes } = await this.#transact(runAttempt, onConflict);
       for (const [{ resolve, reject }, outcome] of outcomes) {
         if (outcome instanceof OxideError) reject(outcome);
         else resolve(outcome);

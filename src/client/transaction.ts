@@ -413,6 +413,8 @@ export interface TransactOptions {
   readonly queues: KeyQueues;
   /** The default is 100. */
   readonly attemptsMax?: number | undefined;
+  /** Called after each conflict. It replaces the default limit on attempts, and throws to end the transaction. */
+  readonly onConflict?: (() => void) | undefined;
 }
 
 export interface CommitResult<T> {
@@ -431,7 +433,7 @@ export interface CommitResult<T> {
 export async function runTransaction<T>(
   createView: (attempt: number) => StoreView,
   run: (transaction: TransactionAttempt) => T | Promise<T>,
-  { clock, queues, attemptsMax = ATTEMPTS_MAX }: TransactOptions,
+  { clock, queues, onConflict, attemptsMax = onConflict === undefined ? ATTEMPTS_MAX : Infinity }: TransactOptions,
 ): Promise<CommitResult<T>> {
   checkFunction('transaction()', run);
 
@@ -450,6 +452,7 @@ export async function runTransaction<T>(
         return await runAttempt(transaction, runFunction);
       } catch (error) {
         if (!(error instanceof ConflictError)) throw error;
+        onConflict?.();
       }
 
       if (releaseQueues === undefined) {

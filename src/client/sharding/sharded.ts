@@ -242,10 +242,11 @@ class ShardedKeyClient implements FencedClient {
   constructor(shards: Shards, fence?: Fence) {
     this.#shards = shards;
     this.#fence = fence;
-    this.#counters = new Counters(
-      (run, attemptsMax) => this.#commit(run, attemptsMax),
-      shards.twoPhaseCommit.keyQueues,
-    );
+    this.#counters = new Counters((run, onConflict) => this.#commit(run, onConflict), {
+      queues: shards.twoPhaseCommit.keyQueues,
+      clock: shards.clock,
+      timeoutMs: Math.min(...shards.clients.map(({ timeoutMs }) => timeoutMs)),
+    });
   }
 
   async set(key: Data, value: Data, options?: SetOptions): Promise<number> {
@@ -301,14 +302,14 @@ class ShardedKeyClient implements FencedClient {
     return this.#commit(run);
   }
 
-  async #commit<T>(run: (tx: TransactionAttempt) => T | Promise<T>, attemptsMax?: number): Promise<CommitResult<T>> {
+  async #commit<T>(run: (tx: TransactionAttempt) => T | Promise<T>, onConflict?: () => void): Promise<CommitResult<T>> {
     const runFenced = async (tx: TransactionAttempt): Promise<T> => {
       const value = await run(tx);
       if (this.#fence !== undefined && tx.writtenKeys.length > 0) await checkFence(tx, this.#fence);
       return value;
     };
     const { twoPhaseCommit } = await this.#shards.open();
-    return twoPhaseCommit.transact(runFenced, attemptsMax);
+    return twoPhaseCommit.transact(runFenced, onConflict);
   }
 
   async clear(prefix: Data, options?: NoOptions): Promise<number> {

@@ -139,12 +139,12 @@ export class TwoPhaseCommit {
    */
   transact<T>(
     run: (transaction: TransactionAttempt) => T | Promise<T>,
-    attemptsMax = this.#options.attemptsMax,
+    onConflict?: () => void,
   ): Promise<CommitResult<T>> {
     return runTransaction((attempt) => this.#createView(attempt), run, {
       ...this.#options,
       queues: this.keyQueues,
-      attemptsMax,
+      onConflict,
     });
   }
 
