@@ -153,9 +153,6 @@ const RESOURCE_BY_ERROR_CODE: ReadonlyMap<unknown, ExhaustedResource> = new Map(
   ['ENOMEM', 'memory'],
   ['EAGAIN', 'memory'],
   ['EINTR', 'memory'],
-  // A worker thread could not be started.
-  ['ERR_WORKER_INIT_FAILED', 'descriptors'],
-  ['ERR_WORKER_OUT_OF_MEMORY', 'memory'],
 ]);
 
 /** Returns the exhausted resource that caused an error, or undefined for any other failure. */

@@ -42,7 +42,7 @@ export class CompactionFixture {
       directory: this.directory,
       options: TINY_OPTIONS,
       compactor: {
-        run: (job: CompactionJob, done: (result: CompactionResult) => void) => {
+        run: (job: CompactionJob, done: (result: CompactionResult | undefined) => void) => {
           this.jobs.push(job);
           if (!shouldOnlyRecord) this.compactor.run(job, done);
         },

@@ -3,7 +3,8 @@
  * separate threads.
  */
 import { readdirSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
+import { Piscina } from 'piscina';
+import { describe, expect, test, vi } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { CompactionFixture } from './compaction-fixture.ts';
@@ -35,6 +36,21 @@ describe('Cluster.start({ engine })', () => {
     expect(readdirSync(`${dataDir}/node-${node.id}/lsm`)).toContain('CURRENT');
   });
 });
+
+function expectCompactionOnThisThread(fixture: CompactionFixture): void {
+  while (fixture.store.engine.doBackgroundWork());
+  expect(fixture.compactionsDone).toBe(1);
+}
+
+async function expectCompactionOnAnotherThread(fixture: CompactionFixture): Promise<void> {
+  for (let round = 0; round < 4; round++) fixture.fill(500);
+  while (fixture.store.engine.doBackgroundWork());
+  await until('the next job has a result', () => fixture.resultCount === 2);
+  // One step commits a result, but would not be enough to run the job.
+  fixture.store.engine.doBackgroundWork();
+  expect(fixture.compactionsDone).toBe(2);
+  fixture.store.close();
+}
 
 describe('ThreadCompactor', () => {
   test('compacts tables on another thread, and notifies the node', async () => {
@@ -75,13 +91,30 @@ describe('ThreadCompactor', () => {
     });
   });
 
-  test('reports a failure for a compaction that was aborted by close()', async () => {
+  test('leaves a job whose thread has ended to the node, and tries a new thread for the next job', async () => {
     const fixture = new CompactionFixture();
     for (let round = 0; round < 4; round++) fixture.fill(500);
     while (fixture.store.engine.doBackgroundWork());
     await fixture.compactor.close();
     await until('the compactor has reported a result', () => fixture.resultCount === 1);
-    expect(() => fixture.store.engine.doBackgroundWork()).toThrow('Cannot compact: Cannot merge tables: ');
-    fixture.store.close();
+    expectCompactionOnThisThread(fixture);
+    await expectCompactionOnAnotherThread(fixture);
+  });
+
+  test.each([
+    ['cannot be created', { execArgv: ['--no-such-option'] }],
+    ['fails while it starts', { filename: '/no/such/worker.js' }],
+  ])('survives a thread that %s', async (_, options) => {
+    const spy = vi.spyOn(Piscina.prototype, 'run').mockImplementation(function (this: Piscina, task) {
+      spy.mockRestore();
+      Object.assign(this.options, options);
+      return this.run(task);
+    });
+    const fixture = new CompactionFixture();
+    for (let round = 0; round < 4; round++) fixture.fill(500);
+    while (fixture.store.engine.doBackgroundWork());
+    await until('the compactor has reported a result', () => fixture.resultCount === 1);
+    expectCompactionOnThisThread(fixture);
+    await expectCompactionOnAnotherThread(fixture);
   });
 });

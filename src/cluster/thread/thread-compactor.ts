@@ -3,7 +3,6 @@
  * compaction thread together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
-import { getErrorMessage, getExhaustedResource } from '../../lib/errors.ts';
 import type { CompactionJob, CompactionResult, Compactor } from '../../storage/lsm/table-format.ts';
 import { openPool } from '../thread-pool.ts';
 
@@ -30,7 +29,7 @@ export class ThreadCompactor implements Compactor {
     this.#onResult = onResult;
   }
 
-  run(job: CompactionJob, onDone: (result: CompactionResult) => void): void {
+  run(job: CompactionJob, onDone: (result: CompactionResult | undefined) => void): void {
     const mergeAndReport = async (): Promise<void> => {
       onDone(await this.#merge(job));
       this.#onResult();
@@ -43,14 +42,18 @@ export class ThreadCompactor implements Compactor {
     await (await this.#pool)?.destroy();
   }
 
-  /** The promise never rejects, because a failure is returned as a result. */
-  async #merge(job: CompactionJob): Promise<CompactionResult> {
+  /** Returns undefined if the thread has failed, as at a limit of the system. The next job tries a new thread. */
+  async #merge(job: CompactionJob): Promise<CompactionResult | undefined> {
     try {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_TIMEOUT_MS });
-      return await (await this.#pool).run({ job, diskFaults: this.#diskFaults });
-    } catch (error) {
-      const message = `Cannot merge tables: ${getErrorMessage(error)}`;
-      return { kind: 'failed', exhaustedResource: getExhaustedResource(error), message };
+      const pool = await this.#pool;
+      // If a thread fails while it starts, Piscina only emits an error. Destroying the pool rejects the waiting job.
+      if (pool.listenerCount('error') === 0) pool.on('error', () => void pool.destroy());
+      return await pool.run({ job, diskFaults: this.#diskFaults });
+    } catch {
+      await this.close().catch(() => undefined);
+      this.#pool = undefined;
+      return undefined;
     }
   }
 }

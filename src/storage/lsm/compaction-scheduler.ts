@@ -40,7 +40,7 @@ interface RunningCompaction {
   readonly plan: CompactionPlan;
   readonly job: CompactionJob;
   /** The steps of the compaction. They are undefined if another thread runs it. */
-  readonly steps: Generator<undefined, CompactionResult> | undefined;
+  steps: Generator<undefined, CompactionResult> | undefined;
   /** The result from the other thread, once it has arrived. */
   result: CompactionResult | undefined;
 }
@@ -173,8 +173,9 @@ export class CompactionScheduler {
     const running: RunningCompaction = { plan, job, steps: undefined, result: undefined };
     this.#runningCompaction = running;
     this.#compactor.run(job, (result) => {
-      if (this.#runningCompaction === running) running.result = result;
-      else this.#discardOutputs(job);
+      running.result = result;
+      if (this.#runningCompaction !== running || result === undefined) this.#discardOutputs(job);
+      if (result === undefined) running.steps = runCompaction(tree.fs, job);
     });
     return false;
   }

@@ -174,5 +174,6 @@ export type CompactionResult =
 
 /** Runs compactions on another thread, one at a time. It calls `onDone` once, asynchronously, on the calling thread. */
 export interface Compactor {
-  run(job: CompactionJob, onDone: (result: CompactionResult) => void): void;
+  /** The result is undefined if the thread could not start or has failed. The caller must then run the job itself. */
+  run(job: CompactionJob, onDone: (result: CompactionResult | undefined) => void): void;
 }
