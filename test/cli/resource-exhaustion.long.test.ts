@@ -6,11 +6,11 @@ import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { type Socket, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { getErrorMessage } from '../../src/lib/errors.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess } from './processes.ts';
-import { probeMount, requireKernel } from '../support/requirements.ts';
+import { probeMount, requireKernel, requireLinux } from '../support/requirements.ts';
 
 const ENGINES = ['memory', 'lsm'] as const;
 const KEY_COUNT = 60;
@@ -177,4 +177,12 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
       expect(server.out).not.toContain('stops voting');
     },
   );
+});
+
+test('the tables of all nodes of a process share a quarter of its file descriptors', requireLinux(), async () => {
+  const module = new URL('../../dist/src/cluster/thread/node-thread.js', import.meta.url).href;
+  const code = `import('${module}').then((thread) => console.log([1, 3].map(thread.computeOpenTablesMax).join()))`;
+  const child = new CliProcess(['-e', code], { program: process.execPath, openFilesMax: 600 });
+  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
+  expect((await child.finished).out).toBe('150,50\n');
 });

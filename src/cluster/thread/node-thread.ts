@@ -1,5 +1,6 @@
 /** A node's thread opens the data directory, recovers the node, opens the client port, and serves the control plane. */
 import { randomInt } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
 import * as comlink from 'comlink';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
@@ -20,6 +21,7 @@ import { SERVER_LIMITS } from '../../server/connection.ts';
 import type { NodeServer, ServerSettings } from '../../server/node-server.ts';
 import { type NodeIdentity, openDataDirectory } from '../../storage/data-directory.ts';
 import type { FileSystem } from '../../storage/fs.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../storage/lsm/table-format.ts';
 import { openStore } from '../../storage/open-store.ts';
 import type { WorkerControl, StartMessage, WorkerConfig } from '../control.ts';
 import { Driver } from './driver.ts';
@@ -123,7 +125,9 @@ async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerC
   let certificates = config.server?.tls ?? {};
   const listCertWarnings = await createCertExpiryCheck(() => certificates);
 
-  const choice = { kind: identity.engine, options: omitUndefined({ memtableBytesMax: config.memtableBytes }) };
+  const threadCount = config.network.kind === 'sockets' ? 1 : Math.max(1, config.voters.length);
+  const lsmOptions = { memtableBytesMax: config.memtableBytes, openTablesMax: computeOpenTablesMax(threadCount) };
+  const choice = { kind: identity.engine, options: omitUndefined(lsmOptions) };
   const node: Node = new Node(
     {
       fs,
@@ -138,7 +142,7 @@ async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerC
       onPeerEndpointsChanged: (contacts) => network.dialContacts(contacts),
       listProblems: () => [...describeMissingPeers(), ...listCertWarnings()],
     },
-    createNodeOptions(config, identity),
+    createNodeOptions(config, identity, threadCount),
     performance.now(),
   );
 
@@ -219,8 +223,14 @@ async function openServer(
   return await NodeServerClass.listen({ limits: { memoryBudgetBytes }, ...server, ...handlers });
 }
 
-function createNodeOptions(config: WorkerConfig, identity: NodeIdentity): NodeOptions {
-  const threadCount = config.network.kind === 'sockets' ? 1 : Math.max(1, config.voters.length);
+/** The tables of all nodes may take a quarter of the process's file descriptors. Only Linux shows that limit. */
+export function computeOpenTablesMax(threadCount: number): number {
+  const limits = existsSync('/proc/self/limits') ? readFileSync('/proc/self/limits', 'latin1') : '';
+  const descriptorsMax = Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Infinity);
+  return Math.min(Math.ceil(descriptorsMax / 4 / threadCount), DEFAULT_LSM_OPTIONS.openTablesMax);
+}
+
+function createNodeOptions(config: WorkerConfig, identity: NodeIdentity, threadCount: number): NodeOptions {
   return {
     id: config.id,
     voters: config.voters,

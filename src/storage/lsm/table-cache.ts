@@ -9,6 +9,9 @@ import type { BlockCache } from './block-cache.ts';
 import { type TableMeta, getTablePath } from './table-format.ts';
 import { Table } from './table.ts';
 
+/** A lowered limit lasts for this many openings, because a lack of descriptors may pass. */
+const LOWERED_LIMIT_OPENINGS = 1000;
+
 interface TableCacheOptions {
   readonly fs: FileSystem;
   readonly directory: string;
@@ -33,6 +36,7 @@ export class TableCache {
    * to close.
    */
   #placeholderFile: File | undefined;
+  #loweredLimit = { tablesMax: 1, openingsLeft: 0 };
 
   constructor(options: TableCacheOptions) {
     assert(options.openTablesMax >= 1, 'openTablesMax must be at least 1');
@@ -50,6 +54,7 @@ export class TableCache {
       cache: blockCache,
       onOpen: () => {
         this.#evictToLimit();
+        this.#loweredLimit.openingsLeft -= 1;
         this.#openTables.add(table);
       },
       freeDescriptor: () => this.#freeDescriptor(table),
@@ -94,13 +99,18 @@ export class TableCache {
     }
   }
 
-  /** Frees a descriptor by closing the file of another table, or else the placeholder file. */
+  /** Closes half of the open tables, since connections and the log need descriptors too, or else the placeholder. */
   #freeDescriptor(requestingTable: Table): boolean {
+    const tablesMax = Math.max(1, Math.floor(this.#openTables.size / 2));
+    this.#loweredLimit = { tablesMax, openingsLeft: LOWERED_LIMIT_OPENINGS };
+
+    let hasClosed = false;
     for (const table of this.#openTables) {
       if (table === requestingTable) continue;
       this.#openTables.delete(table);
       const wasOpen = table.unload();
-      if (wasOpen) return true;
+      hasClosed ||= wasOpen;
+      if (hasClosed && this.#openTables.size <= tablesMax) return true;
     }
 
     const placeholderFile = this.#placeholderFile;
@@ -111,9 +121,11 @@ export class TableCache {
 
   /** Closes files until one more may be opened. */
   #evictToLimit(): void {
+    const { tablesMax, openingsLeft } = this.#loweredLimit;
+    const limit = openingsLeft > 0 ? tablesMax : this.#options.openTablesMax;
     // The loop visits re-added tables again. Their flag is cleared by then, so the loop always finds a table to close.
     for (const table of this.#openTables) {
-      if (this.#openTables.size < this.#options.openTablesMax) return;
+      if (this.#openTables.size < limit) return;
       this.#openTables.delete(table);
       if (table.testAndClearUsedFlag()) this.#openTables.add(table);
       else table.unload();

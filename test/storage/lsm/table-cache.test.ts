@@ -194,6 +194,21 @@ describe('the table cache', () => {
     expect(fs.openFileCount).toBe(0);
   });
 
+  test('leaves descriptors free once they have run out, and grows again later', () => {
+    const { fs, metas } = writeTestTables(12);
+    const tables = addTables(createCache(fs, 99), metas);
+    const readAll = (): void => tables.forEach((table) => table.get(table.meta.firstKey, 99));
+    fs.intercept = ({ kind }) =>
+      kind === 'open' && fs.openFileCount >= 10 ? { kind: 'error', errno: 'EMFILE' } : undefined;
+    readAll();
+    readAll();
+    expect(fs.openFileCount).toBe(6);
+
+    fs.intercept = () => undefined;
+    for (let i = 0; i < 150; i++) readAll();
+    expect(fs.openFileCount).toBe(13);
+  });
+
   test('removes a table with its file and its blocks', () => {
     const { fs, metas } = writeTestTables(2);
     const blocks = new BlockCache(2 ** 20);
