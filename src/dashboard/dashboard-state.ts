@@ -207,14 +207,16 @@ export function summarizeCluster(view: ClusterView, nodes: readonly NodeSummary[
   const writableNodes = nodes.filter(({ id }) => voters.some((voter) => voter.id === id && canWriteLog(voter)));
   const upCount = countUpVoters(writableNodes, view.links);
   const isHealthy = upCount === voters.length && voters.every((node) => followers.includes(node));
-  const healthWithLeader = isHealthy ? 'HEALTHY' : 'DEGRADED';
+  const stallProblem = view.nodes.find(({ id }) => id === leader)?.status?.local.stallProblem;
+  const stallAlert = stallProblem === undefined ? undefined : `n${leader}: ${stallProblem}`;
+  const healthWithLeader = isHealthy && stallProblem === undefined ? 'HEALTHY' : 'DEGRADED';
 
   return {
     title: describeRealCluster(view.transport, executor.cluster.baseDelayMs),
     acknowledgedCount,
     countLabel: { wide: 'writes acknowledged', narrow: 'acked' },
     verdict: VERDICTS[verdict],
-    alert: [describeViolation(executor), describeRefusal(nodes, quorum)].join(' ').trim() || undefined,
+    alert: [describeViolation(executor), describeRefusal(nodes, quorum)].join(' ').trim() || stallAlert,
     hasProgress: true,
     health: leader === 0 ? 'NO LEADER' : healthWithLeader,
     leader,

@@ -38,6 +38,7 @@ interface StatusContext {
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
   readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
+  readonly writeStall: { readonly problem: string | undefined };
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
@@ -82,6 +83,7 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
   const local = {
     failure: node.storageFailure,
     slowSyncProblem: node.logWriter.slowSyncProblem,
+    stallProblem: node.writeStall.problem,
     isRefused: node.handshakes.isRejected,
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
     timerTotalMs,
@@ -138,6 +140,7 @@ function listProblems(node: StatusContext): readonly string[] {
     ...abstentionProblems,
     ...peers.listProblems(env.nowMs()),
     ...(env.listProblems?.() ?? []),
+    ...(node.writeStall.problem === undefined ? [] : [node.writeStall.problem]),
   ];
 }
 

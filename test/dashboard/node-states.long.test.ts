@@ -1,8 +1,9 @@
 /** Tests that the dashboard shows what the nodes report now. */
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { describeEvent } from '../../src/dashboard/event-text.ts';
 import { formatPlainLine } from '../../src/dashboard/plain.ts';
+import { BackPressure } from '../../src/node/space/back-pressure.ts';
 import { LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
 test('a node that is down or starting shows nothing that only its last thread knew', async () => {
@@ -146,4 +147,15 @@ test("a refusal is one event for each peer, and names the demo's remedy", async 
   const texts = refusals.flatMap((event) => describeEvent(event)?.text ?? []);
   expect([refusals.length, texts.length]).toEqual([4, 2]);
   for (const text of [...texts, ...refusals.map(formatPlainLine)]) expect(text).toMatch(/command "replace n2"$/);
+});
+
+test('a leader whose writes have stalled is named in the footer, until they go on', async () => {
+  const { type, draw } = await openSession(3);
+  const spy = vi.spyOn(BackPressure.prototype, 'waitsForEngine', 'get').mockReturnValue(true);
+  onTestFinished(() => spy.mockRestore());
+  await type('1', 11_000);
+  expect(await draw(SMALL_TERMINAL)).toMatch(/DEGRADED.*n1: It has stalled writes for over 10 s/s);
+  spy.mockRestore();
+  await type('1');
+  expect(await draw(SMALL_TERMINAL)).toContain('HEALTHY');
 });

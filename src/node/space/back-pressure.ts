@@ -39,6 +39,8 @@ export class BackPressure {
   #admittedBytes = 0;
   /** The time at which writes are admitted again. */
   pausedUntilMs: number = -Infinity;
+  /** The number of writes that were admitted at a throttled rate. */
+  throttledCount = 0;
 
   constructor(nowMs: number) {
     this.#lastUpdateMs = nowMs;
@@ -90,6 +92,10 @@ export class BackPressure {
     return this.#lastUpdateMs >= this.pausedUntilMs ? 'open' : 'paused';
   }
 
+  get waitsForEngine(): boolean {
+    return this.#pressurePercent > 0 && this.state !== 'open';
+  }
+
   recordApplied(bytes: number): void {
     this.#appliedBytes += bytes;
   }
@@ -100,7 +106,9 @@ export class BackPressure {
     this.#memoryBudgetBytes -= memoryBytes;
     this.#admittedBytes += memoryBytes;
 
-    if (this.#pressurePercent === 0) return;
+    // At full pressure, only writes that add no data get here. The rate is zero, so their pause would never end.
+    if (this.#pressurePercent === 0 || this.#pressurePercent >= 100) return;
+    this.throttledCount += 1;
     this.#budgetBytes -= bytes;
     if (this.#budgetBytes > 0) return;
     this.pausedUntilMs = this.#lastUpdateMs + Math.max(PAUSE_MS_MIN, -this.#budgetBytes / this.#throttledBytesPerMs);

@@ -231,3 +231,10 @@ describe('RequestTracker under back-pressure', () => {
     expect(fixture.dispatch(100_000, SELF, true, new BackPressure(0)).proposals).toEqual([]);
   });
 });
+
+test('a deletion at full pressure does not pause the writes that follow when the pressure has dropped', () => {
+  const backPressure = createBackPressure(100);
+  backPressure.recordAdmitted(20);
+  backPressure.update(61_000, 50);
+  expect(backPressure.state).toBe('open');
+});
