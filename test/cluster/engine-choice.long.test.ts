@@ -4,7 +4,7 @@
  */
 import { readdirSync } from 'node:fs';
 import { Piscina } from 'piscina';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { CompactionFixture } from './compaction-fixture.ts';
@@ -99,6 +99,18 @@ describe('ThreadCompactor', () => {
     await until('the compactor has reported a result', () => fixture.resultCount === 1);
     expectCompactionOnThisThread(fixture);
     await expectCompactionOnAnotherThread(fixture);
+  });
+
+  test('tries a thread less and less often while that fails', async () => {
+    const spy = vi.spyOn(Piscina.prototype, 'run').mockRejectedValue(new Error('EAGAIN'));
+    onTestFinished(() => spy.mockRestore());
+    const fixture = new CompactionFixture({ shouldOnlyRecord: true });
+    fixture.fill(200);
+    fixture.fill(200);
+    while (fixture.store.engine.doBackgroundWork());
+    fixture.store.close();
+    for (let i = 0; i < 16; i++) await new Promise((resolve) => fixture.compactor.run(at(fixture.jobs, 0), resolve));
+    expect(spy).toHaveBeenCalledTimes(5);
   });
 
   test.each([

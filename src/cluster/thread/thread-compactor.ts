@@ -22,6 +22,7 @@ export class ThreadCompactor implements Compactor {
   readonly #onResult: () => void;
   readonly #diskFaults: SharedArrayBuffer | undefined;
   #pool: Promise<Piscina<CompactionTask, CompactionResult>> | undefined;
+  #jobsSinceSuccess = 0;
 
   /** @param onResult called after each result, to wake the node */
   constructor(onResult: () => void, diskFaults?: SharedArrayBuffer) {
@@ -30,11 +31,7 @@ export class ThreadCompactor implements Compactor {
   }
 
   run(job: CompactionJob, onDone: (result: CompactionResult | undefined) => void): void {
-    const mergeAndReport = async (): Promise<void> => {
-      onDone(await this.#merge(job));
-      this.#onResult();
-    };
-    void mergeAndReport();
+    void this.#merge(job).then(onDone).then(this.#onResult);
   }
 
   /** Aborts the running compaction, and ends the thread. */
@@ -42,14 +39,20 @@ export class ThreadCompactor implements Compactor {
     await (await this.#pool)?.destroy();
   }
 
-  /** Returns undefined if the thread has failed, as at a limit of the system. The next job tries a new thread. */
+  /** Returns undefined if the thread has failed, as at a limit of the system. A later job tries a new thread. */
   async #merge(job: CompactionJob): Promise<CompactionResult | undefined> {
+    // Each failed start leaks some memory, so the number of jobs between two attempts doubles.
+    this.#jobsSinceSuccess += 1;
+    if (!Number.isInteger(Math.log2(this.#jobsSinceSuccess))) return undefined;
+
     try {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_TIMEOUT_MS });
       const pool = await this.#pool;
       // If a thread fails while it starts, Piscina only emits an error. Destroying the pool rejects the waiting job.
       if (pool.listenerCount('error') === 0) pool.on('error', () => void pool.destroy());
-      return await pool.run({ job, diskFaults: this.#diskFaults });
+      const result = await pool.run({ job, diskFaults: this.#diskFaults });
+      this.#jobsSinceSuccess = 0;
+      return result;
     } catch {
       await this.close().catch(() => undefined);
       this.#pool = undefined;
