@@ -66,7 +66,7 @@ export interface WorkerConfig {
         /** The other initial members or, for a node that joins, some nodes of the cluster. */
         readonly peers: readonly { readonly id: number; readonly address: Address }[];
       };
-  /** Holds one Int32. The thread is frozen while that value is not 0. */
+  /** Holds two Int32. The thread is frozen while the first is not 0, and resets the second to show that it runs. */
   readonly freezeFlag: SharedArrayBuffer;
   /** The flags of Node.js and V8 in this process, which determine the size of the thread's heap. */
   readonly runtimeFlags: string;

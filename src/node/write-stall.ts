@@ -3,7 +3,7 @@ import type { Raft } from '../raft/raft.ts';
 import { type ExclusionContext, findExclusionReason } from './requests/readiness.ts';
 import type { BackPressure } from './space/back-pressure.ts';
 
-const STALL_MS = 10_000;
+export const STALL_MS = 10_000;
 
 interface StallContext extends ExclusionContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'isLeader'>;

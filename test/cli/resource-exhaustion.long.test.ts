@@ -2,7 +2,7 @@
  * Tests real processes under resource exhaustion, with a full disk or with all file descriptors taken by connections.
  */
 import { execFileSync } from 'node:child_process';
-import { closeSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
+import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { type Socket, connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -185,4 +185,23 @@ test('the tables of all nodes of a process share a quarter of its file descripto
   const child = new CliProcess(['-e', code], { program: process.execPath, openFilesMax: 600 });
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   expect((await child.finished).out).toBe('150,50\n');
+});
+
+test('the log names a node whose sync hangs', async () => {
+  const port = await findFreePorts(2);
+  const gate = join(directory, 'gate');
+  const preload = JSON.stringify(join(import.meta.dirname, '../support/sync-gate.cjs'));
+  const addresses = ['--addr', `127.0.0.1:${port + 1}`, '--client-addr', `127.0.0.1:${port}`];
+  const env = { SYNC_GATE: gate, NODE_OPTIONS: `--require ${preload}` };
+  const node = new CliProcess(['node', '--data', join(directory, 'data'), ...addresses], { env });
+  onTestFinished(async () => {
+    await node.stop('SIGKILL');
+    rmSync(directory, { recursive: true, force: true });
+  });
+  await node.waitForOutput(/leader in term/);
+
+  writeFileSync(gate, '');
+  void new JsonLinesClient(port).set('k');
+  await node.waitForOutput(/has stalled writes/);
+  expect(node.out + node.err).toContain('its thread does not respond');
 });

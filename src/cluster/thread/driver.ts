@@ -43,7 +43,7 @@ const TIMER_MS_MAX = 60_000;
 interface DriverOptions {
   readonly node: Node;
   readonly network: { readonly reachability: readonly PeerReachability[] };
-  /** The thread must pause while this value, which is shared with the supervisor, is not 0. */
+  /** This memory is shared with the supervisor (see `WorkerConfig.freezeFlag`). */
   readonly freezeFlag: Int32Array;
   /** The node's clock. The driver sets its rate according to `hardware.clock`. */
   readonly clock: NodeClock;
@@ -220,6 +220,7 @@ export class Driver {
    * how long they have been missing, and also needs the one report that shows their return.
    */
   #reportIfNeeded(): void {
+    Atomics.store(this.#options.freezeFlag, 1, 0); // See `WorkerHandle.onBlocked`.
     const events = this.#takeEvents();
     const hasDashboard = this.#options.logLevel === undefined;
     const isConnected = this.#node.leader !== 0 && !this.#hasUnreachablePeer && !this.#hasReportedUnreachablePeer;
