@@ -152,7 +152,7 @@ function formatSnapshotName(index: number): string {
   return `snapshot-${String(index).padStart(20, '0')}.jsonl`;
 }
 
-function parseSnapshotIndex(name: string): number | undefined {
+export function parseSnapshotIndex(name: string): number | undefined {
   const digits = /^snapshot-(\d{20})\.jsonl$/.exec(name)?.[1];
   const index = Number(digits);
   return digits !== undefined && Number.isSafeInteger(index) ? index : undefined;

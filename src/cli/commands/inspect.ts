@@ -5,6 +5,7 @@ import type { Command } from '@commander-js/extra-typings';
 import { rejectOtherFormat } from '../../cluster/directory/cluster-metadata.ts';
 import { type LockHolder, findLockHolder } from '../../cluster/directory/directory-lock.ts';
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
+import { sanitize } from '../../lib/text.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import type { CommandContext, Context } from '../command.ts';
 import { createJsonField, readKey } from '../io/data.ts';
@@ -29,7 +30,7 @@ const ATTEMPTS_MAX = 3;
 const DESCRIPTION = joinParagraphs([
   'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
   'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
-  'If the log is damaged, --keys prints the state before the damage, and the exit code is 1.',
+  'With --keys, damaged parts of tables and snapshots are skipped, and a damaged log is read up to the damage. Each is named, and the exit code is 1.',
   'Exit codes: 0 valid, 1 damaged or in another format, 2 not a data directory.',
 ]);
 
@@ -96,13 +97,9 @@ function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: 
       'Name its directory, such as oxide-kv-data/node-1',
     );
   }
-  const { identity } = readReport(path, flags, undefined);
-  if (identity === undefined) {
-    throw new CommandError('bad_request', `Cannot read keys of "${path}": its node.json cannot be read`);
-  }
 
   const prefix = toLatin1(readKey(flags.keys ?? '', {}));
-  const store = openKeyValues({ path, engine: identity.engine, prefix });
+  const store = openKeyValues({ path, prefix });
   try {
     for (const keyValue of store.keyValues) {
       if (out.isClosed) break;
@@ -116,8 +113,9 @@ function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: 
     const { index, commitIndex, revision } = store;
     const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
     if (!flags.json) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
-    if (store.damage === undefined) return EXIT.ok;
-    err.line(`Later writes are missing because the log is damaged: ${store.damage}`);
+    if (store.problems.size === 0) return EXIT.ok;
+    for (const problem of store.problems) err.line(sanitize(problem));
+    err.line('Keys can be missing, older values and deleted keys can return, and conditional writes can differ');
     return EXIT.failed;
   } finally {
     store.close();
@@ -153,7 +151,7 @@ async function inspectAndPrint(path: string, flags: InspectFlags, context: Conte
   return { report, lockHolder };
 }
 
-function readReport(path: string, flags: InspectFlags, progress: ProgressLine | undefined): NodeReport {
+function readReport(path: string, flags: InspectFlags, progress: ProgressLine): NodeReport {
   const options = { path, verify: flags.verify === true };
   const totalBytes = estimateBytesToRead(options);
   const work = inspect(options);
@@ -162,6 +160,6 @@ function readReport(path: string, flags: InspectFlags, progress: ProgressLine | 
     const step = work.next();
     if (step.done === true) return step.value;
     doneBytes += step.value.bytes;
-    progress?.show(formatProgressBar(doneBytes, totalBytes, step.value.file));
+    progress.show(formatProgressBar(doneBytes, totalBytes, step.value.file));
   }
 }

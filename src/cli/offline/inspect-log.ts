@@ -30,11 +30,12 @@ interface ReadState {
   hasRecords: boolean;
 }
 
-/** Reads all segments in `directory`/wal, oldest first. */
+/** Reads all segments in `directory`/`folder`, oldest first. */
 export function* inspectLog(
   fs: FileSystem,
   directory: string,
   findings: Findings,
+  folder = 'wal',
 ): Generator<ReadProgress, LogContents> {
   const readState: ReadState = {
     segments: [],
@@ -46,11 +47,11 @@ export function* inspectLog(
   const lost = findings.tryRead('wal', () => findLostSegment(fs, `${directory}/wal`));
   if (lost !== undefined) findings.add(`wal/${lost.name}`, 'damaged', `${lost.reason}, and it was the newest segment`);
 
-  const segmentNumbers = listSegmentNumbers(fs, `${directory}/wal`, findings);
+  const segmentNumbers = listSegmentNumbers(fs, `${directory}/${folder}`, findings);
   let previous: { readonly number: number; readonly bytes: number } | undefined;
   for (const [i, number] of segmentNumbers.entries()) {
     const name = formatSegmentName(number);
-    const bytes = findings.tryRead(`wal/${name}`, () => readFile(fs, `${directory}/wal/${name}`));
+    const bytes = findings.tryRead(`${folder}/${name}`, () => readFile(fs, `${directory}/${folder}/${name}`));
     if (bytes === undefined) {
       readState.isReplayStopped = true;
       continue;
@@ -60,7 +61,7 @@ export function* inspectLog(
     previous = { number, bytes: parsedSegment.bytes };
     for (const { segment, offset, reason, isOtherFormat } of parsedSegment.problems) {
       findings.add(
-        `wal/${formatSegmentName(segment)}`,
+        `${folder}/${formatSegmentName(segment)}`,
         isOtherFormat ? 'unreadable' : 'damaged',
         `offset ${offset}: ${reason}`,
       );
@@ -77,16 +78,16 @@ export function* inspectLog(
     });
 
     // If the segment is damaged, `records` holds only the records before the damage.
-    for (const record of parsedSegment.records) replayAndCheck(readState, `wal/${name}`, record, findings);
+    for (const record of parsedSegment.records) replayAndCheck(readState, `${folder}/${name}`, record, findings);
     if (parsedSegment.problems.some(({ segment }) => segment === number)) readState.isReplayStopped = true;
-    yield { file: `wal/${name}`, bytes: bytes.length };
+    yield { file: `${folder}/${name}`, bytes: bytes.length };
   }
 
   // Compaction keeps the newest segment that has a record.
   const [firstSegment = 1] = segmentNumbers;
   const isUnexplained = findings.list.length === 0 && !hasLossRecord(fs, directory);
   if (!readState.hasRecords && firstSegment > 1 && isUnexplained) {
-    findings.add(`wal/${formatSegmentName(firstSegment - 1)}`, 'damaged', 'it is missing');
+    findings.add(`${folder}/${formatSegmentName(firstSegment - 1)}`, 'damaged', 'it is missing');
   }
 
   const { hardState, entries } = readState.replay;

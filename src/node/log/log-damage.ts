@@ -230,7 +230,7 @@ function writeLossFile(fs: FileSystem, directory: string, { lostLog, vote, trunc
   writeChecksummedJson(fs, directory, LOSS_FILE, { ...index, term, lastTerm, vote, ...truncationPoint });
 }
 
-function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
+export function readLossFile(fs: FileSystem, directory: string): LossFile | undefined {
   const path = `${directory}/${LOSS_FILE}`;
   if (!fs.exists(path)) return undefined;
   const {

@@ -35,6 +35,9 @@ const VERIFY_BYTES_PER_STEP = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
 const READ_AHEAD_BYTES = 64 * 1024;
 
+/** Runs a read, and returns undefined if it fails. A rescue passes this to skip damage, which a node must never do. */
+export type TryRead = <T>(read: () => T) => T | undefined;
+
 interface TableOptions {
   readonly fs: FileSystem;
   readonly directory: string;
@@ -44,6 +47,7 @@ interface TableOptions {
   readonly onOpen?: () => void;
   /** Closes another file when no descriptor is free. Returns false if there is no file to close. */
   readonly freeDescriptor?: () => boolean;
+  readonly tryRead?: TryRead | undefined;
 }
 
 /** The open file of a table, with the index and the filter that were loaded from it. */
@@ -64,6 +68,7 @@ export class Table {
   readonly #fs: FileSystem;
   readonly #onOpen: (() => void) | undefined;
   readonly #freeDescriptor: () => boolean;
+  readonly #tryRead: TryRead | undefined;
   readonly #cache: BlockCache;
   readonly #cachedBlocks: CachedTableBlocks;
   #openTable: OpenTable | undefined;
@@ -76,6 +81,7 @@ export class Table {
     this.#fs = options.fs;
     this.#onOpen = options.onOpen;
     this.#freeDescriptor = options.freeDescriptor ?? ((): boolean => false);
+    this.#tryRead = options.tryRead;
     this.#cache = options.cache;
     this.#cachedBlocks = new CachedTableBlocks(options.cache);
   }
@@ -86,11 +92,14 @@ export class Table {
    */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
-    if (revision < meta.revisionMin || key < meta.firstKey || key > meta.lastKey) return undefined;
+    if (revision < meta.revisionMin || key < meta.firstKey || key > meta.lastKey || this.#shouldSkip()) {
+      return undefined;
+    }
     const { filter, index } = this.#ensureOpen();
     if (!mayContain(filter, key)) return undefined;
     const blockNumber = index.find(key, revision);
     if (blockNumber === index.handles.length || index.isLargeVersionAfter(blockNumber, `${key}\0`)) return undefined;
+    if (this.#shouldSkip(blockNumber)) return undefined;
     return this.#loadBlock(blockNumber).get(key, revision, index.prefixLength);
   }
 
@@ -105,11 +114,16 @@ export class Table {
   }
 
   *#scanBatches({ start, end }: KeyRange, revision: number): Iterator<readonly Version[]> {
+    if (this.#shouldSkip()) return;
     let blockNumber = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
     let seekCount = 0;
     for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
       if (end !== undefined && this.#ensureOpen().index.isLargeVersionAfter(blockNumber, end)) return;
+      if (this.#shouldSkip(blockNumber)) {
+        blockNumber += 1;
+        continue;
+      }
       const shouldCache = readCount <= CACHED_BLOCKS_PER_SCAN + Math.min(seekCount, CACHED_SEEKS_PER_SCAN);
       const block = shouldCache ? this.#loadBlock(blockNumber) : this.#loadBlockUncached(blockNumber);
 
@@ -142,6 +156,12 @@ export class Table {
   *#scanUncachedBatches(): Iterator<readonly Version[]> {
     const { file, index } = this.#ensureOpen();
     for (const { block } of this.#readBlocks(file, index)) yield block.decodeVersions();
+  }
+
+  /** Whether a rescue cannot read this block or, without a number, the whole table. */
+  #shouldSkip(blockNumber?: number): boolean {
+    if (this.#tryRead === undefined) return false;
+    return !this.#tryRead(() => (blockNumber === undefined ? this.#ensureOpen() : this.#loadBlock(blockNumber)));
   }
 
   #loadBlock(blockNumber: number): Block {
@@ -293,7 +313,9 @@ export class Table {
       return verifyAndStripTrailer(rawBytes.subarray(start - filterOffset, end - filterOffset), kind, path, start);
     }
 
-    const filter = extractBlock(BLOCK_KINDS.filter, filterOffset, indexOffset);
+    // A rescue can do with an empty filter, which rules out no key.
+    const readFilter = (): Uint8Array => extractBlock(BLOCK_KINDS.filter, filterOffset, indexOffset);
+    const filter = this.#tryRead === undefined ? readFilter() : (this.#tryRead(readFilter) ?? new Uint8Array(0));
     if (!isValidFilter(filter)) throw createCorruptionError(path, filterOffset, 'its Bloom filter is invalid');
 
     const properties = PROPERTIES_CODEC.decodeIfValid(

@@ -69,7 +69,7 @@ export class Episode implements Past {
     this.#cluster = cluster;
     this.#options = options;
     this.#counters = counters;
-    this.#sources = new Sources(cluster, options.engine);
+    this.#sources = new Sources(cluster);
     this.#outcomeCheck = new OutcomeCheck(cluster);
     const wipedNames = new Set<string>();
     this.#session = new ObservedSession(createStoreSource(cluster), () => undefined);

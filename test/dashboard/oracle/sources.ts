@@ -14,7 +14,6 @@ import type { ClusterNode } from '../../../src/cluster/api.ts';
 import type { Cluster } from '../../../src/cluster/cluster.ts';
 import { decodeConfig } from '../../../src/raft/membership.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
-import type { EngineKind } from '../../../src/storage/version-engine.ts';
 
 /** The response to `"Status"` in the JSON-lines protocol. */
 export interface PortStatus {
@@ -127,14 +126,12 @@ class Probe {
 
 export class Sources {
   readonly #cluster: Pick<Cluster, 'nodes' | 'dataDir'>;
-  readonly #engine: EngineKind;
   readonly #probes = new Map<string, Probe>();
   /** The newest configuration that each node has known to be committed. A node forgets it only if it is wiped. */
   readonly #committedConfigurations = new Map<number, Configuration>();
 
-  constructor(cluster: Pick<Cluster, 'nodes' | 'dataDir'>, engine: EngineKind) {
+  constructor(cluster: Pick<Cluster, 'nodes' | 'dataDir'>) {
     this.#cluster = cluster;
-    this.#engine = engine;
   }
 
   /** @param timeoutMs how long a node may take to respond before it counts as silent */
@@ -169,7 +166,7 @@ export class Sources {
     const { data: rows }: Reply<ScanRows> = JSON.parse(scanReply.startsWith('{') ? scanReply : '{}');
     const keyValues = rows && new Map(rows.map(({ key, value, revision }) => [key, { value, revision }]));
     let stored: StoredState | undefined;
-    const readDirectory = (): StoredState | undefined => (stored ??= readStoredState(directory, this.#engine));
+    const readDirectory = (): StoredState | undefined => (stored ??= readStoredState(directory));
     if (!existsSync(`${directory}/node.json`)) this.#committedConfigurations.delete(id);
     const configuration = status && findCommittedConfiguration(status, directory);
     if (configuration !== undefined && configuration.index >= (this.#committedConfigurations.get(id)?.index ?? 0)) {
@@ -219,12 +216,13 @@ function readLog(directory: string) {
 /**
  * Returns undefined if the directory cannot be read, which happens while a node that is starting replaces its files.
  */
-function readStoredState(directory: string, engine: EngineKind): StoredState | undefined {
+function readStoredState(directory: string): StoredState | undefined {
   if (!existsSync(`${directory}/node.json`)) return { term: 0, lastIndex: 0, revision: 0, keyValues: new Map() };
   try {
-    const store = openKeyValues({ path: directory, engine, prefix: '' });
+    const store = openKeyValues({ path: directory, prefix: '' });
     try {
       const keyValues = new Map(Array.from(store.keyValues, ({ key, value, revision }) => [key, { value, revision }]));
+      if (store.problems.size > 0) return undefined;
       return { term: readLog(directory).hardState.term, lastIndex: store.index, revision: store.revision, keyValues };
     } finally {
       store.close();

@@ -1,0 +1,112 @@
+/** Tests what `inspect --keys` rescues from damaged directories. */
+import { cpSync, readFileSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { at } from '../../../src/lib/assert.ts';
+import { quarantineData } from '../../../src/node/recovery/state-loss.ts';
+import { NodeFileSystem } from '../../../src/storage/fs.ts';
+import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
+import { startCluster, temporaryDirectory } from '../../cluster/support.ts';
+import { ENGINES, copyFixture, describeDirectory, readKeyValues } from '../../fixtures/copy.ts';
+import { sampleRows } from '../../support/tags.ts';
+import { runInProcess } from '../fake-context.ts';
+
+function findFile(directory: string, suffix: string): string {
+  const names = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith(suffix));
+  return `${directory}/${at(names.toSorted(), 0)}`;
+}
+
+function flipBit(path: string, offset: number, mask = 1): void {
+  const bytes = readFileSync(path);
+  bytes[offset] = at(bytes, offset) ^ mask;
+  writeFileSync(path, bytes);
+}
+
+/** Expects a warning, the exit code 1 and unchanged files. */
+async function rescue(directory: string): Promise<{ readonly lines: readonly string[]; readonly err: string }> {
+  const filesBefore = describeDirectory(directory);
+  const { code, out, err } = await runInProcess(['inspect', directory, '--keys', '']);
+  expect(err).toContain('older values and deleted keys can return');
+  expect(code).toBe(1);
+  expect(describeDirectory(directory)).toEqual(filesBefore);
+  return { lines: out.match(/.+/g) ?? [], err };
+}
+
+test('a damaged block costs only its own keys, even if the log needs them', async () => {
+  const cluster = await startCluster({ nodes: 1, engine: 'lsm', dataDir: temporaryDirectory() });
+  const client = cluster.client();
+  const padding = 'x'.repeat(5000);
+  await client.set('c', 'old', { ttlMs: 3_600_000 });
+  await cluster.node(1).compact();
+  for (const key of 'abcde') await client.set(key, `value of ${key}${padding}`);
+  await cluster.node(1).compact();
+  // The older version of "c" returns with a lease that no longer exists, so its deletion cannot be applied.
+  await client.delete('c');
+  await client.set('a', 'new');
+  await cluster.stop();
+
+  const directory = `${cluster.dataDir}/node-1`;
+  const table = findFile(directory, '3.sst');
+  for (const key of 'ac') flipBit(table, readFileSync(table).indexOf(`value of ${key}`));
+  const { lines, err } = await rescue(directory);
+  const intactLines = ['b', 'd', 'e'].map((key) => JSON.stringify({ key, value: `value of ${key}${padding}` }));
+  expect(lines).toEqual(expect.arrayContaining(['{"key":"a","value":"new"}', ...intactLines]));
+  expect(err.match(/3\.sst" at offset \d+/g)).toHaveLength(2);
+  expect(err).toContain('A log entry fails');
+});
+
+test.each<[string, number, (path: string, bytes: Buffer) => void]>([
+  ['is missing', 5, (path) => rmSync(path)],
+  ['is cut off', 5, (path) => truncateSync(path, 100)],
+  ['has a damaged filter', 10, (path, bytes) => flipBit(path, bytes.readUInt32LE(bytes.length - FOOTER_BYTES))],
+])('a table that %s leaves %i of 10 keys', async (_, count, damage) => {
+  const directory = `${copyFixture('format-8-lsm')}/node-1`;
+  const table = findFile(directory, '.sst');
+  damage(table, readFileSync(table));
+  const { lines, err } = await rescue(directory);
+  expect(lines).toHaveLength(count);
+  expect(err).toContain(table);
+});
+
+test.each([
+  ['lsm', '.sst', 5],
+  ['lsm', '.state', 5],
+  ['memory', '.jsonl', 4],
+])('on %s, any flipped bit of the %s file is named, and leaves at least %i keys', async (engine, suffix, countMin) => {
+  const directory = `${copyFixture(`format-8-${engine}`)}/node-1`;
+  const path = findFile(directory, suffix);
+  for (const offset of sampleRows([...readFileSync(path).keys()], 53)) {
+    flipBit(path, offset, 1 << (offset % 8));
+    const { lines, err } = await rescue(directory);
+    expect(lines.length, `offset ${offset}`).toBeGreaterThanOrEqual(countMin);
+    expect(err).toContain(path);
+    flipBit(path, offset, 1 << (offset % 8));
+  }
+});
+
+test.each([
+  ['"stateLines":7', '"stateLines":3'],
+  ['"revision":10,"sub', '"revision":90,"sub'],
+  ['checkpoint/bytes', 'sheckpoint/bytes'],
+])('a snapshot in which %s became %s yields all keys, with a warning', async (text, damagedText) => {
+  const directory = `${copyFixture('format-8-memory')}/node-1`;
+  const path = findFile(directory, '.jsonl');
+  writeFileSync(path, readFileSync(path, 'utf8').replace(text, damagedText));
+  const { lines, err } = await rescue(directory);
+  expect(lines).toHaveLength(10);
+  expect(err).toContain('any of them may be wrong');
+});
+
+describe.each(ENGINES)('data of %s that were set aside', (engine) => {
+  test('are read until the node is repaired', async () => {
+    const directory = `${copyFixture(`format-8-${engine}`)}/node-1`;
+    cpSync(directory, `${directory}.repaired`, { recursive: true });
+    quarantineData({ fs: new NodeFileSystem(), directory, canRestoreFromPeers: () => true }, 'a bit has flipped');
+    const { lines, err } = await rescue(directory);
+    expect(lines).toHaveLength(10);
+    expect(err).toContain('set them aside');
+
+    // A repair leaves lost.json and damaged-data behind.
+    cpSync(`${directory}.repaired`, directory, { recursive: true });
+    expect(await readKeyValues(directory)).toHaveLength(10);
+  });
+});
