@@ -379,10 +379,12 @@ export class Cluster implements ClusterHandle {
     if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
 
     const { initialMembers, nodeIds } = this.#metadata;
-    this.#nodes = nodeIds.map((id) => this.#createNode(this.#createWorkerSettings(id, initialMembers)));
-    // All locks are taken before the first thread starts, so that no node starts if any directory is in use.
-    await settleAllOrThrow(this.#nodes.map((node) => node.lockDirectory()));
-    await settleAllOrThrow(this.#nodes.map((node) => node.start()));
+    // A node that has lost its files starts like one that joins, so that it can never found a second store.
+    const intactIds = nodeIds.filter((id) => this.#metadata?.hasLostFiles(id) === false);
+    const lostIds = nodeIds.filter((id) => !intactIds.includes(id));
+    await this.#startNodes(intactIds, initialMembers);
+    this.#metadata.rejectLostMajority(this.#nodes.flatMap((node) => node.status?.raft ?? []));
+    await this.#startNodes(lostIds, []);
     this.#metadata.markNodesCreated();
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
@@ -394,6 +396,14 @@ export class Cluster implements ClusterHandle {
     if (this.#clientPorts === undefined) this.#refreshTimer.unref();
     this.#refresh();
     assert(this.#nodes.length >= nodeIds.length, 'A node was lost while starting');
+  }
+
+  async #startNodes(ids: readonly number[], initialMemberIds: readonly number[]): Promise<void> {
+    const nodes = ids.map((id) => this.#createNode(this.#createWorkerSettings(id, initialMemberIds)));
+    this.#nodes = [...this.#nodes, ...nodes].toSorted((a, b) => a.id - b.id);
+    // All locks are taken before the first thread starts, so that no node starts if any directory is in use.
+    await settleAllOrThrow(nodes.map((node) => node.lockDirectory()));
+    await settleAllOrThrow(nodes.map((node) => node.start()));
   }
 
   #createWorkerSettings(id: number, initialMemberIds: readonly number[]): BaseWorkerConfig {
@@ -445,22 +455,19 @@ export class Cluster implements ClusterHandle {
   }
 
   /** Starts a node with a new data directory. The node then waits to be added to the cluster. */
-  async #startNode(): Promise<SupervisedNode> {
+  async #startNode(): Promise<Pick<SupervisedNode, 'id'>> {
     this.#checkRunning();
     const id = defined(this.#metadata, 'metadata of a started cluster').allocateId(LINK_NODE_ID_MAX);
     const portNotice = await this.#clientPorts?.add(id);
     if (portNotice !== undefined) this.#addEvent(0, id, 'ports', portNotice);
 
-    const node = this.#createNode(this.#createWorkerSettings(id, []));
-    this.#nodes = [...this.#nodes, node].toSorted((a, b) => a.id - b.id);
     try {
-      await node.lockDirectory();
-      await node.start();
+      await this.#startNodes([id], []);
     } catch (error) {
       await this.#discardNode(id, false);
       throw error;
     }
-    return node;
+    return { id };
   }
 
   /** Stops a node that was removed, or could not be added. */

@@ -1,5 +1,5 @@
 /** Tests edge cases of starting and stopping a cluster. */
-import { cpSync, readdirSync, writeFileSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, mkdirSync, renameSync, readdirSync, writeFileSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { describe, expect, test, onTestFinished } from 'vitest';
@@ -9,6 +9,7 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { connect } from '../../src/client/connect.ts';
 import { at } from '../../src/lib/assert.ts';
 import { CliProcess } from '../cli/processes.ts';
+import { copyFixture } from '../fixtures/copy.ts';
 import { findFreePorts } from '../support/ports.ts';
 import {
   awaitConvergence,
@@ -264,6 +265,18 @@ describe('Cluster.start() rejects', () => {
     await expect(Cluster.start({ nodes: 1, dataDir })).rejects.toThrow(
       /node-1\/wal\/000001\.wal", the newest segment of the log: it is missing; .* "New disk" in the guide/,
     );
+  });
+
+  test('a cluster in which most initial members have lost their files, until they are back', async () => {
+    const dataDir = copyFixture('format-8-memory');
+    for (const id of [1, 2]) renameSync(`${dataDir}/node-${id}`, `${dataDir}.${id}`);
+    mkdirSync(`${dataDir}/node-2`);
+    await expect(Cluster.start({ dataDir })).rejects.toThrow('the directories of node-1, node-2 are missing');
+    expect(readdirSync(dataDir)).toEqual(['cluster.json', 'node-2', 'node-3']);
+
+    for (const id of [1, 2]) renameSync(`${dataDir}.${id}`, `${dataDir}/node-${id}`);
+    const cluster = await startCluster({ dataDir });
+    expect(await cluster.client().get('log/color')).toEqual(Buffer.from('blue'));
   });
 
   test('a cluster that has lost the directories of all its nodes', async () => {

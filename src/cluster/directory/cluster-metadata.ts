@@ -19,6 +19,9 @@ import {
   expectFields,
   expectText,
 } from '../../lib/validate.ts';
+import { listMembers } from '../../raft/membership.ts';
+import type { RaftStatus } from '../../raft/messages.ts';
+import { majority } from '../../raft/quorum.ts';
 import { JSON_FILE_FORMAT } from '../../storage/checksummed-json.ts';
 import { readIdentity, rejectOtherNodeFormat } from '../../storage/data-directory.ts';
 import { OtherFormatError, describeOtherFormat, probeFormat, readTextFile, replaceFile } from '../../storage/files.ts';
@@ -63,7 +66,7 @@ export class ClusterMetadata {
    * @param engine the storage engine. Undefined accepts any, and means `memory` for a new cluster.
    * @param name the name of a new cluster, which is unique by default
    * @throws StorageError when the directory holds a cluster of another size, engine or format
-   * @throws CorruptionError when the file cannot be read, or the directories of all nodes are missing
+   * @throws CorruptionError when the file cannot be read
    */
   static open(
     fs: FileSystem,
@@ -102,12 +105,6 @@ export class ClusterMetadata {
 
     const record = parseRecord(readTextFile(fs, path), dataDir);
     const existing = new ClusterMetadata(fs, dataDir, record);
-
-    // A node notices that a peer has lost its directory. If all are lost, they would begin again as an empty store.
-    if (record.hasCreatedNodes && !fs.list(dataDir).some((entry) => NODE_DIRECTORY_PATTERN.test(entry))) {
-      const remedy = `put them back, or delete ${FILE_NAME} to begin with an empty store`;
-      throw new CorruptionError(`${prefix}: the directories of its nodes are missing; ${remedy}`);
-    }
 
     // The initial number of nodes is accepted too, so that the same command still works after a membership change.
     const currentCount = existing.nodeIds.length;
@@ -170,6 +167,24 @@ export class ClusterMetadata {
     return [...ids].filter((id) => !removed.includes(id)).toSorted((a, b) => a - b);
   }
 
+  hasLostFiles(id: number): boolean {
+    return this.#record.hasCreatedNodes && !this.#fs.exists(`${this.getNodeDirectory(id)}/node.json`);
+  }
+
+  /** Throws if most initial members are still members, as the logs of the other nodes say, and have lost their files. */
+  rejectLostMajority(others: readonly RaftStatus[]): void {
+    const informed = others.filter(({ config }) => config.voters.length > 0);
+    const [newest] = informed.toSorted((a, b) => b.configIndex - a.configIndex);
+    const members = newest === undefined ? this.nodeIds : listMembers(newest.config);
+    const lostIds = this.initialMembers.filter((id) => members.includes(id) && this.hasLostFiles(id));
+    if (others.length > 0 && lostIds.length < majority(this.#record.nodes)) return;
+
+    const names = others.length === 0 ? 'its nodes' : lostIds.map((id) => `node-${id}`).join(', ');
+    const problem = `the directories of ${names} are missing or have no node.json`;
+    const remedy = `put them back, or fill a new store from a backup or from "oxide-kv inspect DIR --keys ''"`;
+    throw new CorruptionError(`Cannot open "${this.#dataDir}": ${problem}; ${remedy}`);
+  }
+
   getNodeDirectory(id: number): string {
     return `${this.#dataDir}/node-${id}`;
   }
@@ -198,7 +213,7 @@ export class ClusterMetadata {
     return id;
   }
 
-  /** Records that the directories of the nodes exist, so that {@link open} notices their loss. They must be durable. */
+  /** Records that the directories of the nodes exist, so that a start notices their loss. They must be durable. */
   markNodesCreated(): void {
     if (!this.#record.hasCreatedNodes) this.#write({ ...this.#record, hasCreatedNodes: true });
   }
