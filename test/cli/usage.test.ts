@@ -72,7 +72,7 @@ describe('a command line', () => {
 
   test.each([
     ['get', "Missing required argument 'KEY'", 'Usage: oxide-kv get [options] <KEY>'],
-    ['member add 4', "Missing required argument 'ADDR'", 'Usage: oxide-kv member add [options] <ID> <ADDR>'],
+    ['member add', "Missing required argument 'ID'", 'Usage: oxide-kv member add [options] <ID> [ADDR]'],
     ['get a b', "Too many arguments for 'get'. Expected 1 argument but got 2", expect.stringMatching(/^Usage/)],
     ['get k --jsno', "Unknown option '--jsno'", 'Did you mean --json?'],
     ['get k --usr=me:password', "Unknown option '--usr'", 'Did you mean --user?'],

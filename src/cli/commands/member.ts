@@ -58,15 +58,15 @@ function defineAdd(command: Command, context: Context): void {
     .summary('Add a node')
     .description(
       joinParagraphs([
-        'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start the node with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it.',
+        'An added node first receives the log as a learner, which does not count towards a majority, and becomes a voter once it has caught up. With --learner it stays a learner until it is promoted. Start the node with `oxide-kv node --id ID --addr ADDR --join …`, before or after you add it. Omit ADDR to add a removed node of `serve` again.',
         CHANGE_DESCRIPTION,
       ]),
     )
     .addHelpText('after', formatExamples(ADD_EXAMPLES))
     .argument('<ID>', 'The id of the new node', parseNodeId)
-    .argument('<ADDR>', 'Its peer address, as HOST:PORT', (text) => formatAddress(parseAddress(text, 'ADDR')))
+    .argument('[ADDR]', 'Its peer address, as HOST:PORT', (text) => formatAddress(parseAddress(text, 'ADDR')))
     .option('--learner', 'The node stays a learner')
-    .action(async (id, addr, flags) => {
+    .action(async (id, addr = '', flags) => {
       const learner = flags.learner === true;
       const index = await withCluster(flags, context, async (client) => {
         try {

@@ -473,7 +473,6 @@ describe('member', () => {
     [['member'], 'needs ACTION'],
     [['member', 'grow'], 'There is no action "grow"'],
     [['member', 'add'], "Missing required argument 'ID'"],
-    [['member', 'add', '4'], "Missing required argument 'ADDR'"],
     [['member', 'add', '0', 'a:1'], '"0" is not a node id'],
     [['member', 'add', '4', 'a'], 'ADDR is "a", expected HOST:PORT'],
     [['member', 'list', '4'], "Too many arguments for 'list'"],
