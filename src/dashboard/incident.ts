@@ -80,7 +80,7 @@ export function observeIncident(
   const last = previous?.last ?? now;
   let { leadership, incident, outcome, busyMs = atMs } = previous ?? {};
 
-  if (nodes.some(({ id, role }) => id === leadership?.id && role !== 'leader')) leadership = undefined;
+  if (nodes.some(({ id, role }) => id === leadership?.id && id !== leader && role !== 'leader')) leadership = undefined;
   const isElected = leader !== 0 && (leader !== leadership?.id || term !== leadership.term);
   if (isElected) leadership = { id: leader, term, sinceMs: atMs };
   if (isElected || nodes.some(({ state }) => state === 'starting')) busyMs = atMs;
@@ -126,12 +126,14 @@ function describeCause({ oldLeader, changesById }: Incident, nodeCount: number):
 
 function describeEffect(state: IncidentState, incident: Incident, conclude: Conclude): Outcome {
   const { atMs, leader, quorum, links, writableNodes, hasWorkingLeader, patienceMs } = state.last;
-  const leaderText = leader === 0 ? 'There is no leader' : `n${leader} leads, but has no working majority`;
+  const isRefused = state.last.nodes.some(({ id, role }) => id === leader && role === 'refused');
+  const leaderProblem = isRefused ? 'a member refuses it' : 'has no working majority';
+  const leaderText = leader === 0 ? 'There is no leader' : `n${leader} leads, but ${leaderProblem}`;
   if (!hasWorkingLeader || countUpVoters(writableNodes, links, leader) < quorum) {
     // A stall says nothing about the acknowledged writes, because no leader can confirm them.
     const upCount = countUpVoters(writableNodes, links);
     const countText = upCount === 0 ? 'no node works' : `only ${upCount} can take part`;
-    const reason = upCount < quorum ? `A majority is ${quorum}, and ${countText}.` : '';
+    const reason = upCount < quorum && !isRefused ? `A majority is ${quorum}, and ${countText}.` : '';
     const isHopeless = leader === 0 && upCount < quorum;
     if (atMs - state.busyMs >= (isHopeless ? SETTLE_MS : patienceMs)) {
       return { stage: 'stalled', tone: 'warning', text: `${leaderText}. ${reason}` };

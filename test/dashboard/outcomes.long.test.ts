@@ -190,6 +190,12 @@ test('the check does not change a simulated run', async () => {
   expect(checked.cluster.hash).toBe(unchecked.cluster.hash);
 });
 
+test('the line claims no working store once the survivor refuses a wiped majority', async () => {
+  const { play } = await start();
+  expect((await play('crash n3', 'wipe n1', 'wipe n2', 'restart n1', 'restart n2'))?.text).toContain('LOST: 3 of 3');
+  expect((await play('restart n3'))?.text).toBe('n3 restarted. n1 leads, but a member refuses it.');
+});
+
 describe('the line turns red', () => {
   test('after all nodes were wiped, even if new writes have taken the lost revisions', async () => {
     const { play } = await start();
