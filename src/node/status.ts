@@ -34,7 +34,7 @@ interface StatusContext {
   readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
-  readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers'>;
+  readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers' | 'dataLossText'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
   readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs'>;
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
@@ -66,6 +66,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     storage: diskQuota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : diskQuota.state,
     isDisputed: peers.corruptionCheck.disputeReason !== undefined,
     restoredMembers: node.handshakes.restoredMembers,
+    hasLostDirectory: node.handshakes.dataLossText !== undefined,
     problems: listProblems(node),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,

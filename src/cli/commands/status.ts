@@ -37,7 +37,7 @@ const RESPONSE_TIMEOUT_MS = 2000;
 const DESCRIPTION = joinParagraphs([
   'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
   'Below the table are the current problems that nodes report about themselves or their peers.',
-  'Exit code 1 if there is no leader, if two nodes belong to different clusters, if a member was restored from a backup but the others were not, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
+  'Exit code 1 if there is no leader, if two nodes belong to different clusters, if a member was restored from a backup but the others were not, if a member refuses the leader because it has lost its data, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
   `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
 ]);
 
@@ -69,11 +69,6 @@ export function defineCommand(command: Command, context: CommandContext): void {
   });
 }
 
-/**
- * Exits with 69 if no node responded, and with 1 if there is no leader, the nodes belong to different clusters, only
- * some of them were restored, or the state of a node is disputed. With `--node` or `--wait`, exits with 1 unless all
- * endpoints are ready.
- */
 async function runStatus(flags: StatusFlags, context: Context): Promise<number> {
   const deadlineMs = performance.now() + (flags.wait ?? 0);
   const shouldCheckReadiness = isHealthCheck(flags) || flags.wait !== undefined;
@@ -121,6 +116,7 @@ async function runStatus(flags: StatusFlags, context: Context): Promise<number> 
   const clusterMismatches = [
     ...statusesByCluster.flatMap(listClusterMismatches),
     ...(shouldCheckReadiness ? [] : statusesByCluster.flatMap(listRestoreMismatches)),
+    ...statusesByCluster.flatMap(listLeaderDataLoss),
   ];
   for (const line of [...clusterMismatches, ...unreadyReasons]) context.err.line(line);
 
@@ -260,6 +256,15 @@ function listRestoreMismatches(statuses: readonly EndpointStatus[]): readonly st
   const reportedIds = statuses.flatMap(({ status }) => status?.['restored_members']);
   const ids = new Set(reportedIds.filter((id) => typeof id === 'number'));
   return Array.from(ids, (id) => `n${id} comes from the restore of a backup, but other members began without its data`);
+}
+
+/** Returns an error message if the leader has lost its data. If it cannot be asked, its followers stand for it. */
+function listLeaderDataLoss(statuses: readonly EndpointStatus[]): readonly string[] {
+  const leaderId = findLeaderId(statuses);
+  const leader = statuses.find((node) => node.status !== undefined && getNodeId(node) === leaderId);
+  const nodes = leader ? [leader] : statuses.filter((node) => getNumber(node, 'raft', 'leader') === leaderId);
+  const hasLostData = nodes.some(({ status }) => status?.['has_lost_directory'] === true);
+  return hasLostData ? [`n${leaderId} leads nodes that a member refuses because they have lost their data`] : [];
 }
 
 /** Returns a line for each problem, with the nodes that report it. */

@@ -77,6 +77,8 @@ interface Peer {
   loggedSentRejectionReason: string;
   /** The message with which the peer has rejected this node. */
   receivedRejection: Rejection | undefined;
+  /** A rejection for lost data outlasts a reconnection, so that an empty store takes no write before the next one. */
+  dataLossRejection: Rejection | undefined;
   /** The last logged reason with which the peer has rejected this node. */
   loggedReceivedRejectionReason: string;
   /** The reason that the peer reported when it stopped permanently. It is empty while the peer works. */
@@ -101,7 +103,7 @@ interface HelloResult {
 
 interface HandshakeOptions extends Pick<
   NodeOptions,
-  'id' | 'voters' | 'addresses' | 'cluster' | 'dataDirectoryId' | 'restoreId' | 'directory'
+  'id' | 'voters' | 'addresses' | 'cluster' | 'dataDirectoryId' | 'restoreId' | 'directory' | 'memberAddressPolicy'
 > {
   readonly fs: FileSystem;
   /** Returns the storage engine, which is known only once the directory is open. */
@@ -391,6 +393,7 @@ export class Handshakes {
     peer.isRestored = hello.restoreId !== '';
     peer.isGone = false;
     if (isValid) peer.hello = hello;
+    if (hello.acceptedRunId === this.#options.runId) peer.dataLossRejection = undefined;
     if (isAccepted) {
       peer.hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
       peer.knowsOurBootId ||= peer.hasAcceptedOurHello;
@@ -401,7 +404,9 @@ export class Handshakes {
     const isNew = reason !== undefined && reason !== peer.loggedSentRejectionReason;
     peer.sentRejectionReason = reason ?? '';
     peer.loggedSentRejectionReason = peer.sentRejectionReason;
-    const rejection = reason === undefined ? undefined : this.#createRejection(reason, getCurrentBootId(hello).runId);
+    const isDataLoss = hello.cluster === this.#options.cluster && reason === this.#describeWiped(from);
+    const { runId } = getCurrentBootId(hello);
+    const rejection = reason === undefined ? undefined : this.#createRejection(reason, runId, isDataLoss);
     return { rejection, isAccepted, isNew };
   }
 
@@ -453,8 +458,9 @@ export class Handshakes {
   /** Records that a peer rejects this node. Returns true if the rejection is new and not outdated. */
   recordRejection(from: NodeId, rejection: Rejection): boolean {
     const peer = this.#peers.get(from);
-    const isCurrent = rejection.runId === this.#options.runId && rejection.configIndex >= this.#configIndex;
-    if (peer === undefined || !isCurrent) return false;
+    if (peer === undefined || rejection.runId !== this.#options.runId) return false;
+    peer.dataLossRejection = rejection.isDataLoss ? rejection : undefined;
+    if (rejection.configIndex < this.#configIndex) return false;
     const isNew = peer.loggedReceivedRejectionReason !== rejection.reason;
     peer.receivedRejection = rejection;
     peer.loggedReceivedRejectionReason = rejection.reason;
@@ -484,9 +490,17 @@ export class Handshakes {
     return undefined;
   }
 
-  /**
-   * Returns the reason to reject a hello, if there is one. Records the directory with which a member first connects.
-   */
+  /** Says which member rejects this node for lost data, until it is removed or this node is added again. */
+  get dataLossText(): string | undefined {
+    for (const [id, { addedAtIndex, dataLossRejection: rejection }] of this.#peers) {
+      // An empty node does not know the members that were added later, but their configuration is newer than its own.
+      const configIndexMin = addedAtIndex === undefined ? this.#configIndex : this.#ownAddedAtIndex;
+      if (rejection !== undefined && rejection.configIndex >= configIndexMin) return formatRejection(id, rejection);
+    }
+    return undefined;
+  }
+
+  /** Returns the reason to reject a hello, if any. Records the directory with which a member first connects. */
   #checkHello(from: NodeId, peer: Peer, hello: Hello): string | undefined {
     const { cluster, id } = this.#options;
     if (from === id) return `n${from} is this node`;
@@ -613,10 +627,9 @@ export class Handshakes {
   }
 
   #describeRemedy(id: NodeId): string {
-    const configuredAddress = this.#config.addresses.get(id) ?? '';
-    const address = configuredAddress === '' ? 'ADDR' : configuredAddress;
-    const addCommand = `oxide-kv member add ${id} ${address}`;
-    return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "${addCommand}"`;
+    const address = this.#config.addresses.get(id) || 'ADDR';
+    const addArguments = this.#options.memberAddressPolicy === 'none' ? `${id}` : `${id} ${address}`;
+    return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "oxide-kv member add ${addArguments}"`;
   }
 
   /** Returns the notice for a member that was removed, or undefined for any other node. */
@@ -630,8 +643,8 @@ export class Handshakes {
     return this.#config.voters.length === 0 ? undefined : `n${from} is no longer a member of this cluster`;
   }
 
-  #createRejection(reason: string, runId: number): Rejection {
-    return { kind: 'rejection', reason, configIndex: this.#configIndex, runId };
+  #createRejection(reason: string, runId: number, isDataLoss = false): Rejection {
+    return { kind: 'rejection', reason, configIndex: this.#configIndex, runId, isDataLoss };
   }
 
   /** Restarts the handshake with a peer. `addedAtIndex` is undefined for a non-member. */
@@ -652,6 +665,7 @@ export class Handshakes {
       sentRejectionReason: '',
       loggedSentRejectionReason: previousPeer?.loggedSentRejectionReason ?? '',
       receivedRejection: undefined,
+      dataLossRejection: previousPeer?.dataLossRejection,
       loggedReceivedRejectionReason: previousPeer?.loggedReceivedRejectionReason ?? '',
       failureReason: previousPeer?.failureReason ?? '',
       lastDuplicateMs: previousPeer?.lastDuplicateMs ?? -Infinity,

@@ -84,12 +84,12 @@ export class Peers {
     return emptyStoreReason === undefined ? undefined : createErrorReply('unavailable', emptyStoreReason);
   }
 
-  /** Set while a restored member runs, if this node's store has never been written to (see restore-id.ts). */
+  /** Set on a never-written store while a restored member runs (restore-id.ts), or a member knows of lost data. */
   get emptyStoreReason(): string | undefined {
     const { machine, handshakes } = this.#node;
     if (machine.store.revision > FIRST_REVISION) return undefined;
     const [restoredMember] = handshakes.restoredMembers;
-    if (restoredMember === undefined) return undefined;
+    if (restoredMember === undefined) return handshakes.dataLossText;
 
     // A node without a log may only have lost its disk. The restored member knows that, and names the right remedy.
     return handshakes.receivedRejectionText ?? describeEmptyStore(restoredMember);

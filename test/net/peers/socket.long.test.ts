@@ -229,7 +229,13 @@ describe('SocketTransport with untrusted connections', () => {
     const closed = once(second.call.socket, 'close');
     second.call.send([createNumberedEnvelope(7)]);
     await closed;
-    const rejection: Envelope = { kind: 'rejection', reason: 'another is there', configIndex: 0, runId: 6 };
+    const rejection: Envelope = {
+      kind: 'rejection',
+      isDataLoss: false,
+      reason: 'another is there',
+      configIndex: 0,
+      runId: 6,
+    };
     expect(second.received).toEqual([expect.objectContaining({ id: 1 }), [rejection]]);
     expect(node.received).toEqual([]);
     expect(node.connectedPeers).toEqual([2]);

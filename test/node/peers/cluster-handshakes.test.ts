@@ -8,6 +8,7 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { SoloNode, createHello } from '../solo.ts';
+import { changeMembers } from './restored-cluster.ts';
 
 describe('a node after a handshake', () => {
   // The peers report the log index at which this node was removed, or 0 if they know of no removal.
@@ -100,4 +101,76 @@ test('a restarted node still lists the last client address of a member that is d
   for (const id of [1, 2, 3]) cluster.cutPower(id);
   cluster.start(1);
   expect(cluster.host(1).runningNode.status().members.at(-1)).toMatchObject({ id: 3, client: 'new:9001' });
+});
+
+const WRITE = createWriteRequest(createPut('a', '1'));
+
+/** Lets n1 and n2 lose their directories and elect a leader, while n3 is down with the log. */
+function startEmptyMajority(): NodeNetwork {
+  const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+  cluster.runUntilElected();
+  cluster.stopChecking();
+  cluster.crash(3);
+  for (const id of [1, 2]) cluster.wipe(id);
+  for (const id of [1, 2]) cluster.start(id);
+  cluster.runUntilElected();
+  return cluster;
+}
+
+function startAndSettle(cluster: NodeNetwork, id: number): void {
+  cluster.start(id);
+  cluster.run(cluster.nowMs + 2000);
+}
+
+describe('nodes that a member rejects for lost data', () => {
+  const refusal = { code: 'unavailable', message: expect.stringMatching(/refused by n3: n. is on a new data dir/) };
+
+  test('serve no keys, also during a reconnection and after that member has stopped', () => {
+    const cluster = startEmptyMajority();
+    startAndSettle(cluster, 3);
+    for (const id of [1, 2]) expect(cluster.submitAndWait(id, createGetRequest('a'))).toMatchObject(refusal);
+
+    cluster.crash(3);
+    cluster.run(cluster.nowMs + 100);
+    for (const id of [1, 2]) cluster.host(id).runningNode.onConnected(3);
+    for (const id of [1, 2]) expect(cluster.submitAndWait(id, WRITE)).toMatchObject(refusal);
+  });
+
+  test('serve no keys after they have changed their own configuration', () => {
+    const cluster = startEmptyMajority();
+    changeMembers(cluster, { kind: 'addLearner', node: cluster.join(), address: '' });
+    startAndSettle(cluster, 3);
+    expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE)).toMatchObject(refusal);
+  });
+
+  test('serve on if they have taken a write', () => {
+    const cluster = startEmptyMajority();
+    cluster.submitAndWait(cluster.runUntilElected().id, WRITE);
+    startAndSettle(cluster, 3);
+    expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
+    expect(cluster.leader?.runningNode.status().hasLostDirectory).toBe(true);
+  });
+
+  test('serve again once that member is empty too', () => {
+    const cluster = startEmptyMajority();
+    startAndSettle(cluster, 3);
+    cluster.wipe(3);
+    startAndSettle(cluster, 3);
+    expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
+  });
+});
+
+test('a rejection for another reason does not stop a store that was never written to', () => {
+  const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+  cluster.runUntilElected();
+  for (const id of [1, 2]) cluster.backUp(id);
+  for (const id of [1, 2]) cluster.crash(id);
+  for (const id of [1, 2]) startAndSettle(cluster, id);
+  cluster.stopChecking();
+  for (const id of [1, 2, 3]) cluster.crash(id);
+  for (const id of [1, 2]) cluster.restoreBackup(id);
+  for (const id of [1, 2, 3]) startAndSettle(cluster, id);
+
+  expect(cluster.host(1).runningNode.status().problems.join()).toContain('refused by n3: n1 runs on an old copy');
+  expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
 });

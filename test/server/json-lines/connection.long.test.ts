@@ -149,6 +149,7 @@ describe('json lines: requests and replies', () => {
         revision: 7,
         is_disputed: false,
         restored_members: [],
+        has_lost_directory: false,
         term_starts: [{ index: 1, term: 1 }],
         silent_peers: [],
         compacted_revision: 2,
