@@ -150,6 +150,71 @@ test('a replaced machine and a fourth one get all data', requireLinux('bash'), a
   for (const id of [2, 4]) expect(await readData(`127.0.0.1:${firstPort + id - 1}`)).toEqual(data);
 });
 
+const run = (...args: string[]): ReturnType<typeof runInProcess> => runInProcess([...args, '-e', storeAddress]);
+const getMachineDirectory = (id: number): string => join(folder, `oxide-kv-node-127.0.0.1-${firstPort + 3 + id}`);
+const getMachineCommand = (id: number): string => at(readBlock('machines').split('\n'), id);
+
+/** Deletes the log of a stopped node, expects the remedy, and takes its first step. */
+async function loseLog(directory: string, command: string): Promise<void> {
+  rmSync(`${directory}/wal/000001.wal`);
+  expect((await startShell(`exec ${command}`).finished).err).toContain('add it again with an empty directory');
+  rmSync(directory, { recursive: true });
+}
+
+describe('after a loss of files', requireLinux('bash'), () => {
+  test('a node of serve comes back by the commands that status prints', async () => {
+    const servers = await runWithServers(readBlock('serve'));
+    const data = await fill(storeAddress);
+    await at(servers, 0).stop();
+    await loseLog(join(folder, 'oxide-kv-data/node-2'), readBlock('serve'));
+
+    await runWithServers(readBlock('serve'));
+    const remedy = 'with "oxide-kv member remove 2" and "oxide-kv member add 2"';
+    await expect.poll(() => run('status')).toMatchObject({ code: 0, out: expect.stringContaining(remedy) });
+    for (const action of ['remove', 'add']) expect(await run('member', action, '2')).toMatchObject({ code: 0 });
+    await expect.poll(async () => (await run('member', 'list')).out).toMatch(/^2 +voter/m);
+    expect(await readData(`127.0.0.1:${firstPort + 1}`)).toEqual(data);
+  });
+
+  test('serve starts without the folders of removed members, which found no store', async () => {
+    const servers = await runWithServers(readBlock('serve'));
+    const data = await fill(storeAddress);
+    for (const id of ['2', '3']) expect(await run('member', 'remove', id)).toMatchObject({ code: 0 });
+    await at(servers, 0).stop();
+    for (const id of [2, 3]) rmSync(join(folder, `oxide-kv-data/node-${id}`), { recursive: true });
+
+    await runWithServers(readBlock('serve'));
+    expect(await readData(storeAddress)).toEqual(data);
+    expect(await (await fetch(`http://127.0.0.1:${firstPort + 1}/readyz`)).text()).toContain('waits to be added');
+  });
+
+  test('a machine without its log comes back like one with a new disk', async () => {
+    const machines = await runWithServers(readBlock('machines'));
+    const data = await fill(storeAddress);
+    await at(machines, 1).stop();
+    await loseLog(getMachineDirectory(2), getMachineCommand(2));
+
+    await runWithServers(readBlock('new-disk'));
+    expect(await readData(`127.0.0.1:${firstPort + 1}`)).toEqual(data);
+  });
+
+  test('status fails while a member rejects the leader, although a store that has taken a write serves on', async () => {
+    const machines = await runWithServers(readBlock('machines'));
+    const peersFile = `${getMachineDirectory(3)}/peers.json`;
+    await expect.poll(() => readFileSync(peersFile, 'utf8').match(/dataDirectoryId/g)).toHaveLength(2);
+    await Promise.all(machines.map((machine) => machine.stop('SIGKILL')));
+    for (const id of [1, 2]) rmSync(getMachineDirectory(id), { recursive: true });
+    for (const id of [1, 2]) await runWithServers(getMachineCommand(id));
+    expect(await run('set', 'x', '1')).toMatchObject({ code: 0 });
+
+    await runWithServers(getMachineCommand(3));
+    await expect.poll(() => run('status')).toMatchObject({ code: 1, err: expect.stringContaining('lost their data') });
+    // A rejected follower forwards nothing, so the client needs both addresses.
+    const endpoints = `${storeAddress},127.0.0.1:${firstPort + 1}`;
+    expect(await runInProcess(['set', 'x', '2', '-e', endpoints])).toMatchObject({ code: 0 });
+  });
+});
+
 test('each client reaches a store with TLS', requireLinux('bash', 'openssl', 'etcdctl', 'curl'), async () => {
   await runWithServers(readBlock('tls-server'));
   expect(await runShell(readBlock('tls-clients'))).toBe('OK, revision 2\ngreeting\nhello\nok\n');
