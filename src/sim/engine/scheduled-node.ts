@@ -59,6 +59,7 @@ export class ScheduledNode {
   bootId = 0;
   isUp = false;
   busyUntilMs = 0;
+  syncEndMs = 0;
   /** When the current pause ends. The node is not aware of being paused. */
   pausedUntilMs = 0;
   /** Whether the node's next turn is the first after a pause. */

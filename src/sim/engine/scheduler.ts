@@ -318,7 +318,7 @@ export class Scheduler {
     const node = this.node(id);
     const deadlineMs = node.clock.read(node.timerMs);
     // A node in a slow sync has already seen the time at its end, so the old rate lasts until then.
-    node.clock.setRate(rate, node.isUp ? Math.max(this.nowMs, node.busyUntilMs) : this.nowMs);
+    node.clock.setRate(rate, Math.max(this.nowMs, node.syncEndMs));
     node.timerMs = node.clock.toTrueTime(deadlineMs);
     this.#scheduleTurn(node);
   }
@@ -487,6 +487,7 @@ export class Scheduler {
     node.config = result.observation.raft.config;
     const { turnMs, turnJitterMs } = this.#timing;
     node.busyUntilMs = this.nowMs + turnMs + node.random.fraction() * turnJitterMs + result.diskMs;
+    node.syncEndMs = this.nowMs + result.diskMs;
     node.timerMs = Math.max(node.clock.toTrueTime(result.deadlineMs) + ROUNDING_MARGIN_MS, this.nowMs + TIMER_MS_MIN);
 
     this.#scheduleTurn(node);
@@ -517,6 +518,7 @@ export class Scheduler {
     if (!node.isUp) return;
     this.#recordResult(node, result);
     node.delayedBatches.clear();
+    node.syncEndMs = 0;
     this.#handleDown(node, result, false);
   }
 

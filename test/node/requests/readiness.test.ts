@@ -116,7 +116,11 @@ test('a storage engine mismatch is reported by the joining node, and by the lead
   leader.runTurns();
   const reason =
     'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory';
-  expect(leader.node.status().problems).toEqual([`It refuses n4: ${reason}`]);
+  // No peer has acknowledged the first entry of this leader.
+  expect(leader.node.status().problems).toEqual([
+    `It refuses n4: ${reason}`,
+    expect.stringContaining('stalled writes'),
+  ]);
   const changes = [{ kind: 'add', node: 4, address: '' }] as const;
   expect(leader.submit({ kind: 'changeMembers', changes })).toMatchObject([
     { code: 'bad_request', message: `Cannot add n4: ${reason}` },
