@@ -7,8 +7,10 @@ import { decodeUtf8, getPrefixEnd } from '../../lib/bytes.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
 import { runToEnd } from '../../lib/run-to-end.ts';
-import { parseStateLine } from '../../kv/state-lines.ts';
+import { decodeCommand } from '../../kv/command-codec.ts';
+import { formatCountersLine, formatSessionLine, parseStateLine } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
+import { FIRST_REVISION, Store } from '../../kv/store.ts';
 import { readLossFile } from '../../node/log/log-damage.ts';
 import type { ReplayedLog } from '../../node/log/log-replay.ts';
 import { RULES } from '../../raft/rules.ts';
@@ -43,6 +45,8 @@ interface StoredKeyValues {
   close(): void;
 }
 
+type SalvagedLines = { readonly state: readonly string[]; readonly versions: Iterable<Version> };
+
 interface Salvage {
   readonly engine: VersionEngine;
   readonly machine: Readonly<StateMachine>;
@@ -66,7 +70,7 @@ export function openKeyValues({ path, prefix }: { readonly path: string; readonl
   if (isSetAside) log = readLog(fs, path, 'damaged', problems);
 
   const [salvage, folder] = fs.exists(`${path}/lsm`) ? [salvageTree, 'lsm'] : [salvageSnapshot, 'snapshots'];
-  const { machine, engine, tree } = salvage(fs, `${path}/${isSetAside ? 'damaged-data' : folder}`, problems);
+  const { machine, engine, tree } = salvage(fs, `${path}/${isSetAside ? 'damaged-data' : folder}`, log, problems);
   const checkpointIndex = machine.appliedIndex;
   if (log.base.index <= checkpointIndex) applyAll(machine, log, problems);
   else problems.add(`Later writes are missing because the log has no entry ${checkpointIndex + 1}`);
@@ -98,20 +102,22 @@ function applyAll(machine: Readonly<StateMachine>, { entries }: ReplayedLog, pro
   }
 }
 
-function salvageTree(fs: FileSystem, directory: string, problems: Set<string>): Salvage {
+function salvageTree(fs: FileSystem, directory: string, log: ReplayedLog, problems: Set<string>): Salvage {
   const tree = new Tree({ fs, directory, options: DEFAULT_LSM_OPTIONS, tryRead: (run) => tryOrReport(problems, run) });
   const engine = new LsmEngine(tree, undefined);
   const machine = new StateMachine(engine);
-  const { checkpoint } = tree.state;
+  const { checkpoint, levels } = tree.state;
   if (checkpoint !== undefined) {
     const path = getStatePath(directory, checkpoint.fileNumber);
-    const { state } = tryOrReport(problems, () => readStateFile(fs, directory, checkpoint)) ?? salvageLines(fs, path);
-    tryOrReport(problems, () => machine.restore(checkpoint.index, state));
+    const revision = levels.flat().reduce((max, { meta }) => Math.max(max, meta.revisionMax), FIRST_REVISION);
+    const intactFile = tryOrReport(problems, () => readStateFile(fs, directory, checkpoint));
+    const { state } = intactFile ?? salvageLines(fs, path, log, revision);
+    tryOrReport(intactFile ? problems : undefined, () => machine.restore(checkpoint.index, state));
   }
   return { engine, machine, tree };
 }
 
-function salvageSnapshot(fs: FileSystem, directory: string, problems: Set<string>): Salvage {
+function salvageSnapshot(fs: FileSystem, directory: string, log: ReplayedLog, problems: Set<string>): Salvage {
   const store = tryOrReport(problems, () => new MemoryStore({ fs, directory }));
   const engine = store?.engine ?? new MemoryEngine();
   const machine = new StateMachine(engine);
@@ -120,8 +126,8 @@ function salvageSnapshot(fs: FileSystem, directory: string, problems: Set<string
 
   problems.add('A snapshot has only one checksum. The lines that parse are printed, and any of them may be wrong');
   const name = fs.list(directory).findLast((each) => parseSnapshotIndex(each) !== undefined) ?? '';
-  const { state, versions } = salvageLines(fs, `${directory}/${name}`);
-  tryOrReport(problems, () => machine.restore(parseSnapshotIndex(name) ?? 0, state));
+  const { state, versions } = salvageLines(fs, `${directory}/${name}`, log, FIRST_REVISION);
+  tryOrReport(undefined, () => machine.restore(parseSnapshotIndex(name) ?? 0, state));
 
   // A damaged revision may lie in the future, and the engine would then refuse the writes of the log.
   const { revision } = machine.store;
@@ -129,9 +135,13 @@ function salvageSnapshot(fs: FileSystem, directory: string, problems: Set<string
   return { engine, machine };
 }
 
-/** Reads a damaged snapshot or state file. Its header may be wrong too, so each line is recognized by its own form. */
-function salvageLines(fs: FileSystem, path: string): { state: readonly string[]; versions: Iterable<Version> } {
-  const state: string[] = [];
+/**
+ * Reads a damaged snapshot or state file. Its header may be wrong too, so each line is recognized by its own form. The
+ * writes of the log must still apply, so their sessions are made up, and lost counters continue from `revision`.
+ */
+function salvageLines(fs: FileSystem, path: string, log: ReplayedLog, revision: number): SalvagedLines {
+  let countersLine = formatCountersLine({ ...new Store(new MemoryEngine()).counters, revision });
+  const leaseLines: string[] = [];
   const newestByKey = new Map<string, Version>();
   const lines = new LineSplitter(Infinity);
   if (fs.exists(path)) lines.push(readFile(fs, path));
@@ -139,9 +149,16 @@ function salvageLines(fs: FileSystem, path: string): { state: readonly string[];
     const line = decodeUtf8(bytes) ?? '';
     const version = tryOrReport(undefined, () => parseVersion(line, 0));
     if (version && !newestByKey.has(version.key)) newestByKey.set(version.key, version);
-    if (!version && tryOrReport(undefined, () => parseStateLine(line, 0))) state.push(line);
+    const kind = version ? undefined : tryOrReport(undefined, () => parseStateLine(line, 0).kind);
+    if (kind === 'counters') countersLine = line;
+    if (kind === 'lease' || kind === 'keys') leaseLines.push(line);
   }
-  return { state, versions: newestByKey.values() };
+
+  // A restore ends at the keys of a lost lease, so the sessions come first. It objects to that order only at its end.
+  const commands = log.entries.filter(({ kind }) => kind === 'command').map(({ payload }) => decodeCommand(payload));
+  const ids = commands.flatMap((command) => (command.kind === 'openSession' ? [] : (command.session?.id ?? [])));
+  const sessionLines = Array.from(new Set(ids), (id) => formatSessionLine({ id, ackedBelow: 0, responses: [] }));
+  return { state: [countersLine, ...sessionLines, ...leaseLines], versions: newestByKey.values() };
 }
 
 /** Catches failed assertions too, because a state with holes breaks the invariants of the state machine. */

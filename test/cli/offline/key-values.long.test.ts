@@ -96,6 +96,27 @@ test.each([
   expect(err).toContain('any of them may be wrong');
 });
 
+test.each(ENGINES)('on %s, a damaged line of the state costs no write of the log', async (engine) => {
+  const cluster = await startCluster({ nodes: 1, engine, dataDir: temporaryDirectory() });
+  const client = cluster.client();
+  await client.set('expiring', 'x', { ttlMs: 3_600_000 });
+  for (const key of 'ab') await client.set(key, 'old');
+  await cluster.node(1).compact();
+  await client.set('b', 'new');
+  await client.delete('a');
+  await cluster.stop();
+
+  const directory = `${cluster.dataDir}/node-1`;
+  const path = findFile(directory, engine === 'lsm' ? '.state' : '.jsonl');
+  for (const field of ['keyCount', 'isSingleKey', 'attachedTo', 'ackedBelow']) {
+    const offset = readFileSync(path).indexOf(field);
+    flipBit(path, offset);
+    const { lines } = await rescue(directory);
+    expect(lines, field).toEqual(['{"key":"b","value":"new"}', expect.stringContaining('expiring')]);
+    flipBit(path, offset);
+  }
+});
+
 describe.each(ENGINES)('data of %s that were set aside', (engine) => {
   test('are read until the node is repaired', async () => {
     const directory = `${copyFixture(`format-8-${engine}`)}/node-1`;
