@@ -162,18 +162,18 @@ async function loseLog(directory: string, command: string): Promise<void> {
 }
 
 describe('after a loss of files', requireLinux('bash'), () => {
-  test('a node of serve comes back by the commands that status prints', async () => {
+  test('the node at the address of serve comes back by the commands that status prints', async () => {
     const servers = await runWithServers(readBlock('serve'));
     const data = await fill(storeAddress);
     await at(servers, 0).stop();
-    await loseLog(join(folder, 'oxide-kv-data/node-2'), readBlock('serve'));
+    await loseLog(join(folder, 'oxide-kv-data/node-1'), readBlock('serve'));
 
     await runWithServers(readBlock('serve'));
-    const remedy = 'with "oxide-kv member remove 2" and "oxide-kv member add 2"';
+    const remedy = 'with "oxide-kv member remove 1" and "oxide-kv member add 1"';
     await expect.poll(() => run('status')).toMatchObject({ code: 0, out: expect.stringContaining(remedy) });
-    for (const action of ['remove', 'add']) expect(await run('member', action, '2')).toMatchObject({ code: 0 });
-    await expect.poll(async () => (await run('member', 'list')).out).toMatch(/^2 +voter/m);
-    expect(await readData(`127.0.0.1:${firstPort + 1}`)).toEqual(data);
+    for (const action of ['remove', 'add']) expect(await run('member', action, '1')).toMatchObject({ code: 0 });
+    await expect.poll(async () => (await run('member', 'list')).out).toMatch(/^1 +voter/m);
+    expect(await readData(storeAddress)).toEqual(data);
   });
 
   test('serve starts without the folders of removed members, which found no store', async () => {

@@ -19,6 +19,7 @@ import type { Certificates } from '../net/tls/tls.ts';
 import type { WatchFault } from '../net/faults/watch-faults.ts';
 import { NOTICE } from '../node/events.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
+import { majority } from '../raft/quorum.ts';
 import { NodeFileSystem, removePath } from '../storage/fs.ts';
 import type {
   AddNodeOptions,
@@ -379,12 +380,10 @@ export class Cluster implements ClusterHandle {
     if (portNotice !== '') this.#addEvent(0, 0, 'ports', portNotice);
 
     const { initialMembers, nodeIds } = this.#metadata;
-    // A node that has lost its files starts like one that joins, so that it can never found a second store.
     const intactIds = nodeIds.filter((id) => this.#metadata?.hasLostFiles(id) === false);
     const lostIds = nodeIds.filter((id) => !intactIds.includes(id));
     await this.#startNodes(intactIds, initialMembers);
-    this.#metadata.rejectLostMajority(this.#nodes.flatMap((node) => node.status?.raft ?? []));
-    await this.#startNodes(lostIds, []);
+    if (lostIds.length > 0 || intactIds.length === 0) await this.#startLostNodes(lostIds, this.#metadata);
     this.#metadata.markNodesCreated();
     // Releases the ports of nodes that were removed earlier.
     this.#clientPorts?.close();
@@ -396,6 +395,17 @@ export class Cluster implements ClusterHandle {
     if (this.#clientPorts === undefined) this.#refreshTimer.unref();
     this.#refresh();
     assert(this.#nodes.length >= nodeIds.length, 'A node was lost while starting');
+  }
+
+  /**
+   * A node that has lost its files must know the initial members, to direct its clients to them. But if the empty
+   * nodes, including removed ones, could found a second store, it starts like a node that joins.
+   */
+  async #startLostNodes(ids: readonly number[], metadata: ClusterMetadata): Promise<void> {
+    const others = this.#nodes.flatMap((node) => node.status?.raft ?? []);
+    metadata.rejectLostMajority(others);
+    const canFoundStore = metadata.listEmptyIds(others).length >= majority(metadata.initialMembers.length);
+    await this.#startNodes(ids, canFoundStore ? [] : metadata.initialMembers);
   }
 
   async #startNodes(ids: readonly number[], initialMemberIds: readonly number[]): Promise<void> {

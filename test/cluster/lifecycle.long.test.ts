@@ -279,6 +279,18 @@ describe('Cluster.start() rejects', () => {
     expect(await cluster.client().get('log/color')).toEqual(Buffer.from('blue'));
   });
 
+  test('a cluster that has lost one directory before each of two starts', async () => {
+    const dataDir = temporaryDirectory();
+    for (const id of [1, 2]) {
+      const cluster = await startCluster({ nodes: 3, dataDir });
+      await cluster.client().set('city', 'lisbon');
+      if (id === 1) await awaitConvergence(cluster);
+      await cluster.stop();
+      rmSync(`${dataDir}/node-${id}`, { recursive: true });
+    }
+    await expect(startCluster({ dataDir })).rejects.toThrow('the directories of node-1, node-2 are missing');
+  });
+
   test('a cluster that has lost the directories of all its nodes', async () => {
     const dataDir = temporaryDirectory();
     const cluster = await startCluster({ nodes: 1, dataDir });

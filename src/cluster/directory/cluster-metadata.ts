@@ -19,6 +19,7 @@ import {
   expectFields,
   expectText,
 } from '../../lib/validate.ts';
+import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { listMembers } from '../../raft/membership.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
 import { majority } from '../../raft/quorum.ts';
@@ -171,16 +172,27 @@ export class ClusterMetadata {
     return this.#record.hasCreatedNodes && !this.#fs.exists(`${this.getNodeDirectory(id)}/node.json`);
   }
 
+  /**
+   * Lists the initial members that have lost their files, now or before an earlier start, which left them an empty log.
+   * A node that has recorded its loss does not count, because it elects no empty leader and may yet be repaired.
+   */
+  listEmptyIds(others: readonly RaftStatus[]): readonly number[] {
+    const hasEmptyLog = (id: number): boolean => others.some((other) => other.id === id && other.last.index === 0);
+    return this.initialMembers
+      .filter((id) => this.hasLostFiles(id) || hasEmptyLog(id))
+      .filter((id) => !hasLossRecord(this.#fs, this.getNodeDirectory(id)));
+  }
+
   /** Throws if most initial members are still members, as the logs of the other nodes say, and have lost their files. */
   rejectLostMajority(others: readonly RaftStatus[]): void {
     const informed = others.filter(({ config }) => config.voters.length > 0);
     const [newest] = informed.toSorted((a, b) => b.configIndex - a.configIndex);
     const members = newest === undefined ? this.nodeIds : listMembers(newest.config);
-    const lostIds = this.initialMembers.filter((id) => members.includes(id) && this.hasLostFiles(id));
+    const lostIds = this.listEmptyIds(others).filter((id) => members.includes(id));
     if (others.length > 0 && lostIds.length < majority(this.#record.nodes)) return;
 
     const names = others.length === 0 ? 'its nodes' : lostIds.map((id) => `node-${id}`).join(', ');
-    const problem = `the directories of ${names} are missing or have no node.json`;
+    const problem = `the directories of ${names} are missing or have lost their files`;
     const remedy = `put them back, or fill a new store from a backup or from "oxide-kv inspect DIR --keys ''"`;
     throw new CorruptionError(`Cannot open "${this.#dataDir}": ${problem}; ${remedy}`);
   }
