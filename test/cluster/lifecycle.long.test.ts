@@ -274,6 +274,10 @@ describe('Cluster.start() rejects', () => {
     await expect(Cluster.start({ dataDir })).rejects.toThrow('the directories of node-1, node-2 are missing');
     expect(readdirSync(dataDir)).toEqual(['cluster.json', 'node-2', 'node-3']);
 
+    for (const id of [1, 2]) cpSync(`${dataDir}.${id}/node.json`, `${dataDir}/node-${id}/node.json`);
+    await expect(Cluster.start({ dataDir })).rejects.toThrow('have lost their files');
+    for (const id of [1, 2]) rmSync(`${dataDir}/node-${id}/node.json`);
+
     for (const id of [1, 2]) renameSync(`${dataDir}.${id}`, `${dataDir}/node-${id}`);
     const cluster = await startCluster({ dataDir });
     expect(await cluster.client().get('log/color')).toEqual(Buffer.from('blue'));

@@ -169,7 +169,9 @@ export class ClusterMetadata {
   }
 
   hasLostFiles(id: number): boolean {
-    return this.#record.hasCreatedNodes && !this.#fs.exists(`${this.getNodeDirectory(id)}/node.json`);
+    const directory = this.getNodeDirectory(id);
+    const hasFiles = this.#fs.exists(`${directory}/node.json`) && this.#fs.list(directory).length > 1;
+    return this.#record.hasCreatedNodes && !hasFiles;
   }
 
   /**
