@@ -128,21 +128,18 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
 
 function listProblems(node: StatusContext): readonly string[] {
   const { raft, logWriter, storageFailure, diskQuota, memoryQuota, peers, env } = node;
-  const storageProblem = storageFailure === undefined ? node.scrubber.problem : `It has stopped: ${storageFailure}`;
-  const quotaProblems = [diskQuota.problem, memoryQuota.problem].filter((problem) => problem !== undefined);
   const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
-  const abstentionProblems =
-    abstainReason === undefined ? [] : [`It does not fully take part in elections: ${abstainReason}`];
 
   return [
-    ...(storageProblem === undefined ? [] : [storageProblem]),
-    ...quotaProblems,
-    ...(logWriter.slowSyncProblem === undefined ? [] : [`It knows no leader: ${logWriter.slowSyncProblem}`]),
-    ...abstentionProblems,
+    storageFailure === undefined ? node.scrubber.problem : `It has stopped: ${storageFailure}`,
+    diskQuota.problem,
+    memoryQuota.problem,
+    logWriter.slowSyncProblem === undefined ? undefined : `It knows no leader: ${logWriter.slowSyncProblem}`,
+    abstainReason === undefined ? undefined : `It does not fully take part in elections: ${abstainReason}`,
     ...peers.listProblems(env.nowMs()),
     ...(env.listProblems?.() ?? []),
-    ...(node.writeStall.problem === undefined ? [] : [node.writeStall.problem]),
-  ];
+    node.writeStall.problem,
+  ].filter((problem) => problem !== undefined);
 }
 
 function describeMembers({ raft, peers, handshakes, options }: StatusContext): readonly MemberStatus[] {
