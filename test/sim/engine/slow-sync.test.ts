@@ -142,9 +142,9 @@ describe('a node on a slow disk', () => {
     const { scheduler } = createCluster(500);
     scheduler.run(300);
     const node = scheduler.node(1);
-    const seenMs = node.clock.read(node.busyUntilMs);
+    const seenMs = node.clock.read(node.syncEndMs);
     scheduler.setClockRate(1, 0.1);
-    expect(node.clock.read(node.busyUntilMs)).toBe(seenMs);
+    expect(node.clock.read(node.syncEndMs)).toBe(seenMs);
   });
 });
 
