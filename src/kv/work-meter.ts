@@ -24,6 +24,10 @@ export type Steps<T> = Generator<undefined, T>;
  */
 export class StaleReadError extends Error {}
 
+export function measureWork({ key, value }: Version): number {
+  return 1 + Math.floor((key.length + value.length) / BYTES_PER_WORK);
+}
+
 export class WorkMeter {
   work: number = 0;
   /** The part of {@link work} that has added versions. A paused scan may yet have to visit them. */
@@ -42,8 +46,7 @@ export class WorkMeter {
   }
 
   /** Counts a version that was read or written, and returns {@link shouldPause}. */
-  readonly visit = ({ key, value }: Version): boolean =>
-    this.add(1 + Math.floor((key.length + value.length) / BYTES_PER_WORK));
+  readonly visit = (version: Version): boolean => this.add(measureWork(version));
 
   /** Counts other work, and returns {@link shouldPause}. */
   add(work: number): boolean {

@@ -35,3 +35,8 @@ export function overlaps(a: KeyRange, b: KeyRange): boolean {
 export function contains(range: KeyRange, key: string): boolean {
   return key >= range.start && (range.end === undefined || key < range.end);
 }
+
+/** Returns whether `key` lies before the end of a range. */
+export function isBefore(key: string, end: string | undefined): boolean {
+  return end === undefined || key < end;
+}

@@ -120,6 +120,8 @@ export interface NodeOptions {
    * fuzzer set it.
    */
   readonly readWorkPerTurn?: number | undefined;
+  /** How many tombstones are worth remembering (kv/empty-ranges.ts). Only tests and the fuzzer set it. */
+  readonly skippedWorkMin?: number;
   /** How often and how fast the files are verified (recovery/scrubber.ts). Only tests and the fuzzer set it. */
   readonly scrubPace?: { readonly intervalMs: number; readonly bytesPerTurn: number } | undefined;
   readonly segmentBytesMax?: number;

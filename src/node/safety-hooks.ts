@@ -3,6 +3,7 @@
  * lessons break one hook at a time, to show its purpose. Production always uses {@link SAFETY_HOOKS}.
  */
 import { StorageError } from '../lib/errors.ts';
+import { contains } from '../lib/key-range.ts';
 import type { LeaderRequest, BootId } from '../net/protocol.ts';
 import type { LogIndex } from '../raft/entry.ts';
 import type { FileSystem } from '../storage/fs.ts';
@@ -66,6 +67,9 @@ export interface SafetyHooks {
    * §6.3).
    */
   prepareRequest(request: LeaderRequest): LeaderRequest;
+
+  /** Returns whether a new key lies in a range that is known to be empty. Scans must no longer jump over that key. */
+  readonly containsNewKey: typeof contains;
 }
 
 /** The correct implementation of every hook. */
@@ -82,4 +86,5 @@ export const SAFETY_HOOKS: SafetyHooks = {
     ) || (bootIds[0]?.bootCount ?? 0) > recorded.bootCount,
   getLeaseCheckMs: (_turnStartMs, nowMs) => nowMs(),
   prepareRequest: (request) => request,
+  containsNewKey: contains,
 };

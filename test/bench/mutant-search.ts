@@ -26,6 +26,7 @@ const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map(
   ['snapshot-without-sessions', ['full']],
   ['accepts-a-wiped-member', ['full', 'disk']],
   ['applies-retries-twice', ['full']],
+  ['forgets-a-new-key', ['full']],
   ['checks-the-lease-with-stale-time', ['lease']],
   ['steps-down-when-all-disks-are-full', ['disk']],
   ['truncates-only-in-memory', ['log']],

@@ -16,6 +16,7 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
   ],
   ['stops-when-out-of-descriptors', { script: 'node/storage/out-of-file-descriptors', detectedBy: 'expectation' }],
   ['applies-retries-twice', { script: 'node/sessions/retry-at-the-next-leader', detectedBy: 'expectation' }],
+  ['forgets-a-new-key', { script: 'node/storage/new-key-among-tombstones', detectedBy: 'expectation' }],
   ['ignores-a-failed-sync', { script: 'node/durable-state/fsync-fails-once', detectedBy: 'committed is durable' }],
   ['never-syncs', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'expectation' }],
   ['log-without-sync', { script: 'node/durable-state/vote-survives-a-power-cut', detectedBy: 'monotonic state' }],

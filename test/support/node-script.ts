@@ -3,10 +3,11 @@
  * can lose unsynced writes. Time passes while a command runs.
  *
  * ```text
- * cluster … [snapshotEntries=20] [trailingEntries=5] [segmentBytesMax=500] [requestTimeoutMs=2000]
+ * cluster … [snapshotEntries=20] [trailingEntries=5] [segmentBytesMax=500] [requestTimeoutMs=2000] [skippedWorkMin=1]
  * join                        another node starts and waits to be added
  * put 1 a=1 [s#2]             sends to n1 and waits for the response; s#2 is sequence number 2 of session s
  * get 1 a · delete 1 a [s#3] · session 1 s · compact 1 · transfer 1 2 · change 1 add=4 remove=2
+ * first 1 a                   scans for the first key from a on, and gives its value
  * send w put 1 b=2            sends without waiting; the response to w is printed when it arrives;  await w
  * fill 1 30 [bytes=100] [keys=7]   writes that many different values, without output
  * power-cut 2 [worst|best|any] · wipe 2 · freeze 2 300ms [in-turn]
@@ -81,7 +82,7 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
     send: ([name = '', ...request]) => this.#submit(name, request),
     await: ([name = '']) => this.#awaitResponse(name),
     ...Object.fromEntries(
-      ['put', 'get', 'delete', 'session', 'compact', 'transfer', 'change'].map((verb) => [
+      ['put', 'get', 'first', 'delete', 'session', 'compact', 'transfer', 'change'].map((verb) => [
         verb,
         (args: Words) => {
           const request = [verb, ...args];
@@ -204,7 +205,13 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
       ...this.#mutant,
     };
     if (voters !== undefined) options.voters = voters.split(',').map(Number);
-    for (const name of ['snapshotEntries', 'trailingEntries', 'segmentBytesMax', 'requestTimeoutMs'] as const) {
+    for (const name of [
+      'snapshotEntries',
+      'trailingEntries',
+      'segmentBytesMax',
+      'requestTimeoutMs',
+      'skippedWorkMin',
+    ] as const) {
       const value = getNumberOption(name);
       if (value !== undefined) options[name] = value;
     }
@@ -301,6 +308,8 @@ class NodeCommands implements ScriptCluster<InFlightMessage> {
         return createWriteRequest(createPut(key, value), session);
       case 'get':
         return createGetRequest(key);
+      case 'first':
+        return { kind: 'query', query: { kind: 'page', range: { start: key, end: undefined }, revision: 0, limit: 1 } };
       case 'delete':
         return createWriteRequest(createDelete(key), session);
       case 'session':

@@ -1,5 +1,4 @@
 /** Formats the responses, status, data and files that node scripts print, and compares them with expectations. */
-import { extractValue } from './requests.ts';
 import { unreachable } from '../../src/lib/assert.ts';
 import { fromLatin1, toLatin1, decodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
@@ -20,7 +19,9 @@ export function formatReply(outcome: Reply | 'lost'): string {
       return `ok at ${outcome.index}${existed}`;
     }
     case 'read': {
-      const keyValue = outcome.result.kind === 'get' ? outcome.result.keyValue : undefined;
+      const { result } = outcome;
+      const [firstOfPage] = result.kind === 'page' ? result.keyValues : [];
+      const keyValue = result.kind === 'get' ? result.keyValue : firstOfPage;
       return keyValue === undefined ? 'no such key' : `"${decodeUtf8(keyValue.value) ?? '?'}"`;
     }
     case 'session':
@@ -49,7 +50,7 @@ export function classifyReply(outcome: Reply | 'lost' | undefined): string {
   if (outcome === undefined) return 'pending';
   if (outcome === 'lost') return 'lost';
   if (outcome.kind === 'done') return 'ok';
-  if (outcome.kind === 'read') return extractValue(outcome) === 'absent' ? 'none' : 'value';
+  if (outcome.kind === 'read') return formatReply(outcome) === 'no such key' ? 'none' : 'value';
   return outcome.kind === 'error' ? outcome.code : outcome.kind;
 }
 

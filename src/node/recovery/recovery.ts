@@ -17,6 +17,7 @@ import { readRecordedDamage, quarantineData } from './state-loss.ts';
 interface RecoveryOptions extends LogOptions {
   readonly openStore: () => CheckpointStore;
   readonly safetyHooks: SafetyHooks;
+  readonly skippedWorkMin?: number | undefined;
   /** Whether the directory was restored from a backup, and so began with a checkpoint and without a log. */
   readonly isRestored: boolean;
 }
@@ -75,12 +76,16 @@ function hasLog({ fs, directory }: LogOptions): boolean {
 }
 
 function recover(options: RecoveryOptions): OpenedDirectory {
+  const { skippedWorkMin, safetyHooks } = options;
   const checkpointStore = options.openStore();
   let logStore: LogStore | undefined;
   try {
     const checkpoints = new Checkpoints(checkpointStore);
     // The state is restored first, because the later steps change files, and must not run if the restore fails.
-    const machine = new StateMachine(checkpoints.engine);
+    const machine = new StateMachine(checkpoints.engine, {
+      skippedWorkMin,
+      containsNewKey: safetyHooks.containsNewKey,
+    });
     const base = checkpoints.position;
     if (options.isRestored && base.index === 0 && !hasLossRecord(options.fs, options.directory)) {
       throw new CorruptionError(

@@ -25,7 +25,7 @@ export type MutantRegistry = (name: string | undefined) => {
 export interface SimNodeSettings
   extends
     Required<Pick<NodeOptions, 'raft'>>,
-    Pick<NodeOptions, 'trailingEntries' | 'segmentBytesMax' | 'historyRevisions' | 'reserveBytes'>,
+    Pick<NodeOptions, 'trailingEntries' | 'segmentBytesMax' | 'historyRevisions' | 'reserveBytes' | 'skippedWorkMin'>,
     Pick<
       NodeOptions,
       'id' | 'voters' | 'cluster' | 'requestTimeoutMs' | 'snapshotEntries' | 'shouldCampaignOnBootstrap'

@@ -317,7 +317,7 @@ function generateNodeSettings(
 
 type StorageSettings = Pick<
   SimNodeSettings,
-  'historyRevisions' | 'reserveBytes' | 'storage' | 'readWorkPerTurn' | 'scrubPace'
+  'historyRevisions' | 'reserveBytes' | 'storage' | 'readWorkPerTurn' | 'scrubPace' | 'skippedWorkMin'
 >;
 
 /**
@@ -348,6 +348,8 @@ function generateStorageSettings(profile: NodeProfile, seedName: string): Storag
     readWorkPerTurn: pauseRandom.chance(0.25) ? pauseRandom.pick([1, 8, 24]) : undefined,
     // A slow and frequent pass meets the compactions and snapshots that remove its files.
     scrubPace: usesLsm && pauseRandom.chance(0.5) ? { intervalMs: 1000, bytesPerTurn: 1 } : undefined,
+    // The clients have few keys, so scans remember every single tombstone.
+    skippedWorkMin: 1,
     historyRevisions,
     reserveBytes,
     storage: usesLsm ? { kind: 'lsm', options } : { kind: 'memory' },

@@ -91,6 +91,9 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
     'The log lacks the sequence numbers of commands, so that a retry is applied twice.',
     { prepareRequest: withoutSession },
   ),
+  defineMutant('forgets-a-new-key', 'Scans keep jumping over a range of deleted keys after a key was created in it.', {
+    containsNewKey: () => false,
+  }),
 ];
 
 function defineMutant(name: string, description: string, overrides: Partial<SafetyHooks>): SafetyHookMutant {
