@@ -13,6 +13,8 @@ import { measureWork } from './work-meter.ts';
 
 /** Skipping versions for less work than this is cheaper than starting a new scan after them. */
 const SKIPPED_WORK_MIN = 32;
+/** A scan checks at most this many new keys for each unit of work that a later scan would save. */
+const CHECKS_PER_WORK = 4;
 const RANGES_BYTES_MAX = 2 ** 20;
 const CREATIONS_BYTES_MAX = 2 ** 19;
 /** The memory of a range or of a creation, besides its keys. */
@@ -122,7 +124,7 @@ export class EmptyRanges {
       for (const version of this.#engine.scan({ start, end: range.end }, revision, countSkipped)) {
         if (jump !== undefined) break;
         // The reader may stop at any yield, and keys may be created during a pause.
-        if (skippedWork >= this.#skippedWorkMin) remember(emptyStart, version === PAUSE ? skippedKey : version.key);
+        remember(emptyStart, version === PAUSE ? skippedKey : version.key, skippedWork);
         if (version !== PAUSE) {
           emptyStart = `${version.key}\0`;
           skippedWork = 0;
@@ -131,7 +133,7 @@ export class EmptyRanges {
       }
     } while (jump !== undefined);
 
-    if (skippedWork >= this.#skippedWorkMin) remember(emptyStart, range.end);
+    remember(emptyStart, range.end, skippedWork);
   }
 
   /** Returns the known range that contains `key`, if a scan at `revision` may continue at its end. */
@@ -148,14 +150,16 @@ export class EmptyRanges {
    * Returns a function with which one scan records what was empty at its revision. The scan learns nothing from the
    * first key on that has been created in its range since then.
    */
-  #createRecorder(range: KeyRange, revision: number): (start: string, end: string | undefined) => void {
+  #createRecorder(range: KeyRange, revision: number): (start: string, end: string | undefined, work: number) => void {
     if (revision < this.#forgottenRevision) return () => undefined;
     const creations = this.#creations;
     let checkedCount = findLowerBound(creations, (creation) => creation.revision <= revision);
     let unchanged = range;
 
-    return (start, end) => {
-      if (creations !== this.#creations) return;
+    return (start, end, work) => {
+      if (work < this.#skippedWorkMin || creations !== this.#creations) return;
+      // No budget counts these checks, and one transaction may scan an old revision thousands of times.
+      if (creations.length - checkedCount > CHECKS_PER_WORK * work) return;
       for (const { key } of creations.slice(checkedCount)) {
         if (contains(unchanged, key)) unchanged = { start: range.start, end: key };
       }

@@ -230,3 +230,19 @@ test('a range that is joined with a newer one is not used for older revisions', 
   expect(listKeys(store, { start: 'a', end: 'c' }, revision)).toEqual([]);
   expect(listKeys(store, ALL_KEYS, revision)).toEqual(['c']);
 });
+
+test.for([
+  { newKeyCount: 100, learns: true },
+  { newKeyCount: 3000, learns: false },
+])('a scan checks $newKeyCount newer keys only if that costs about as much as the scan', ({ newKeyCount, learns }) => {
+  const store = new Store(new MemoryEngine());
+  leaveTombstones(
+    store,
+    Array.from({ length: 100 }, (_, i) => `job/${i}`),
+  );
+  const { revision } = store;
+  write(store, ...Array.from({ length: newKeyCount }, (_, i) => `other/${i}`));
+
+  listKeys(store, JOBS, revision);
+  expect(measureWork(store, () => listKeys(store, JOBS)) < 100).toBe(learns);
+});
