@@ -7,11 +7,9 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
-import { PutRequest, TxnRequest } from '../../src/net/grpc/etcd-messages.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
-import { createRequest } from './grpc.ts';
-import { COMPARE_AND_SWAP, GET, LoadRunner, PUT } from './requests.ts';
+import { type Load, LoadRunner } from './load-runner.ts';
 import { PORT_COUNT, StoreCluster, findExecutable } from './store-cluster.ts';
 import { DEEP } from '../support/tags.ts';
 
@@ -48,19 +46,22 @@ beforeAll(async () => {
 
 test(
   'the benchmark has a figure in every row, for etcd and for an engine',
-  { ...requireLinux('etcd'), ...DEEP },
+  { ...requireLinux('etcd'), ...DEEP, timeout: 600_000 },
   async () => {
     const { data, output, exitCode } = await startBench(
-      '--stores etcd,lsm --keys 1200 --rounds 5 --requests 600 --warm 0 --starts 1 --fills 1',
+      '--stores etcd,lsm --keys 1200 --rounds 5 --scale 0.05 --warm 0 --starts 1 --fills 1',
     );
     expect(await exitCode, output.stderr).toBe(0);
     const [comparison = '', details = ''] = output.stdout.split('\n\n');
     expect(
-      comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm),
-    ).toHaveLength(5);
+      comparison.match(/per second +\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm)
+        ?.length,
+    ).toBeGreaterThanOrEqual(17);
+    // A CPU time may be too short to measure, and then has no ratio.
+    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(31);
     expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
-    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
-    expect(details).toContain('puts, 64 in flight, less than a flush cycle, p99 in ms');
+    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(80);
+    expect(details).toContain('YCSB C (reads), 1,200 keys of 1 KB, p99 in ms');
     expect(readdirSync(data)).toEqual([]);
   },
 );
@@ -103,7 +104,16 @@ test('without etcd, the benchmark suggests leaving it out', requireLinux(), asyn
   expect(output.stderr).toMatch(/^etcd is not on the PATH.* --stores memory,lsm/);
 });
 
-test('rejected requests and failed swaps do not count as throughput', requireLinux(), async () => {
+test('a workload runs alone by its name, and an unknown name is an error', requireLinux(), async () => {
+  const { output, exitCode } = await startBench('--stores memory --only watch --rounds 1 --warm 0 --scale 0.1');
+  expect(await exitCode, output.stderr).toBe(0);
+  expect(output.stdout.match(/^.*per second/gm)).toEqual([expect.stringContaining('1,000 watchers')]);
+
+  const misspelled = await startBench('--stores memory --only wach');
+  expect(await misspelled.exitCode).toBe(64);
+});
+
+test('rejected requests, missing data and failed swaps do not count as throughput', requireLinux(), async () => {
   const directory = createDirectory();
   const store = { kind: 'oxide-kv', engine: 'memory', checkout: ROOT } as const;
   const cluster = new StoreCluster(store, directory, await findFreePorts(PORT_COUNT));
@@ -112,12 +122,15 @@ test('rejected requests and failed swaps do not count as throughput', requireLin
     await cluster.kill();
   });
   cluster.start();
-  const request = createRequest('KV/Put', PutRequest, { key: 'put', lease: 404n });
-  const compare = [{ key: 'swap', target: 'VALUE', result: 'EQUAL', value: 'other' }] as const;
-  const failingSwap = { ...COMPARE_AND_SWAP, request: createRequest('KV/Txn', TxnRequest, { compare }) };
-  for (const load of [{ ...PUT, request }, { ...GET, request }, failingSwap]) {
-    const runner = new LoadRunner(cluster, load);
-    await expect(runner.measureTurn(20, 4)).rejects.toThrow('only 0 of 20 requests succeeded');
+  const runsByError: Record<string, Load['run']> = {
+    'Put: no response': (client) => client.put('', 'a value without a key'),
+    'of 256 bytes': (client) => client.get('missing', 256),
+    'a swap has failed': (client) => client.swap('missing', 'value'),
+    'a lease does not exist': (client) => client.renew(404),
+  };
+  for (const [error, run] of Object.entries(runsByError)) {
+    const runner = new LoadRunner(cluster, { count: 20, clients: 4, run });
+    await expect(runner.measureTurn()).rejects.toThrow(error);
     runner.disconnect();
   }
 });

@@ -9,21 +9,23 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { at } from '../../src/lib/assert.ts';
-import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
-import { VERSION_OVERHEAD_BYTES } from '../../src/storage/memory-engine.ts';
 import { computePercentiles, describeMachine, printProgress, readArguments } from '../live/report.ts';
 import * as large from './large-store.ts';
+import { type Load, LoadRunner } from './load-runner.ts';
 import { ROUNDS_MIN } from './ratio.ts';
-import { COMPARE_AND_SWAP, GET, LoadRunner, PUT, VALUE, measureFailover, measureFrozenFailover } from './requests.ts';
+import { measureFailover, measureFrozenFailover } from './requests.ts';
 import { PORT_COUNT, type Store, StoreCluster, findExecutable } from './store-cluster.ts';
 import { type Column, type Row, Table, formatNumber } from './table.ts';
+import { FIRST_PUTS, type Probe, SMALL_REQUESTS, type Suite, type Workload, listSuites } from './workloads.ts';
 
+const NAMES_BY_SUITE = listSuites().map(({ workloads }) => workloads.map(({ name }) => name));
 const DESCRIPTION = `Puts the same gRPC load on three processes of each store, and prints Markdown tables. All stores have their default
-settings, and values have 100 bytes. It needs Linux, etcd and an idle machine, and takes about half an hour.
+settings. It needs Linux, etcd and an idle machine, and takes about half an hour.
 
-First the stores take short turns at the same number of small requests for a single key, over connections that stay open.
+First the stores take short turns at these workloads. A turn lasts until its snapshots and merges have ended.
+${NAMES_BY_SUITE.map((names) => `  ${names.join(', ')}`).join('\n')}
 Then new clusters get their first puts, and their leader is killed with SIGKILL, and frozen with SIGSTOP.
-Then each store in turn is filled with JSON values, read, watched, and restarted after SIGKILL: at once, and after a rest.
+Then each store in turn is filled with JSON values of 100 bytes, read, watched, and restarted after SIGKILL: at once, and after a rest.
 Last, a new store lists a few keys that were written many times.
 
 A figure covers all rounds together. Its ratio to etcd's figure follows, with a 95 % interval from ${ROUNDS_MIN} rounds on.
@@ -35,30 +37,38 @@ With --baseline, it compares this build with another instead, by the CPU time of
 
 Examples:
   npm run bench
-  npm run bench -- --keys 20000 --rounds 5 --starts 1 --fills 1 --rest 0
+  npm run bench -- --only lock-new,lock
+  npm run bench -- --keys 20000 --scale 0.2 --rounds 5 --starts 1 --fills 1 --rest 0
   npm run bench -- --baseline ../older-clone`;
 
 const args = readArguments('bench', DESCRIPTION, {
   baseline: { help: 'another built clone, with whose engines these are compared', value: '' },
   stores: { help: 'etcd, or engines of Oxide-KV (default etcd,memory,lsm; with --baseline memory,lsm)', value: '' },
-  rounds: { help: 'turns of each store at each load of small requests; 0 skips them', value: '30' },
-  requests: { help: 'requests in a turn; a tenth of them if only one is in flight', value: '5000' },
-  warm: { help: 'turns before the first round, for the JIT compiler', value: '10' },
-  starts: { help: 'rounds of new clusters and failovers (default 7; with --baseline 0)', value: '' },
-  keys: { help: 'keys in a filled store', value: '1000000' },
-  fills: { help: 'rounds of filling, reading and restarting (default 3; with --baseline 0)', value: '' },
-  rest: { help: 'seconds without requests before the second restart', value: '60' },
+  only: { help: 'the workloads to run (default all; with --baseline those of small requests)', value: '' },
+  rounds: { help: 'turns of each store at each workload; 0 skips them (default 15; with --baseline 25)', value: '' },
+  scale: { help: 'factor for the number of operations in a turn', value: '1' },
+  warm: { help: 'turns before the first round, for the JIT compiler', value: '3' },
+  starts: { help: 'rounds of new clusters and failovers (default 5; with --baseline or --only 0)', value: '' },
+  keys: { help: 'keys in a filled store, and at most in YCSB', value: '1000000' },
+  fills: { help: 'rounds of filling, reading and restarting (default 2; with --baseline or --only 0)', value: '' },
+  rest: { help: 'seconds without requests before the second restart, and at most before a workload', value: '60' },
   port: { help: `first of the ports, of which each store uses ${PORT_COUNT}`, value: '23790' },
   data: { help: 'where the files go', value: tmpdir() },
 });
 const hasBaseline = args.text('baseline') !== '';
-const DEFAULTS = hasBaseline
-  ? { stores: 'memory,lsm', starts: 0, fills: 0 }
-  : { stores: 'etcd,memory,lsm', starts: 7, fills: 3 };
+const isWholeRun = !hasBaseline && args.text('only') === '';
+const DEFAULTS = {
+  stores: hasBaseline ? 'memory,lsm' : 'etcd,memory,lsm',
+  only: (hasBaseline ? SMALL_REQUESTS : NAMES_BY_SUITE.flat()).join(),
+  rounds: hasBaseline ? 25 : 15,
+  starts: isWholeRun ? 5 : 0,
+  fills: isWholeRun ? 2 : 0,
+};
 const storeNames = new Set((args.text('stores') || DEFAULTS.stores).split(','));
+const workloadNames = new Set((args.text('only') || DEFAULTS.only).split(','));
 const settings = {
-  rounds: args.number('rounds'),
-  requests: args.number('requests'),
+  rounds: args.text('rounds') === '' ? DEFAULTS.rounds : args.number('rounds'),
+  scale: args.decimal('scale'),
   warmRounds: args.number('warm'),
   starts: args.text('starts') === '' ? DEFAULTS.starts : args.number('starts'),
   keys: args.number('keys'),
@@ -79,17 +89,8 @@ interface Entry extends Contestant {
 
 /** The root of this clone, as seen from the compiled file in .tools/test/bench. */
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));
-const LOADS = [
-  { load: PUT, inFlight: 1 },
-  { load: PUT, inFlight: 64 },
-  { load: PUT, inFlight: 256 },
-  { load: GET, inFlight: 64 },
-  { load: COMPARE_AND_SWAP, inFlight: 64 },
-] as const;
 /** The time limit of a measurement. Filling a store may take three times as long. */
-const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6, settings.requests / 20_000);
-/** The LSM engine flushes its memtable at least once in this many writes. The default rounds have nearly twice as many. */
-const FLUSH_CYCLE_WRITES = DEFAULT_LSM_OPTIONS.memtableBytesMax / (VERSION_OVERHEAD_BYTES + VALUE.length);
+const LIMIT_SECONDS = 60 * Math.max(1, settings.keys / 1e6, settings.scale);
 const MISSED_KEYS = 60_000;
 const BUSY_WRITES = 40_000;
 const PROGRESS_INTERVAL_MS = 5000;
@@ -130,7 +131,10 @@ function requireEtcd(): string {
 }
 
 const contestants = [...storeNames].flatMap(listContestants);
-if (settings.keys === 0 || settings.requests === 0) exitWithError(64, '--keys and --requests must be more than 0');
+if (settings.keys === 0 || settings.scale === 0) exitWithError(64, '--keys and --scale must be more than 0');
+for (const name of workloadNames) {
+  if (!NAMES_BY_SUITE.flat().includes(name)) exitWithError(64, `There is no workload "${name}". --help lists them.`);
+}
 if (!existsSync(args.text('data'))) exitWithError(64, '--data needs a directory that exists');
 if (process.platform !== 'linux') {
   exitWithError(69, 'The benchmark needs Linux, because it reads CPU times from /proc.');
@@ -206,26 +210,28 @@ function rotate<T>(items: readonly T[], round: number): readonly T[] {
   return items.map((_, i) => at(items, (i + round) % items.length));
 }
 
-/** Lets the stores take turns at one load. The rounds that warm them up are not recorded. */
-async function compareLoad(entries: readonly Entry[], { load, inFlight }: (typeof LOADS)[number]): Promise<void> {
-  const subject = `${load === GET ? 'linearizable get' : load.name}s, ${inFlight} in flight`;
-  const rows = [
-    { label: `${subject}, per second`, isRate: true, isDetail: hasBaseline },
-    { label: `${subject}, CPU of all nodes in µs each`, isDetail: !hasBaseline },
-  ];
-  const count = inFlight === 1 ? Math.ceil(settings.requests / 10) : settings.requests;
-  const players = entries.map((entry) => ({
-    entry,
-    runner: new LoadRunner(entry.cluster, load),
-    latenciesMs: new Array<readonly number[]>(),
-  }));
+/** Lets the stores take turns at each workload. The rounds that warm them up are not recorded. */
+async function compareWorkloads(entries: readonly Entry[], workloads: readonly Workload[]): Promise<void> {
+  const playersByWorkload = workloads.map((workload) =>
+    entries.map((entry) => ({
+      entry,
+      label: workload.label,
+      runner: new LoadRunner(entry.cluster, { ...workload, count: Math.ceil(workload.count * settings.scale) }),
+      latenciesMs: new Array<readonly number[]>(),
+    })),
+  );
 
   for (let round = 0; round < settings.warmRounds + settings.rounds; round++) {
     const isRecorded = round >= settings.warmRounds;
-    for (const { entry, runner, latenciesMs } of rotate(players, round)) {
-      if (!isRecorded) report(entry, `warming up ${subject}`);
+    const turns = playersByWorkload.flatMap((players) => rotate(players, round));
+    for (const { entry, label, runner, latenciesMs } of turns) {
+      const rows = [
+        { label: `${label}, per second`, isRate: true, isDetail: hasBaseline },
+        { label: `${label}, CPU of all nodes in µs each`, isDetail: !hasBaseline },
+      ];
+      if (!isRecorded) report(entry, `warming up ${label}`);
       const hasSucceeded = await measure(entry, isRecorded ? rows : [], async () => {
-        const result = await runner.measureTurn(count, inFlight);
+        const result = await runner.measureTurn();
         if (isRecorded) latenciesMs.push(result.latenciesMs);
         return [result.perSecond, result.cpuMicros];
       });
@@ -233,11 +239,16 @@ async function compareLoad(entries: readonly Entry[], { load, inFlight }: (typeo
     }
   }
 
-  const mayMissFlush = load !== GET && count * settings.rounds < FLUSH_CYCLE_WRITES;
-  const latencySubject = mayMissFlush ? `${subject}, less than a flush cycle` : subject;
-  for (const { entry, runner, latenciesMs } of players) {
+  for (const { entry, label, runner, latenciesMs } of playersByWorkload.flat()) {
     runner.disconnect();
-    addLatencies(entry, latencySubject, latenciesMs.flat());
+    addLatencies(entry, label, latenciesMs.flat());
+  }
+}
+
+/** A probe takes seconds, so it gets only the rounds that an interval needs. */
+async function compareProbe(entries: readonly Entry[], probe: Probe): Promise<void> {
+  for (let round = 0; round < Math.min(settings.rounds, ROUNDS_MIN); round++) {
+    for (const entry of rotate(entries, round)) await measure(entry, probe.rows, () => probe.measure(entry.cluster));
   }
 }
 
@@ -250,17 +261,31 @@ function addLatencies({ name }: Entry, subject: string, latenciesMs: readonly nu
   }
 }
 
-/** All clusters keep running, so that they can take short turns without being warmed up again. */
-async function compareEmptyStores(): Promise<void> {
-  const entries: Entry[] = [];
-  for (const contestant of contestants) {
-    const entry = start(contestant);
-    entries.push(entry);
-    report(entry, 'starting');
-    await measure(entry, [], () => entry.cluster.findLeader());
-  }
+/** Runs a single turn of a load, and records its rate if there is a row for it. */
+async function runOnce(entry: Entry, rows: readonly Row[], load: Load): Promise<void> {
+  const runner = new LoadRunner(entry.cluster, load);
+  await measure(entry, rows, async () => (await runner.measureTurn()).perSecond, 3 * LIMIT_SECONDS);
+  runner.disconnect();
+}
 
-  for (const load of LOADS) await compareLoad(entries, load);
+/** All clusters keep running, so that they can take short turns without being warmed up again. */
+async function runSuite({ preparations, restSeconds = 0, workloads }: Suite): Promise<void> {
+  const chosen = workloads.filter(({ name }) => workloadNames.has(name));
+  if (chosen.length === 0 || settings.rounds === 0) return;
+
+  const entries = contestants.map(start);
+  for (const entry of entries) {
+    report(entry, `preparing ${chosen.map(({ name }) => name).join(', ')}`);
+    await measure(entry, [], () => entry.cluster.findLeader());
+    for (const load of preparations) await runOnce(entry, [], load);
+  }
+  await sleep(Math.min(restSeconds, settings.restSeconds) * 1000);
+  for (const entry of entries) await measure(entry, [], () => entry.cluster.waitUntilQuiet());
+
+  const loads = chosen.filter((workload) => 'run' in workload);
+  const probes = chosen.filter((workload) => 'measure' in workload);
+  await compareWorkloads(entries, loads);
+  for (const probe of probes) await compareProbe(entries, probe);
   for (const { cluster } of entries) await cluster.kill();
 }
 
@@ -268,10 +293,8 @@ async function compareEmptyStores(): Promise<void> {
 async function measureNewCluster(contestant: Contestant): Promise<void> {
   const entry = start(contestant);
   const { cluster } = entry;
-  const runner = new LoadRunner(cluster, PUT);
-  const row = { label: `first ${formatNumber(settings.requests)} puts after a start, per second`, isRate: true };
-  await measure(entry, [row], async () => (await runner.measureTurn(settings.requests, 64)).perSecond);
-  runner.disconnect();
+  const row = { label: `first ${formatNumber(FIRST_PUTS.count)} puts after a start, per second`, isRate: true };
+  await runOnce(entry, [row], FIRST_PUTS);
 
   await measure(entry, [{ label: 'failover after kill -9, ms' }], () => measureFailover(cluster));
   await measure(entry, [{ label: 'failover from a frozen leader, ms' }], () => measureFrozenFailover(cluster));
@@ -376,7 +399,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
 }
 
 await warnIfBusy('before the first round');
-if (settings.rounds > 0) await compareEmptyStores();
+for (const suite of listSuites(settings.keys)) await runSuite(suite);
 for (let round = 0; round < settings.starts; round++) {
   for (const contestant of rotate(contestants, round)) await measureNewCluster(contestant);
 }

@@ -21,6 +21,10 @@ export const STATUS = createRequest('Maintenance/Status', Empty, {});
 const ANY_READ = createRequest('KV/Range', RangeRequest, { key: 'any' });
 /** Linux reports CPU times in /proc in ticks of 1/100 s (`USER_HZ`). */
 const MS_PER_TICK = 10;
+/** A cluster is quiet once its nodes together use at most this much CPU time during a sample. */
+const QUIET_CPU_MS = 30;
+const QUIET_SAMPLE_MS = 80;
+const QUIET_WAIT_MS_MAX = 60_000;
 const STDERR_CHARS_MAX = 2000;
 
 export function findExecutable(checkout: string): string {
@@ -115,6 +119,17 @@ export class StoreCluster {
         if (leader === header?.member_id) return id;
       }
     }
+  }
+
+  /** Waits for the end of background work, such as a snapshot. Returns the `performance.now()` of that end. */
+  async waitUntilQuiet(): Promise<number> {
+    const deadlineMs = performance.now() + QUIET_WAIT_MS_MAX;
+    for (let startMs = performance.now(); startMs < deadlineMs; startMs = performance.now()) {
+      const startCpuMs = this.readCpuMs();
+      await sleep(QUIET_SAMPLE_MS);
+      if (this.readCpuMs() - startCpuMs <= QUIET_CPU_MS) return startMs;
+    }
+    throw new Error('the nodes stay busy without requests');
   }
 
   /** Returns the CPU time that all threads of these nodes have used so far. */

@@ -3,6 +3,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { expect, onTestFinished, test } from 'vitest';
 import { LoadConnection } from '../bench/load-connection.ts';
+import { repeat } from '../bench/load-runner.ts';
 import { PUT } from '../bench/requests.ts';
 
 const CALLS_PER_TURN = 5000;
@@ -43,17 +44,16 @@ test.each([64, 512])('finished gRPC calls do not reach the old generation, with 
     server.send(command);
     return receiveNumber();
   };
-  const connection = new LoadConnection(await receiveNumber(), PUT.request);
+  const connection = new LoadConnection(await receiveNumber());
   onTestFinished(() => connection.close());
-  await connection.repeat(2 * CALLS_PER_TURN, inFlight);
+  await repeat(2 * CALLS_PER_TURN, inFlight, () => connection.call(PUT));
 
   // A Set keeps deleted items alive once it is in the old generation. A full collection may run at any time and shrink
   // that generation, so only the turns of growth are added up.
   let bytesBefore = await measureOldSpaceBytes('promote');
   let grownBytes = 0;
   for (let turn = 0; turn < TURNS; turn++) {
-    const { responseCount } = await connection.repeat(CALLS_PER_TURN, inFlight);
-    expect(responseCount).toBe(CALLS_PER_TURN);
+    await repeat(CALLS_PER_TURN, inFlight, () => connection.call(PUT));
     const bytes = await measureOldSpaceBytes('measure');
     grownBytes += Math.max(0, bytes - bytesBefore);
     bytesBefore = bytes;
