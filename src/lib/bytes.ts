@@ -5,6 +5,8 @@
  * compares such strings in byte order, a Map finds them by value, and a short one needs a fifth of the memory of a
  * typed array.
  */
+// oxlint-disable-next-line no-restricted-imports -- the function is pure
+import { isUtf8 } from 'node:buffer';
 // oxlint-disable-next-line no-restricted-imports -- jsdom does not provide these classes as globals
 import { TextDecoder, TextEncoder } from 'node:util';
 import { assert } from './assert.ts';
@@ -33,9 +35,8 @@ export function encodeUtf8(text: string): Uint8Array {
 
 /** Decodes UTF-8. Returns undefined if the bytes are not valid UTF-8. */
 export function decodeUtf8(bytes: Uint8Array): string | undefined {
-  const text = lossyDecoder.decode(bytes);
-  // A decoder that throws would be slower, because binary values are common and exceptions are expensive.
-  return !text.includes('\ufffd') || equalBytes(encodeUtf8(text), bytes) ? text : undefined;
+  // Binary values are common, and decoding one takes far longer than this check.
+  return isUtf8(bytes) ? lossyDecoder.decode(bytes) : undefined;
 }
 
 /** Removes the byte order mark (EF BB BF) that Windows editors and shells write at the start of a text file. */
@@ -72,18 +73,21 @@ export function readLatin1(bytes: Uint8Array, start: number, end: number): strin
   return lastBuffer.toString('latin1', start, end);
 }
 
+/** From this size on, passing an array on costs less than copying it. */
+export const UNCOPIED_BYTES_MIN = 4096;
+
 const SHARED_BUFFER_BYTES = 8192;
 const SHARED_ARRAY_BYTES_MAX = SHARED_BUFFER_BYTES / 4;
 let sharedBuffer = new ArrayBuffer(0);
 let sharedOffset = 0;
 
 /**
- * Returns an array of zeros for short-lived data. Short arrays are views of a common buffer, because V8 allocates each
- * buffer of more than 64 bytes outside its heap, which costs more than all other work on a small value. A view keeps
- * the whole buffer in memory, so whoever stores the array for long must copy it.
+ * Returns an array for short-lived data, which the caller must fill. Short arrays are views of a common buffer, because
+ * V8 allocates each buffer of more than 64 bytes outside its heap, which costs more than all other work on a small
+ * value. A view keeps the whole buffer in memory, so whoever stores the array for long must copy it.
  */
 export function allocateShared(length: number): Uint8Array {
-  if (length > SHARED_ARRAY_BYTES_MAX) return new Uint8Array(length);
+  if (length > SHARED_ARRAY_BYTES_MAX) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
   if (sharedOffset + length > sharedBuffer.byteLength) {
     sharedBuffer = new ArrayBuffer(SHARED_BUFFER_BYTES);
     sharedOffset = 0;
@@ -186,11 +190,13 @@ export function getPrefixEnd(prefix: string): string | undefined {
   return undefined;
 }
 
+export function countBytes(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0);
+}
+
 /** Concatenates byte strings into a newly allocated array. */
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  let total = 0;
-  for (const part of parts) total += part.length;
-  const joined = new Uint8Array(total);
+  const joined = new Uint8Array(countBytes(parts));
   let offset = 0;
   for (const part of parts) {
     joined.set(part, offset);

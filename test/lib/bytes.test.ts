@@ -1,5 +1,6 @@
 /** Tests the conversions between bytes, text and integers, and the order of keys. */
-import { describe, expect, test } from 'vitest';
+import { TextDecoder } from 'node:util';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import {
   allocateShared,
@@ -132,14 +133,18 @@ describe('uint64', () => {
   });
 });
 
-test('allocateShared() returns zeros that no other array overlaps, and gives a long array its own buffer', () => {
-  const arrays = Array.from({ length: 255 }, (_, i) => {
-    const bytes = allocateShared(11 * i);
-    expect(bytes.every((byte) => byte === 0)).toBe(true);
-    return bytes.fill(i);
-  });
+test('allocateShared() returns bytes that no other array overlaps, and gives a long array its own buffer', () => {
+  const arrays = Array.from({ length: 255 }, (_, i) => allocateShared(11 * i).fill(i));
 
   expect(arrays.map((bytes, i) => bytes.length === 11 * i && bytes.every((byte) => byte === i))).not.toContain(false);
   expect(new Set(arrays.slice(0, 20).map(({ buffer }) => buffer)).size).toBeLessThanOrEqual(2);
   expect(arrays.at(-1)?.buffer.byteLength).toBe(11 * 254);
+});
+
+test('binary values are recognized without decoding them', () => {
+  const decode = vi.spyOn(TextDecoder.prototype, 'decode');
+  onTestFinished(() => decode.mockRestore());
+  expect(decodeUtf8(Uint8Array.of(0x61, 0x80))).toBeUndefined();
+  expect(decodeUtf8(Uint8Array.of(0x61))).toBe('a');
+  expect(decode).toHaveBeenCalledOnce();
 });

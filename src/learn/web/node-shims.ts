@@ -47,6 +47,12 @@ export function setImmediate(callback: () => void): void {
   channel.port2.postMessage(undefined);
 }
 
+/** Replaces `isUtf8` of `node:buffer`. Invalid bytes do not survive decoding and encoding. */
+export function isUtf8(bytes: Uint8Array): boolean {
+  const encoded = new TextEncoder().encode(new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes));
+  return encoded.length === bytes.length && encoded.every((byte, i) => byte === bytes[i]);
+}
+
 /** Replaces `crc32` of `node:zlib`. */
 export function crc32(bytes: Uint8Array, seed = 0): number {
   return computeCrc32(bytes, 0, bytes.length, seed);
