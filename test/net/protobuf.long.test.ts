@@ -6,10 +6,11 @@ import { describe, expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
-import { createProtobufCodec } from '../../src/lib/codec/protobuf.ts';
+import { createProtobufCodec, encodeInChunks } from '../../src/lib/codec/protobuf.ts';
 import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
 import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES_CODEC, envelope } from '../../src/net/codec.ts';
+import { RangeResponse } from '../../src/net/grpc/etcd-messages.ts';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { generateValue } from '../support/any-value.ts';
 import { scaleIterations } from '../support/iterations.ts';
@@ -63,5 +64,23 @@ test('decoding a corrupted message throws nothing but an OxideError', () => {
         if (!(error instanceof OxideError)) throw error;
       }
     }
+  }
+});
+
+test('chunks contain the large values themselves, but no views of them, and outlast later messages', () => {
+  const random = new Random('chunks');
+  const generateBytes = (): Uint8Array => {
+    const bytes = new Uint8Array(random.pick([2, 1000, 4095, 4096, 16_384, 70_000])).fill(random.int(1, 255));
+    return bytes.subarray(random.int(0, 1));
+  };
+  const messages = Array.from({ length: 100 }, () => {
+    const values = Array.from({ length: random.int(0, 20) }, generateBytes);
+    return { values, chunks: encodeInChunks(RangeResponse, { kvs: values.map((value) => ({ value })) }, 5) };
+  });
+
+  for (const { values, chunks } of messages) {
+    const { kvs } = RangeResponse.decode(Buffer.concat(chunks).subarray(5));
+    expect(kvs.map(({ value }) => toLatin1(value))).toEqual(values.map(toLatin1));
+    for (const value of values) expect(chunks.includes(value)).toBe(value.length >= 4096 && value.byteOffset === 0);
   }
 });

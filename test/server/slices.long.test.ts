@@ -162,6 +162,6 @@ test('a message with large values and many small lists has the same encoding in 
   const steps = encodeInSlices(TxnResponse, message);
   let step = steps.next();
   while (step.done !== true) step = steps.next();
-  expect(Buffer.compare(step.value, TxnResponse.encode(message))).toBe(0);
+  expect(Buffer.compare(Buffer.concat(step.value), TxnResponse.encode(message))).toBe(0);
   expect([...stringifyInPieces(TxnResponse, message)].join('')).toBe(JSON.stringify(TxnResponse.toJson(message)));
 });

@@ -3,9 +3,10 @@
  * them.
  */
 import { assert } from '../assert.ts';
-import { writeLatin1 } from '../bytes.ts';
+import { UNCOPIED_BYTES_MIN, writeLatin1 } from '../bytes.ts';
 
 const CAPACITY_BYTES = 16_384;
+const CHUNK_BYTES_MAX = 65_536;
 const INTEGER_VIEW = new DataView(new ArrayBuffer(8));
 
 /**
@@ -17,15 +18,18 @@ export class ProtobufWriter {
   depth = 0;
   #bytes: Uint8Array = new Uint8Array(CAPACITY_BYTES);
   /**
-   * The current message is `#bytes[#start..#end)`. The bytes after `#end` are earlier messages that {@link takeMessage}
-   * has returned, and must not be overwritten.
+   * The current message begins with `#bytes[#start..#end)`. The bytes after `#end` belong to chunks and to earlier
+   * messages, and must not be overwritten.
    */
   #start = CAPACITY_BYTES;
   #end = CAPACITY_BYTES;
+  /** The rest of a long message, last chunk first. Moving it to ever larger buffers would cost more than encoding it. */
+  readonly #chunks: Uint8Array[] = [];
+  #chunkBytes = 0;
 
   /** The number of bytes in the message so far. */
   get length(): number {
-    return this.#end - this.#start;
+    return this.#end - this.#start + this.#chunkBytes;
   }
 
   /** Writes a non-negative safe integer as a varint: seven bits per byte, lowest bits first. */
@@ -62,6 +66,13 @@ export class ProtobufWriter {
   }
 
   bytes(value: Uint8Array): void {
+    // A view is copied, because it would keep more memory alive than the size of the message shows.
+    if (value.length >= UNCOPIED_BYTES_MIN && value.length === value.buffer.byteLength) {
+      this.#cutChunk();
+      this.#chunks.push(value);
+      this.#chunkBytes += value.length;
+      return;
+    }
     const offset = this.#reserve(value.length);
     this.#bytes.set(value, offset);
   }
@@ -72,16 +83,17 @@ export class ProtobufWriter {
   }
 
   /**
-   * Returns a view of the message, preceded by `headroom` free bytes, and resets the writer. Short messages share one
-   * buffer.
+   * Returns the message, preceded by `headroom` free bytes in its first chunk, and resets the writer. Short messages
+   * share one buffer.
    */
-  takeMessage(headroom: number): Uint8Array {
+  takeChunks(headroom: number): readonly Uint8Array[] {
     const start = this.#reserve(headroom);
-    const message = this.#bytes.subarray(start, this.#end);
+    const first = this.#bytes.subarray(start, this.#end);
     this.#end = start;
+    this.#chunkBytes = 0;
     // A few short messages must not keep a large buffer alive.
     if (this.#bytes.length > 2 * CAPACITY_BYTES) this.#reallocate(0);
-    return message;
+    return this.#chunks.length === 0 ? [first] : [first, ...this.#chunks.splice(0).toReversed()];
   }
 
   /**
@@ -107,10 +119,18 @@ export class ProtobufWriter {
     return this.#start;
   }
 
-  /** Moves the message to a new buffer that has space for `extraBytes` more bytes. */
+  #cutChunk(): void {
+    if (this.#end > this.#start) this.#chunks.push(this.#bytes.subarray(this.#start, this.#end));
+    this.#chunkBytes = this.length;
+    this.#end = this.#start;
+  }
+
+  /** Continues in a new buffer that has space for `extraBytes` more bytes. Only a short beginning moves there. */
   #reallocate(extraBytes: number): void {
-    const { length } = this;
-    const newBuffer = new Uint8Array(length + extraBytes + Math.max(length, CAPACITY_BYTES));
+    if (this.#end - this.#start >= UNCOPIED_BYTES_MIN) this.#cutChunk();
+    const length = this.#end - this.#start;
+    const spareBytes = Math.min(Math.max(this.length, CAPACITY_BYTES), CHUNK_BYTES_MAX);
+    const newBuffer = new Uint8Array(length + extraBytes + spareBytes);
     newBuffer.set(this.#bytes.subarray(this.#start, this.#end), newBuffer.length - length);
     this.#bytes = newBuffer;
     this.#start = newBuffer.length - length;

@@ -116,9 +116,9 @@ export class Http2Connection {
     writer.writeIntegers(FrameType.windowUpdate, 0, 4, UNREAD_BYTES_MAX - INITIAL_WINDOW_BYTES);
   }
 
-  /** The number of bytes not sent yet, in the queues of all streams and in the socket's buffer. */
+  /** The number of bytes not sent yet, in all streams and in the socket, or the memory that they hold if that is more. */
   get unsentBytes(): number {
-    return this.#writer.unsentBytes + this.#writer.queuedBytes;
+    return Math.max(this.#writer.unsentBytes + this.#writer.queuedBytes, this.#writer.heldBytes);
   }
 
   /**
@@ -167,7 +167,7 @@ export class Http2Connection {
         Http2Code.enhanceYourCalm,
         'Peer does not read the frames sent to it',
       );
-      const bytes = this.#unparsedBytes.length === 0 ? chunk : Buffer.concat([this.#unparsedBytes, chunk]);
+      const bytes = this.#unparsedBytes.length === 0 ? chunk : joinInput(this.#unparsedBytes, chunk);
       const offset = this.#readFrames(bytes);
       // An empty view would take time to create, and would keep the whole buffer alive.
       this.#unparsedBytes = offset === bytes.length ? EMPTY_BUFFER : bytes.subarray(offset);
@@ -373,4 +373,11 @@ export class Http2Connection {
     payload.writeUInt32BE(code, 4);
     this.#writer.writeFrame(FrameType.goAway, 0, 0, payload);
   }
+}
+
+/** A server gets each read of its socket in slices, which are smaller than a frame, and can be joined without a copy. */
+function joinInput(first: Buffer, second: Buffer): Buffer {
+  const { buffer, byteOffset, length } = first;
+  const areAdjacent = second.buffer === buffer && second.byteOffset === byteOffset + length;
+  return areAdjacent ? Buffer.from(buffer, byteOffset, length + second.length) : Buffer.concat([first, second]);
 }

@@ -1,5 +1,5 @@
 /** One request and its response on an HTTP/2 connection, at either end (RFC 9113, §5). */
-import { isBytes } from '../../lib/bytes.ts';
+import { countBytes, isBytes } from '../../lib/bytes.ts';
 import { type HeaderField, Flag, FrameType, Http2Code, checkProtocol } from './frames.ts';
 import type { FrameWriter } from './writer.ts';
 
@@ -81,11 +81,18 @@ export class Http2Stream {
 
   /** Sends data. The caller must not modify the bytes afterwards. */
   write(bytes: Uint8Array): void {
-    if (this.#isClosed || this.#trailers !== undefined || bytes.length === 0) return;
-    this.#unsentChunks.push(bytes);
-    this.#unsentBytes += bytes.length;
-    this.#host.writer.queuedBytes += bytes.length;
-    if (this.#unsentChunks.length > 1) return;
+    this.writeAll([bytes]);
+  }
+
+  /** Like {@link write}. All chunks are queued before any callback runs, so no other data can get between them. */
+  writeAll(chunks: readonly Uint8Array[]): void {
+    const bytes = countBytes(chunks);
+    if (this.#isClosed || this.#trailers !== undefined || bytes === 0) return;
+    const wasIdle = this.#unsentBytes === 0;
+    for (const chunk of chunks) this.#unsentChunks.push(chunk);
+    this.#unsentBytes += bytes;
+    this.#host.writer.queuedBytes += bytes;
+    if (!wasIdle) return;
     this.#hasQueuedData = false;
     if (this.#sendWindowBytes > 0) this.#host.writer.enqueue(this);
     this.#hasQueuedData = this.#unsentBytes > 0;

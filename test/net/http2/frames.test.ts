@@ -2,8 +2,10 @@
  * Tests how a server responds to each kind of valid or invalid frame. The titles cite the sections of RFC 9113 and
  * RFC 7541.
  */
-import { describe, expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
+import { isBytes } from '../../../src/lib/bytes.ts';
+import { IGNORE_STREAM } from '../../../src/net/http2/stream.ts';
 import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
 import {
@@ -380,4 +382,43 @@ test('a large response is sent in pieces, interleaved with other responses', asy
   expect(bytesPerTurn.reduce((sum, bytes) => sum + bytes)).toBe(7_000_010);
   // The small response is sent in the second event loop turn that has any output.
   expect(bytesPerTurn.slice(0, turnsUntilSmallResponse).filter((bytes) => bytes > 0)).toHaveLength(2);
+});
+
+describe('large payloads', () => {
+  test('reach the socket uncopied, and count with their whole buffer until it has sent them', () => {
+    const connection = openTestConnection({}, false);
+    connection.send(buildHeaders(1));
+    const write = vi.spyOn(connection.socket, 'write');
+    const response = new Uint8Array(1_000_000).fill(7);
+    defined(connection.streams.get(1), 'stream').write(response);
+
+    // The window admits only the first frames, and the reset drops all others.
+    connection.send(buildFrame(FrameType.resetStream, 0, 1, uint32(Http2Code.cancelled)));
+    expect(write.mock.calls.filter(([chunk]) => isBytes(chunk) && chunk.buffer === response.buffer)).toHaveLength(4);
+    expect(connection.server.unsentBytes).toBeGreaterThanOrEqual(response.length);
+
+    // Later frames must not overwrite the headers that still wait in the socket.
+    for (let i = 0; i < 10; i++) connection.send(buildFrame(FrameType.ping, 0, 0, Buffer.alloc(8)));
+    for (let i = 0; i < write.mock.calls.length + 2; i++) connection.drain();
+    const payloads = connection.read().flatMap(({ type, payload }) => (type === FrameType.data ? [payload] : []));
+    expect(Buffer.concat(payloads).equals(response.subarray(0, 65_535))).toBe(true);
+    expect(connection.server.unsentBytes).toBe(0);
+  });
+
+  test.for([0, 1])('are joined from slices with %i bytes between them, and copied only if need be', (gapBytes) => {
+    const received: Uint8Array[] = [];
+    const onData = (chunk: Uint8Array): void => void received.push(chunk);
+    const connection = openTestConnection({ onRequest: () => ({ ...IGNORE_STREAM, onData }) });
+    connection.send(buildHeaders(1));
+    const payload = Buffer.alloc(16_000, 'abc');
+    const frame = buildFrame(FrameType.data, 0, 1, payload);
+    const input = Buffer.alloc(frame.length + gapBytes);
+    frame.copy(input, 0, 0, 4096);
+    frame.copy(input, 4096 + gapBytes, 4096);
+
+    connection.socket.emit('data', input.subarray(0, 4096));
+    connection.socket.emit('data', input.subarray(4096 + gapBytes));
+    expect(Buffer.concat(received).equals(payload)).toBe(true);
+    expect(received[0]?.buffer === input.buffer).toBe(gapBytes === 0);
+  });
 });
