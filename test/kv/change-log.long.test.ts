@@ -124,3 +124,21 @@ describe('ChangeLog', () => {
     expect(Math.max(...responses.map(({ length }) => length))).toBeLessThan(6000);
   });
 });
+
+it('gives all watches the same copy of a large value, and keeps only a few such copies', () => {
+  const machine = new StateMachine(new MemoryEngine());
+  const readValues = (after: number): readonly (Uint8Array | undefined)[] => {
+    const result = runToEnd(machine.readChanges({ range: ALL_KEYS, after, prevKv: true }));
+    return result.kind === 'changes' ? result.changes.flatMap(({ value, previous }) => [previous?.value, value]) : [];
+  };
+  for (const letter of 'abc') apply(machine, createPut('key', letter.repeat(10_000)));
+  const values = readValues(2);
+  expect(values.map((value) => String.fromCharCode(value?.[0] ?? 0)).join('')).toBe('abbc');
+  expect(readValues(2).map((value, i) => value === values[i])).toEqual([true, true, true, true]);
+
+  for (let i = 0; i < 5; i++) {
+    apply(machine, createPut(`other${i}`, 'x'.repeat(1_000_000)));
+    readValues(machine.store.revision - 1);
+  }
+  expect(readValues(2)[1] === values[1]).toBe(false);
+});
