@@ -10,7 +10,8 @@ import { createKeyDecoder } from './keys.ts';
 import { isTooSmall, type Size } from './layout.ts';
 import { DashboardSession } from './session.ts';
 import type { DashboardSource } from './source.ts';
-import { createInkInput, createInkOutput, readTerminalSize } from './terminal.ts';
+import { createInkInput } from './terminal-input.ts';
+import { createInkOutput, readTerminalSize } from './terminal.ts';
 
 const CURSOR_HOME = '\u001b[H';
 const ERASE_SCREEN = '\u001b[2J';
@@ -60,9 +61,11 @@ function Dashboard({ session }: { readonly session: DashboardSession }): ReactNo
   const keyRowCount = countKeyspaceRows({ dashboard, terminal });
   useEffect(() => session.setKeyspaceRowCount(keyRowCount), [session, keyRowCount]);
 
+  const { write } = useStdout();
   const [decodeKeys] = useState(createKeyDecoder);
   useInput((input, key) => {
     const keys = decodeKeys(input, key, session.getState().uiState.input !== undefined);
+    if (keys.includes('ctrl+l')) write(ERASE_SCREEN + CURSOR_HOME);
     // Nobody would see the effect of a hotkey in a terminal that is too small.
     session.handleKeys(isTooSmall(terminal) ? keys.filter((each) => each === 'q' || each === 'ctrl+c') : keys);
   });

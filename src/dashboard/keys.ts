@@ -30,6 +30,7 @@ const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
   '\b': 'backspace',
   '\u007f': 'backspace',
   '\u0003': 'ctrl+c',
+  '\f': 'ctrl+l',
   '\u0015': 'ctrl+u',
 };
 /** A terminal sends these marks around pasted text. Ink removes the ESC before each. */
@@ -43,22 +44,16 @@ const PASTED = 'paste:';
  */
 export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTyping: boolean) => readonly string[] {
   let isPasting = false;
-  let partialMark = '';
   return (input, key, isTyping) => {
-    // A mark may be split over several chunks of input.
-    const mark = isPasting ? PASTE_END : PASTE_START;
-    const text = partialMark + input;
-    const hasMark = text.startsWith(mark) || input === mark;
-    partialMark = !hasMark && mark.startsWith(text) ? text : '';
-    if (hasMark) isPasting = !isPasting;
+    if (input === (isPasting ? PASTE_END : PASTE_START)) {
+      isPasting = !isPasting;
+      return [];
+    }
 
-    const rest = hasMark ? text.slice(text.indexOf(mark) + mark.length) : input;
-    if (isPasting && key.ctrl !== true) return partialMark === '' ? [PASTED + (hasMark ? rest : text)] : [];
+    if (isPasting && key.ctrl !== true) return [PASTED + input];
     // Some terminals send no marks, but nobody presses hotkeys so fast that several words arrive at once.
-    if (!isTyping && /^[^:/]*\w \w/.test(rest)) return [PASTED + rest];
-    // Ink passes on the control sequences that it does not know, such as a terminal's reports.
-    const isControlSequence = /^\[(?:[0-?]+[@-~]|[0-?]{2,}|[IO])$/.test(rest);
-    return isControlSequence ? [] : splitKeys(rest, key);
+    if (!isTyping && /^[^:/]*\w \w/.test(input)) return [PASTED + input];
+    return splitKeys(input, key);
   };
 }
 
@@ -89,8 +84,8 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   const { uiState } = dashboard;
   const context = createContext(dashboard);
   if (key === 'ctrl+c') return { shouldQuit: true };
-  // Ctrl-Z is handled in terminal.ts, which suspends the process.
-  if (key === 'ctrl+z') return {};
+  // terminal.ts suspends the process at Ctrl-Z, and dashboard.tsx redraws the screen at Ctrl-L.
+  if (key === 'ctrl+z' || key === 'ctrl+l') return {};
 
   if (uiState.input !== undefined) return editInput(key, uiState.input);
   if (key.startsWith(PASTED)) {

@@ -11,9 +11,9 @@ import { FILLER } from './text.ts';
 
 /**
  * Switches to the alternate screen, clears it, hides the cursor, turns line wrapping off, and asks for marks around
- * pastes.
+ * pastes. It also ends the keypad's application mode and mouse reports, which an earlier program may have left on.
  */
-const ENTER_SEQUENCE = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l\u001b[?7l\u001b[?2004h';
+const ENTER_SEQUENCE = '\u001b[?1049h\u001b[2J\u001b[H\u001b[?25l\u001b[?7l\u001b[?2004h\u001b>\u001b[?1000;1002;1003l';
 /** Resets the colours, ends a synchronized update, undoes those modes, and returns to the shell's screen. */
 const LEAVE_SEQUENCE = '\u001b[0m\u001b[?2026l\u001b[?25h\u001b[?7h\u001b[?2004l\u001b[?1049l';
 const CTRL_Z = '\u001a';
@@ -68,27 +68,6 @@ export function createInkOutput(): NodeJS.WriteStream {
   return new Proxy(process.stdout, {
     get: (stdout, name): unknown => overrides[name]?.() ?? Reflect.get(stdout, name),
   });
-}
-
-/**
- * Returns `stdin` without the OSC, DCS and APC strings in which a terminal answers queries. Ink would report them as
- * keys.
- */
-export function createInkInput(stdin: NodeJS.ReadStream): NodeJS.ReadStream {
-  // oxlint-disable-next-line no-control-regex -- the replies are delimited by control characters
-  const replyPattern = /\u001b[\]P_](?:[\d>!G]\P{Cc}*)?(?:(\u001b?)$|\u0007|\u001b\\|)/gu;
-  let unfinishedReply = '';
-  const read = (size?: number): string | null => {
-    const chunk: unknown = stdin.read(size);
-    if (typeof chunk !== 'string') return null;
-
-    const text = unfinishedReply + chunk;
-    const [reply = '', cutEnd] = [...text.matchAll(replyPattern)].at(-1) ?? [];
-    unfinishedReply = cutEnd === undefined ? '' : reply.slice(0, 3) + cutEnd;
-    return text.replaceAll(replyPattern, '');
-  };
-
-  return new Proxy(stdin, { get: (_, name): unknown => (name === 'read' ? read : Reflect.get(stdin, name)) });
 }
 
 /** Returns the size of the terminal. A serial console reports 0, which means that the size is unknown. */

@@ -1,26 +1,78 @@
-/**
- * Tests how input becomes keys. The pieces are those that Ink reports: it removes each ESC, and begins a new piece
- * there.
- */
-import { expect, test, vi } from 'vitest';
+/** Tests how the input of a terminal becomes keys. */
+import { PassThrough } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
+import { render, useInput } from 'ink';
+import { createElement } from 'react';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { createKeyDecoder, editInput } from '../../src/dashboard/keys.ts';
-import { createInkInput } from '../../src/dashboard/terminal.ts';
+import { createInkInput } from '../../src/dashboard/terminal-input.ts';
+import { LONG } from '../support/tags.ts';
+import { ESC, SEQUENCES } from './terminal-sequences.ts';
 
+/** Starts the real Ink. The returned function sends it chunks of bytes, and returns the keys that they press. */
+async function openKeyboard(): Promise<(...chunks: string[]) => Promise<string[]>> {
+  const keys: string[] = [];
+  const decodeKeys = createKeyDecoder();
+  function Keyboard(): undefined {
+    useInput((input, key) => void keys.push(...decodeKeys(input, key, false)));
+  }
+
+  const stdin = createTerminalStream();
+  const streams = { stdin: createInkInput(stdin), stdout: createTerminalStream() };
+  const app = render(createElement(Keyboard), { ...streams, exitOnCtrlC: false, patchConsole: false });
+  onTestFinished(() => app.unmount());
+  await vi.waitUntil(() => stdin.listenerCount('readable') > 0, { interval: 1, timeout: 10_000 });
+
+  return async (...chunks) => {
+    for (const chunk of chunks) {
+      stdin.push(Buffer.from(chunk, 'latin1'));
+      // Ink reads in one turn of the event loop, and reports a single ESC in the next.
+      await setImmediate();
+      await setImmediate();
+    }
+    return keys.splice(0);
+  };
+}
+
+function createTerminalStream(): NodeJS.ReadStream & NodeJS.WriteStream {
+  const terminal = { isTTY: true, columns: 80, rows: 24, setRawMode() {}, ref() {}, unref() {} };
+  const stream: unknown = Object.assign(new PassThrough(), terminal);
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- Ink uses nothing else of a terminal
+  return stream as NodeJS.ReadStream & NodeJS.WriteStream;
+}
+
+/** Decodes pieces as Ink reports them: it removes each ESC, and begins a new piece there. */
 function decode(pieces: readonly string[], isTyping = false): readonly string[] {
   const decodePiece = createKeyDecoder();
   return pieces.flatMap((piece) => decodePiece(piece, {}, isTyping));
 }
 
-test('a paste stays text, wherever its end mark is cut', () => {
-  for (let cut = 0; cut < 5; cut++) {
-    const keys = decode(['[200~', 'cr', 'ash[201~q\r', '[201~'.slice(0, cut), `${'[201~'.slice(cut)}z`]);
-    expect(keys.filter((key) => key !== 'paste:')).toEqual(['paste:cr', 'paste:ash[201~q\r', 'z']);
+test.each(Object.entries(SEQUENCES))('no sequence is taken for another key: %s', async (_, sequences) => {
+  const send = await openKeyboard();
+  for (const [bytes, ...keys] of sequences) {
+    expect(await send(`1${bytes}z`), JSON.stringify(bytes)).toEqual(['1', ...keys, 'z']);
   }
 });
 
-test('a paste stays text, wherever its start mark is cut', () => {
-  for (let cut = 0; cut < 5; cut++) {
-    expect(decode(['[200~'.slice(0, cut), `${'[200~'.slice(cut)}cq`, '[201~']).at(-1)).toBe('paste:cq');
+test('a sequence may be cut anywhere, and then adds at most the Escape key', LONG, async () => {
+  const send = await openKeyboard();
+  for (const [bytes, ...keys] of Object.values(SEQUENCES).flat()) {
+    for (let cut = 1; cut <= bytes.length; cut++) {
+      const start = bytes.slice(0, cut);
+      const escapeKeys = start.replaceAll(ESC, '') === '' ? ['escape'] : [];
+      const pressed = await send(start, `${bytes.slice(cut)}z`);
+      expect(pressed, JSON.stringify([bytes, cut])).toEqual([...escapeKeys, ...keys, 'z']);
+    }
+  }
+});
+
+test('a paste stays text, wherever it is cut', async () => {
+  const send = await openKeyboard();
+  const bytes = `${ESC}[200~crash [201~q${ESC}[201~z`;
+  for (let cut = 2; cut < bytes.length; cut++) {
+    const keys = await send(bytes.slice(0, cut), bytes.slice(cut));
+    expect(keys.filter((key) => !key.startsWith('paste:'))).toEqual(['z']);
+    expect(keys.join('').replaceAll('paste:', '')).toBe('crash [201~qz');
   }
 });
 
@@ -36,44 +88,26 @@ test('words that arrive at once are a paste even without marks, unless a prompt 
   expect(decode([':a b'])).toEqual([':', 'a', ' ', 'b']);
 });
 
-test.each(['[<35;3;7m', '[I', '[O', '[?62;4c', '[12;40R'])("the terminal's report %s presses no key", (report) => {
-  expect(decode([report, 'z', '['])).toEqual(['z', '[']);
-});
-
 test('a paste into the prompt is one line of bounded length, and runs nothing', () => {
   const prompt = { kind: 'command', text: 'set ' } as const;
   expect(editInput('paste:a\r\nb\r', prompt)).toEqual({ input: { kind: 'command', text: 'set a b ' } });
   expect(editInput(`paste:${'q'.repeat(100_000)}`, prompt).input?.text).toHaveLength(4096);
 });
 
-test.each(['c', 'q'])('Alt with %s neither injects a fault nor quits', (input) => {
-  expect(createKeyDecoder()(input, { meta: true }, false)).toEqual([`alt+${input}`]);
+test.each(['c', 'q'])('Alt with %s neither injects a fault nor quits', async (input) => {
+  const send = await openKeyboard();
+  expect(await send(ESC + input, ESC + ESC + input)).toEqual([`alt+${input}`, `alt+${input}`]);
 });
 
-/** Returns what Ink reads if the terminal sends these chunks. */
-function readChunks(chunks: readonly string[]): string {
-  const read = vi.spyOn(process.stdin, 'read');
-  const input = createInkInput(process.stdin);
-  const texts = chunks.map((chunk) => {
-    read.mockReturnValueOnce(chunk);
-    return String(input.read());
-  });
-  read.mockRestore();
-  return texts.join('');
-}
+test('keys work after something that only began like a sequence', async () => {
+  const send = await openKeyboard();
+  expect(await send(ESC, 'q')).toEqual(['escape', 'q']);
+  expect(await send(`${ESC}]`, 'q', ']', `${ESC}[A`)).toEqual(['q', ']', 'upArrow']);
+  expect(await send(`${ESC}]11;rg`, '\u0003', 'q')).toEqual(['ctrl+c', 'q']);
 
-test.each([
-  '\u001b]11;rgb:1c1c/1c1c/1c1c\u0007',
-  '\u001b]52;c;cXo=\u001b\\',
-  '\u001bP>|xterm(390)\u001b\\',
-  '\u001b_Gi=1;OK\u001b\\',
-])('the reply %j presses no key, wherever it is cut after its introducer', (reply) => {
-  for (let cut = 2; cut <= reply.length; cut++) {
-    expect(readChunks([`1${reply.slice(0, cut)}`, `${reply.slice(cut)}z`])).toBe('1z');
-  }
-});
-
-test('keys work after something that only began like a reply', () => {
-  expect(readChunks(['\u001b]', 'q', ']', '\u001b[A'])).toBe('q]\u001b[A');
-  expect(readChunks(['\u001b]11;rg', '\u0003', 'q'])).toBe('\u0003q');
+  await send(`${ESC}[`);
+  const laterMs = performance.now() + 1000;
+  const clock = vi.spyOn(performance, 'now').mockReturnValue(laterMs);
+  onTestFinished(() => clock.mockRestore());
+  expect(await send('q')).toEqual(['q']);
 });

@@ -178,6 +178,24 @@ test('resizing redraws the dashboard and keeps the scrollback, and a terminal th
   await expect.poll(() => pty.history()).toContain('1001\n1002');
 });
 
+test('Ctrl-L draws an erased screen again, in every view', async () => {
+  await startDashboard('', 'tty > tty;');
+  const ttyPath = readFileSync(join(folder, 'tty'), 'utf8').trim();
+  for (const [key, view] of [
+    ['1', /HEALTHY[^]*Keyspace[^]*quit/],
+    ['?', /HEALTHY[^]*Help.*Ctrl-L redraw/],
+    [':', /HEALTHY[^]*: █/],
+  ] as const) {
+    pty.sendKeys(key);
+    await waitForScreen(view);
+    writeFileSync(ttyPath, '\u001b[2J');
+    await pollScreen(pty, 'an erased screen', (screen) => !view.test(screen));
+    pty.sendKeys('C-l');
+    await waitForScreen(view);
+    expect(pty.screen()).not.toContain('Unknown key');
+  }
+});
+
 test('a terminal of unknown size gets a dashboard of 80×24', async () => {
   await startDashboard('', 'stty rows 0 cols 0;');
   await waitForScreen(/^(?:.{0,79}\n){22}.*quit.*\s*$/);

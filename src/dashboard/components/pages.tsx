@@ -38,7 +38,7 @@ const KEY_HELP: readonly HelpRow[] = [
 export function Help({ dashboard: { controls }, width, height }: FixedSizeProps): ReactNode {
   const keyHelp = KEY_HELP.filter(([key]) => !controls.unavailableKeys.includes(key));
   return (
-    <Panel title="Help" note={<Muted>Esc close</Muted>} tone="action" width={width} height={height}>
+    <Panel title="Help" note={<Muted>Ctrl-L redraw · Esc close</Muted>} tone="action" width={width} height={height}>
       <Box>
         {drawColumn('Keys', keyHelp, height)}
         {controls.commandHelp.length > 0 && drawColumn('Commands, after :', controls.commandHelp, height)}

@@ -1,0 +1,74 @@
+/**
+ * Filters what a terminal sends, before Ink reads it. Ink 6.8 throws on some escape sequences, and reports the
+ * characters of others as keys: a click may contain a `c`, and the keypad's 1 may end in `q`.
+ */
+const ESC = '\u001b';
+
+/** The forms that can follow an ESC. Each captures its terminator, which is missing if the sequence was cut. */
+const SEQUENCE_FORMS = [
+  // The oldest kind of mouse report has three raw bytes.
+  String.raw`\[M[^\x01-\x1f]{0,2}([^\x01-\x1f])?`,
+  // rxvt ends keys that are pressed with Shift in `$`, which the standard does not allow.
+  String.raw`\[\d+(\$)`,
+  // Most keys and reports are CSI sequences. The Linux console doubles the bracket for F1 to F5.
+  String.raw`\[\[?[ -?]*([@-~])?`,
+  // The keypad, and F1 to F4, send SS3 sequences.
+  String.raw`O[\d;]*([ -~])?`,
+  // A terminal answers queries in OSC, DCS and APC strings.
+  String.raw`[\]P_](?:[\d>!G]\P{Cc}*)?(?:(\x07|\x1b\\)|\x1b$)?`,
+];
+/** rxvt sends a second ESC for Alt. An ESC with none of the forms is the Escape key, or Alt before a character. */
+const SEQUENCE = new RegExp(`${ESC}+(${SEQUENCE_FORMS.join('|')}|)`, 'gu');
+
+/** The sequences that the dashboard uses, without their ESC. */
+const USED_SEQUENCES = [
+  /^(?:[[O][A-DFH]|\[1;\d+[A-DFH])$/, // The arrows, Home and End.
+  /^\[[14-8](?:;\d+)?~$/, // Home, End, PgUp and PgDn.
+  /^\[20[01]~$/, // The marks around a paste.
+  /^\[(?:27|\d+;5)u$/, // Escape and Ctrl with a letter, in kitty's protocol.
+];
+
+/** Alt with `[` looks like the start of a sequence. A character that comes this much later is a key of its own. */
+const SEQUENCE_TIMEOUT_MS = 500;
+const HELD_CHARACTERS_MAX = 32;
+
+/** Returns `stdin` with only those escape sequences that the dashboard uses, each in one piece. */
+export function createInkInput(stdin: NodeJS.ReadStream): NodeJS.ReadStream {
+  let unfinished = '';
+  let lastReadMs = 0;
+  const read = (size?: number): string | null => {
+    const chunk: unknown = stdin.read(size);
+    if (typeof chunk !== 'string') return null;
+
+    const nowMs = performance.now();
+    const text = canContinue(unfinished, chunk, nowMs - lastReadMs) ? unfinished + chunk : chunk;
+    lastReadMs = nowMs;
+    unfinished = findUnfinishedSequence(text);
+
+    return text.replaceAll(SEQUENCE, (_, body: string) => {
+      const isUsed = body === '' || USED_SEQUENCES.some((pattern) => pattern.test(body));
+      return isUsed ? ESC + body : '';
+    });
+  };
+
+  return new Proxy(stdin, { get: (_, name): unknown => (name === 'read' ? read : Reflect.get(stdin, name)) });
+}
+
+function canContinue(unfinished: string, chunk: string, pauseMs: number): boolean {
+  // A `~` may end a paste, and is therefore never too late.
+  const isNewKey = pauseMs > SEQUENCE_TIMEOUT_MS && chunk.length === 1 && chunk !== '~';
+  if (isNewKey) return false;
+  // A single ESC has already been passed on as the Escape key, so it must not turn the next key into one with Alt.
+  return unfinished !== ESC || /^[[\]OP_]/.test(chunk);
+}
+
+/** Returns the sequence at the end of `text` if its terminator is missing. A long one loses its middle. */
+function findUnfinishedSequence(text: string): string {
+  const match = [...text.matchAll(SEQUENCE)].at(-1);
+  if (match === undefined) return '';
+
+  const [sequence, body = '', ...terminators] = match;
+  const isAtEnd = match.index + sequence.length === text.length;
+  if (!isAtEnd || terminators.some(Boolean)) return '';
+  return ESC + (body.length > HELD_CHARACTERS_MAX ? body.slice(0, HELD_CHARACTERS_MAX) + body.slice(-1) : body);
+}
