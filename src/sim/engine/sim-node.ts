@@ -3,6 +3,7 @@
  * scheduler's calls and returns everything that the node outputs.
  */
 import { AssertionError, assert, defined, unreachable } from '../../lib/assert.ts';
+import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { CorruptionAlarmError, CorruptionError, StorageError, getErrorMessage } from '../../lib/errors.ts';
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import { Random } from '../../lib/random.ts';
@@ -75,13 +76,13 @@ export class SimNode {
   }
 
   /**
-   * Returns the keys and values of the running node as one string. A `…` stands for all keys after the first `keysMax`.
+   * Returns the keys and values of the running node as one text. A `…` stands for all keys after the first `keysMax`.
    */
   dumpKeyValues(keysMax: number = Infinity): string {
     const pairs: string[] = [];
     for (const { key, value } of defined(this.#store, 'store').engine.scan(ALL_KEYS, Number.MAX_SAFE_INTEGER)) {
       if (pairs.length === keysMax) return `${pairs.join(' ')} …`;
-      pairs.push(`${key}=${value}`);
+      pairs.push(decodeUtf8Lossy(fromLatin1(`${key}=${value}`)));
     }
     return pairs.join(' ');
   }

@@ -51,5 +51,6 @@ export function findForwardingNote(trace: Trace, frame: Frame): string | undefin
 }
 
 function shorten(text: string): string {
-  return text.length > 16 ? `${text.slice(0, 15)}…` : text;
+  const characters = Array.from(text);
+  return characters.length > 16 ? `${characters.slice(0, 15).join('')}…` : text;
 }
