@@ -27,7 +27,8 @@ export async function rethrowWithoutCopy(failure: unknown): Promise<never> {
   const { stackTraceLimit } = Error;
   // Unlike an assignment, this does not throw in a program that has frozen its built-in objects.
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit + CLIENT_FRAMES_MAX);
-  if (failure instanceof Error) Error.captureStackTrace(failure, rethrowWithoutCopy);
+  // The page runs this code too, and older browsers lack the function.
+  if (failure instanceof Error) Error.captureStackTrace?.(failure, rethrowWithoutCopy);
   Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   throw failure;
 }

@@ -21,14 +21,19 @@ const WIDE_RANGES =
 const NARROW_RANGES =
   '\\p{L}\\p{Mc}\\p{Nd}[\\p{P}&&[\\u0370-\\u1cff]]\\u0020-\\u007e\\u00a1-\\u00ac\\u00ae-\\u02ff\\u0482\\u2010-\\u2027\\u2030-\\u205e\\u2070\\u2074-\\u2079\\u20a0-\\u20bf' +
   '\\u2100-\\u218b\\u2190-\\u2319\\u2400-\\u2426\\u2500-\\u25fc\\u27e8\\u27e9\\uff61-\\uff9d';
-/** Terminals disagree on the width of emoji, parts of Hangul syllables and historic scripts. */
-const AMBIGUOUS_WIDTH_PATTERN = new RegExp(
+/**
+ * Terminals disagree on the width of emoji, parts of Hangul syllables and historic scripts.
+ *
+ * This pattern and the segmenter are marked as pure, so that the bundler leaves them out of the page. It uses neither,
+ * and its oldest browsers could not create them.
+ */
+const AMBIGUOUS_WIDTH_PATTERN = /* @__PURE__ */ new RegExp(
   `[^${WIDE_RANGES}[[${NARROW_RANGES}]--[\\p{sc=Hangul}\\u{16fe0}-\\u{1b2ff}\\u{30000}-\\u{3ffff}]]\\p{Mn}\\u200c\\u200d]|(?<![\\p{L}\\p{M}])[\\p{M}\\u200c\\u200d]|\\p{VS}|(?<=\\p{Mn}{4})\\p{Mn}`,
   'gv',
 );
-const WIDE_CHARACTER = new RegExp(`[${WIDE_RANGES}]`, 'v');
+const WIDE_CHARACTER = new RegExp(`[${WIDE_RANGES}]`, 'u');
 const ASCII = /^[\u0020-\u007e]*$/;
-const graphemeSegmenter = new Intl.Segmenter();
+const graphemeSegmenter = /* @__PURE__ */ new Intl.Segmenter();
 
 /**
  * Returns a text that is safe to show and to measure. Control characters become visible symbols, and characters of

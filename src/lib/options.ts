@@ -42,7 +42,8 @@ export function runArgumentChecks<T>(check: () => T): T {
   try {
     return check();
   } catch (error) {
-    if (error instanceof OxideError) Error.captureStackTrace(error, runArgumentChecks);
+    // The page runs this code too, and older browsers lack the function.
+    if (error instanceof OxideError) Error.captureStackTrace?.(error, runArgumentChecks);
     throw error;
   }
 }

@@ -1,7 +1,7 @@
 /** Starts the page, and connects the player to the browser's URL, animation frames and input events. */
 import { flushSync } from 'react-dom';
 import { createRoot } from 'react-dom/client';
-import { defined } from '../../lib/assert.ts';
+import { assert, defined } from '../../lib/assert.ts';
 import { ESSAY_FRAGMENT } from '../lessons/essay.ts';
 import { findPart } from '../lessons/parts.ts';
 import { SHEET_NAME } from '../lessons/sheet.ts';
@@ -12,6 +12,9 @@ import { Lecture } from './lecture/lecture.tsx';
 import { parseLectureFragment, rememberLecturePlace } from './lecture/lecture-address.ts';
 import { Player } from './play/player.ts';
 import { Sheet } from './essay/sheet-page.tsx';
+
+// Without these features, the page would start and then fail. An empty root shows the sentence in index.html instead.
+assert(CSS.supports('selector(:has(a))') && 'isWellFormed' in String.prototype, 'This browser is too old');
 
 const rootElement = defined(document.querySelector('#root') ?? undefined, 'root element');
 const root = createRoot(rootElement);
@@ -85,4 +88,4 @@ for (const event of ['pointerdown', 'pointermove', 'keydown', 'wheel']) {
   addEventListener(event, () => player.resetIdleTimer(), { passive: true });
 }
 addEventListener('hashchange', openCurrentUrl);
-openCurrentUrl();
+flushSync(openCurrentUrl);

@@ -91,6 +91,15 @@ test('the page is smaller than 1.3 MiB', () => {
   expect(statSync(PAGE).size).toBeLessThan(1.3 * 2 ** 20);
 });
 
+test('the page has nothing that is known to fail in its oldest browsers, which the guide names', () => {
+  const html = readFileSync(PAGE, 'utf8');
+  expect(html.match(/light-dark\(|(?<!-)text-decoration:[\w-]+ /g)).toBeNull();
+  expect(html.match(/Intl\.Segmenter|captureStackTrace\(|,["'`]g?v["'`]\)/g)).toBeNull();
+
+  const guide = readFileSync(new URL('../../../src/guides/workshops.md', import.meta.url), 'utf8');
+  expect(guide).toContain(defined(/at least Chrome.*\d/.exec(html)?.[0], 'list of browsers'));
+});
+
 describe('the page', NEEDS_CHROMIUM, () => {
   let browser: Browser;
   const problems: string[] = [];
@@ -357,6 +366,35 @@ describe('the page', NEEDS_CHROMIUM, () => {
       await click(page, 'Undo');
       await page.getByText(`Undone: ${move}`).waitFor();
     }
+  });
+
+  test('shows keys and values as the text that was typed', async () => {
+    const page = await openPage('free');
+    await page.locator('.lesson button.more').click();
+    await page.getByLabel('Command').fill('set é José日本語a🙂🙂🙂');
+    await page.keyboard.press('Enter');
+    await page.locator('td.state-machine', { hasText: 'é=José日本語a🙂🙂🙂' }).first().waitFor();
+    expect(await page.evaluate('document.body.innerText.isWellFormed()')).toBe(true);
+  });
+
+  test('tells a browser that is too old what it needs', async () => {
+    const page = await browser.newPage();
+    await page.goto(PAGE.href);
+    expect(await page.innerText('body')).not.toContain('could not run');
+
+    await page.addInitScript('delete String.prototype.isWellFormed');
+    await page.reload();
+    expect(await page.innerText('body')).toMatch(/^This page could not run.*Firefox \d+/);
+  });
+
+  test('switches its theme, and prints in the light one', async () => {
+    const page = await openPage('');
+    const readBackground = (): Promise<string> => page.evaluate('getComputedStyle(document.body).backgroundColor');
+    const lightColor = await readBackground();
+    await click(page, 'Switch theme');
+    expect(await readBackground()).not.toBe(lightColor);
+    await page.emulateMedia({ media: 'print', colorScheme: 'dark' });
+    expect(await readBackground()).toBe(lightColor);
   });
 
   test('steps through a failure of a student’s own Raft implementation, and shows no explanations that assume a correct node', async () => {

@@ -101,7 +101,7 @@ export function ThemeButton(): ReactNode {
 }
 
 function toggleTheme(): void {
-  const { style } = document.documentElement;
+  const { dataset } = document.documentElement;
   const systemTheme = matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light';
-  style.colorScheme = (style.colorScheme || systemTheme) === 'dark' ? 'light' : 'dark';
+  dataset['theme'] = (dataset['theme'] ?? systemTheme) === 'dark' ? 'light' : 'dark';
 }
