@@ -14,6 +14,7 @@ import { Icon } from '../pictures/glyphs.tsx';
 import { Navigation, ThemeButton } from '../common/header.tsx';
 import { recordProgress, recordVote } from '../common/progress.ts';
 import { formatText, PaperReference, SafetyProperties } from '../common/prose.tsx';
+import { useRecordingAhead } from './printing.tsx';
 import { Rules } from './sheet-page.tsx';
 
 /** A section counts as the reader's place once it has been in the middle of the screen for this long. */
@@ -28,6 +29,7 @@ export function Essay({ part, initialName }: { readonly part: Part; readonly ini
   // The essay keeps asking, because a teacher may begin a class or go to another section at any time.
   const { classState, getQuestionState } = useClassroom({ ...progress, currentLesson: place }, () => true);
   const isInClass = lessons.some(({ name }) => getQuestionState(name).isWithheld);
+  useRecordingAhead(sections);
 
   const onVote = (name: string, key: string): void => setProgress(recordVote(name, key));
   const onUncover = (name: string): void => {

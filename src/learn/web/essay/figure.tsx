@@ -1,16 +1,15 @@
 /** The figure of a section of the essay: one picture, a caption, and a slider that moves through the recorded run. */
 import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useRef, useState } from 'react';
-import { flushSync } from 'react-dom';
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Frame } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
 import { useMedia } from '../pictures/glyphs.tsx';
-import { finishWithoutYielding } from '../node-shims.ts';
+import { drawForPrint } from './printing.tsx';
 import { type Playback, usePlayback } from './playback.tsx';
 import { formatText } from '../common/prose.tsx';
-import { createStillFragment, type Recording, recordSection, recordSectionForPrint, type Still } from './recording.ts';
+import { createStillFragment, type Recording, recordSection, type Still } from './recording.ts';
 import { StillPicture } from './still-picture.tsx';
 
 /** The still at which the reader has left a figure for free play, so that Back returns to it. */
@@ -90,11 +89,9 @@ function useRecording(section: Section, isWanted: boolean): { recording?: Record
     const load = (): void => void recordSection(section).then((recording) => setResult({ recording }), showError);
     if (isWanted) load();
 
-    // The browser prints right after this listener and its microtasks, so neither the run nor React may wait for the
-    // event loop. `load` adds the link to free play afterwards.
-    const draw = (recording: Recording): void => flushSync(() => setResult({ recording }));
     const loadForPrint = (): void => {
-      void finishWithoutYielding(recordSectionForPrint(section).then(draw, showError));
+      drawForPrint([section], (results) => setResult((shown) => ({ ...results.get(section), ...shown })));
+      // This adds the link to free play afterwards.
       load();
     };
     addEventListener('beforeprint', loadForPrint);

@@ -1,33 +1,32 @@
 /** The lecture on paper, or as a PDF: one slide on each page, with its figure at rest. */
 import { type ReactNode, useEffect, useState } from 'react';
 import { flushSync } from 'react-dom';
-import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { findShownStep, type Slide } from '../../lessons/slides.ts';
-import { type Recording, recordSectionForPrint } from '../essay/recording.ts';
-import { finishWithoutYielding } from '../node-shims.ts';
+import { drawForPrint, type PrintResults, useRecordingAhead } from '../essay/printing.tsx';
 import { SlideView } from './lecture-slide.tsx';
 
-/** The run of each section, or why it could not be recorded. */
-type Results = ReadonlyMap<Section | undefined, { readonly recording?: Recording; readonly error?: string }>;
-
 /** Draws all slides while the browser prints, and nothing otherwise. Tallies are left out, since paper has no votes. */
-export function PrintedSlides({ slides }: { slides: readonly Slide[] }): ReactNode {
-  const [results, setResults] = useState<Results>();
+export function PrintedSlides(props: { sections: readonly Section[]; slides: readonly Slide[] }): ReactNode {
+  const { sections, slides } = props;
+  const [isPrinting, setPrinting] = useState(false);
+  const [results, setResults] = useState<PrintResults>(new Map());
+  useRecordingAhead(sections);
+
   useEffect(() => {
-    // The browser prints right after this listener and its microtasks, so neither the runs nor React may wait for the
-    // event loop.
-    const draw = (newResults: Results): void => flushSync(() => setResults(newResults));
-    const prepare = (): void => void finishWithoutYielding(recordSections(slides).then(draw));
-    const discard = (): void => setResults(undefined);
+    const prepare = (): void => {
+      flushSync(() => setPrinting(true));
+      drawForPrint(sections, setResults);
+    };
+    const discard = (): void => setPrinting(false);
     addEventListener('beforeprint', prepare);
     addEventListener('afterprint', discard);
     return () => {
       removeEventListener('beforeprint', prepare);
       removeEventListener('afterprint', discard);
     };
-  }, [slides]);
-  if (results === undefined) return undefined;
+  }, [sections]);
+  if (!isPrinting) return undefined;
 
   return slides.map((slide, i) => {
     if (slide.kind === 'tally') return undefined;
@@ -43,15 +42,4 @@ export function PrintedSlides({ slides }: { slides: readonly Slide[] }): ReactNo
       </div>
     );
   });
-}
-
-async function recordSections(slides: readonly Slide[]): Promise<Results> {
-  const sections = new Set(slides.flatMap(({ chapter }) => chapter.section ?? []));
-  const results = [...sections].map((section) =>
-    recordSectionForPrint(section).then(
-      (recording) => [section, { recording }] as const,
-      (cause: unknown) => [section, { error: getErrorMessage(cause) }] as const,
-    ),
-  );
-  return new Map<Section, { recording?: Recording; error?: string }>(await Promise.all(results));
 }

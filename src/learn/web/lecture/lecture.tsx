@@ -17,6 +17,9 @@ import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './
 import { PrintedSlides } from './lecture-print.tsx';
 import { SlideView, useSlideFigure } from './lecture-slide.tsx';
 
+/** A style sheet would need a named page for this rule, which Firefox applies only to the first two slides. */
+const PAGE_RULE = '@page { size: 1280px 720px; margin: 0 }';
+
 /** What the teacher of a class can lay over any slide. */
 type Panel = 'join' | 'progress';
 
@@ -91,7 +94,8 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
         )}
         {isBlank && <button className="lecture-blank" aria-label="Show the slide again" onClick={uncover} />}
       </div>
-      <PrintedSlides slides={slides} />
+      <style>{PAGE_RULE}</style>
+      <PrintedSlides sections={part.sections} slides={slides} />
     </>
   );
 }
