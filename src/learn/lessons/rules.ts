@@ -117,6 +117,8 @@ ignores-the-lease-after-restart ignores-the-lease-in-a-later-term trusts-a-refus
   A server that has answered a heartbeat grants no vote until an election timeout has passed, even after a restart, a refused connection or a new term.
 leads-with-a-stalled-disk steps-down-when-all-disks-are-full | disk step-down | not in the paper
   A leader that cannot write to its disk steps down, provided that the other servers can write.
+forgets-a-new-key | empty ranges | not in the paper
+  A scan jumps over a range of deleted keys only until a key is created in that range.
 stops-when-out-of-descriptors | waiting for resources | not in the paper
   A server that has run out of file descriptors waits until one is free instead of stopping.`;
 
