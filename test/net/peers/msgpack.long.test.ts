@@ -43,8 +43,8 @@ function* mutate(tuple: unknown): Generator {
 
 describe('a frame', () => {
   test('round-trips every kind of message', () => {
-    // 11 Raft messages, 7 requests, 7 replies, and 7 other envelopes.
-    expect(SAMPLE_BY_KIND.size).toBe(32);
+    // 11 Raft messages, 7 requests, 7 replies, and 9 other envelopes.
+    expect(SAMPLE_BY_KIND.size).toBe(34);
     for (const sample of SAMPLES) {
       const decoded = defined(unpackFrame(packFrame([sample])), describeKind(sample));
       expect(toLatin1(ENVELOPES_CODEC.encode(decoded))).toBe(toLatin1(ENVELOPES_CODEC.encode([sample])));

@@ -147,6 +147,7 @@ describe('json lines: requests and replies', () => {
         storage: 'ok',
         problems: [],
         revision: 7,
+        scrub_age_ms: 60_000,
         is_disputed: false,
         restored_members: [],
         has_lost_directory: false,
