@@ -52,6 +52,7 @@ export interface Output<Res> extends Caller {
   readonly needsLeader?: boolean;
   /** The header `user-agent` of a gRPC call. */
   readonly userAgent?: string | undefined;
+  /** The byte strings of the message may be sent uncopied, and must not change afterwards. */
   send(message: DeepPartial<Res>): void;
   /**
    * Adds the size of a part to the total length of the response. Only gRPC has this method, because it prefixes a

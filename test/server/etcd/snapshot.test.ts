@@ -8,6 +8,7 @@ import { isObject } from '../../../src/lib/validate.ts';
 import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
 import { STREAM_WINDOW_BYTES } from '../../../src/net/http2/stream.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';
+import { LONG } from '../../support/tags.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -123,6 +124,28 @@ test('produces no further parts while the client reads nothing', async () => {
   expect(backup.sentCount).toBe(expectedCount);
   client.close();
   await expect.poll(() => backup.isClosed).toBe(true);
+});
+
+test('parts that wait for the client stay intact while the backup reuses their memory', LONG, async () => {
+  const partCount = Math.ceil(STREAM_WINDOW_BYTES / PART.length) + 3;
+  const bytes = new Uint8Array(PART.length);
+  let sentCount = 0;
+  const next: Backup['next'] = () => {
+    bytes.fill(sentCount);
+    sentCount += 1;
+    return { kind: 'part', bytes, remainingBytes: (partCount - sentCount) * bytes.length };
+  };
+  await startServer({ next, close: () => undefined });
+
+  const call = client.open(SNAPSHOT_PATH);
+  call.stream.pause();
+  call.send({});
+  await expect.poll(() => sentCount).toBe(partCount);
+  call.stream.resume();
+
+  const { responses } = await call.outcome;
+  const lastBytes = extractBlobs(responses.slice(0, -1)).map((blob) => blob.at(-1));
+  expect(lastBytes).toEqual(Array.from({ length: partCount }, (_, i) => i));
 });
 
 test('a node that cannot make backups responds with an error that suggests `oxide-kv export`', async () => {
