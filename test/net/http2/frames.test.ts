@@ -405,6 +405,23 @@ describe('large payloads', () => {
     expect(connection.server.unsentBytes).toBe(0);
   });
 
+  test('count once, however many writes the windows of the client cut them into', () => {
+    const connection = openTestConnection({}, false);
+    connection.send(buildHeaders(1));
+    const response = new Uint8Array(1_000_000);
+    defined(connection.streams.get(1), 'stream').write(response);
+    for (let i = 0; i < 40; i++) connection.send(windowUpdate(0, 4096), windowUpdate(1, 4096));
+    expect(connection.server.unsentBytes).toBeLessThan(1.1 * response.length);
+
+    connection.send(resetFrame(1));
+    while (connection.socket.writableLength > 0) {
+      expect(connection.server.unsentBytes).toBeGreaterThanOrEqual(response.length);
+      connection.drain();
+    }
+    connection.drain();
+    expect(connection.server.unsentBytes).toBe(0);
+  });
+
   test.for([0, 1])('are joined from slices with %i bytes between them, and copied only if need be', (gapBytes) => {
     const received: Uint8Array[] = [];
     const onData = (chunk: Uint8Array): void => void received.push(chunk);
