@@ -89,7 +89,7 @@ export class RealResources {
       const isPromiseJob = stack.includes('jobPromise (node:internal/crypto/');
       this.#openResources.set(id, { type, handle: new WeakRef(resource), isPromiseJob });
 
-      const [, description] = RESOURCE_NAMES.find(([pattern]) => pattern.test(type)) ?? [];
+      const description = describeResource(type, stack);
       // Work that is not in `RESOURCE_NAMES`, such as hashing, is deterministic and need not be reported.
       if (description === undefined || this.locations.size >= LOCATIONS_MAX) return;
       if (line !== undefined) this.locations.add(`${description} ${line}`);
@@ -165,6 +165,13 @@ export class RealResources {
     this.#openResources.delete(id);
     this.#sourceLines.delete(id);
   }
+}
+
+function describeResource(type: string, stack: string): string | undefined {
+  // A function that was debounced or throttled before the simulation began shows only by the timer that it sets.
+  const utilName = type === 'Timeout' ? /node:internal\/util\/(debounce|throttle):/.exec(stack)?.[1] : undefined;
+  if (utilName !== undefined) return `a real timer of util.${utilName}(), which is not simulated,`;
+  return RESOURCE_NAMES.find(([pattern]) => pattern.test(type))?.[1];
 }
 
 /**

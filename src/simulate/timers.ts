@@ -1,7 +1,7 @@
 /** The timers of Node.js for simulated processes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
-import type { ProcessEnvironment, Fakes } from './fakes.ts';
+import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 
 /** As in Node.js, a timer with a longer delay fires at once. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
@@ -99,7 +99,7 @@ function wrapCallback(callback: unknown, args: readonly unknown[]): (this: unkno
   };
 }
 
-export function createAbortError(signal: unknown): Error {
+function createAbortError(signal: unknown): Error {
   const error = new Error('The operation was aborted', { cause: getValueAtPath(signal, 'reason') });
   return Object.assign(error, { name: 'AbortError', code: 'ABORT_ERR' });
 }
@@ -175,4 +175,18 @@ export const PROMISE_TIMER_FAKES: Fakes = {
 export const SCHEDULER_FAKES: Fakes = {
   wait: (env, [ms, options]) => sleep(env, normalizeDelay(ms), undefined, options),
   yield: (env) => sleep(env, 0, undefined, undefined),
+};
+
+/** Fails the run instead of throwing, because a program that caught the error would pass without having done its work. */
+function createRefusal(name: string): Fake {
+  return (env) => {
+    env.fail(new Error(`${name} is not simulated: it waits in real time. Use a function that calls setTimeout()`));
+    return () => new Promise(() => undefined);
+  };
+}
+
+/** These functions of Node.js 26 use internal references to the timers and the clock, which cannot be replaced. */
+export const UTIL_FAKES: Fakes = {
+  debounce: createRefusal('util.debounce()'),
+  throttle: createRefusal('util.throttle()'),
 };

@@ -7,6 +7,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { simulate } from '../../src/simulate.ts';
 import { requireNode } from '../support/requirements.ts';
 import { LONG } from '../support/tags.ts';
+import { captureFailure } from './failure.ts';
 
 const NEEDS_NODE_26 = requireNode(26);
 
@@ -47,30 +48,24 @@ test('each process has its own Web Locks', NEEDS_NODE_26, async () => {
   });
 });
 
-test.each([
-  { name: 'debounce', args: [100], expected: ['d@195'] },
-  { name: 'debounce', args: [100, { leading: true }], expected: ['a@0', 'd@195'] },
-  { name: 'debounce', args: [100, { rejectOnCancel: true }], expected: ['d@195'] },
-  { name: 'throttle', args: [2, 100], expected: ['a@0', 'b@60', 'c@100', 'd@100'] },
-  { name: 'throttle', args: [2, 100, { strict: true }], expected: ['a@0', 'b@60', 'c@100', 'd@160'] },
-  { name: 'throttle', args: [2, 100, { overflow: 'drop' }], expected: ['a@0', 'b@60'] },
-  { name: 'throttle', args: [2, 100, { maxPending: 1 }], expected: ['a@0', 'b@60', 'c@100'] },
-  { name: 'throttle', args: [9, 100, { concurrency: 1 }], expected: ['a@0', 'b@60', 'c@110', 'd@160'] },
-])('$name with $args waits in virtual time', NEEDS_NODE_26, async ({ name, args, expected }) => {
-  await simulate({ seeds: 1 }, async () => {
-    const startMs = Date.now();
-    const starts: string[] = [];
-    const work = (label: string): Promise<void> => {
-      starts.push(`${label}@${Date.now() - startMs}`);
-      return sleep(50);
-    };
-    const limited = call(util, name, work, ...args);
-    for (const [label, ms] of Object.entries({ a: 60, b: 30, c: 5, d: 1000 })) {
-      limited(label);
-      await sleep(ms);
-    }
-    expect(starts).toEqual(expected);
+const RATE_LIMITERS = [
+  { name: 'debounce', args: [20] },
+  { name: 'throttle', args: [1, 20] },
+];
+
+test.each(RATE_LIMITERS)('$name fails the run, even if errors are caught', NEEDS_NODE_26, async ({ name, args }) => {
+  const work = async (): Promise<unknown> => call(util, name, () => 1, ...args)();
+  const error = await captureFailure({ seeds: 1 }, ({ spawn }) => spawn('anna', () => work().catch(() => 0)).done);
+  expect(error.message).toContain(`util.${name}() is not simulated`);
+});
+
+test.each(RATE_LIMITERS)('a report names a $name from before the simulation', NEEDS_NODE_26, async ({ name, args }) => {
+  const limited = call(util, name, () => 1, ...args);
+  const error = await captureFailure({ seeds: 1 }, async () => {
+    await Promise.all([limited(), limited(), limited()]);
+    throw new Error('The check fails');
   });
+  expect(error.message).toContain(`a real timer of util.${name}(), which is not simulated, at `);
 });
 
 test('virtual time waits for a job of WebCrypto, however long it takes', LONG, async () => {
