@@ -1,7 +1,7 @@
 /** Explains a failure: finds the fewest faults that lead to it, and lists the events. */
 import { types } from 'node:util';
 import { getErrorMessage } from '../lib/errors.ts';
-import { isUserFrame } from './real-resources.ts';
+import { isUserFrame } from './stacks.ts';
 import { isAssertionError } from './request-failures.ts';
 import type { RunResult } from './run.ts';
 import { isServiceError } from './service.ts';

@@ -9,7 +9,7 @@
 import type { Request } from '../net/protocol.ts';
 import { type StoreCall, TIMER_LABEL, formatStoreCall, formatRequest, isProgramWrite } from './event-log.ts';
 import { IdNormalizer } from './ids.ts';
-import { captureStack } from './real-resources.ts';
+import { captureStack } from './stacks.ts';
 
 interface Step {
   readonly number: number;

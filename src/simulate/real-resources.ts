@@ -5,6 +5,7 @@ import { setTimeout } from 'node:timers';
 import { getValueAtPath } from '../lib/validate.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { ModuleLoadDetector } from './modules.ts';
+import { captureStack, isUserFrame } from './stacks.ts';
 
 /** Types of async resources that involve no I/O, and are ignored. */
 const INTERNAL_TYPES = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;
@@ -23,8 +24,6 @@ const RESOURCE_NAMES: readonly (readonly [type: RegExp, description: string])[] 
   [/^Timeout/, 'a real timer from a function that was saved before the simulation began'],
 ];
 const LOCATIONS_MAX = 5;
-/** The number of stack frames that are searched for user code. */
-const FRAMES_MAX = 60;
 /**
  * The longest real time for which virtual time is held back while a resource has not responded. The second limit
  * applies to {@link SLOW_TYPES}.
@@ -203,31 +202,4 @@ function isCompressing(handle: object): boolean {
 function keepsProcessAlive(resource: object): boolean {
   const hasRef: unknown = Reflect.get(resource, 'hasRef');
   return typeof hasRef !== 'function' || Reflect.apply(hasRef, resource, []) !== false;
-}
-
-/**
- * Returns the present stack trace. Without source maps it is much cheaper, because test runners read them for each
- * frame.
- */
-export function captureStack(usesSourceMaps = true): string {
-  const original = {
-    stackTraceLimit: Error.stackTraceLimit,
-    prepareStackTrace: Reflect.get(Error, 'prepareStackTrace'),
-  };
-  Object.assign(Error, { stackTraceLimit: FRAMES_MAX }, usesSourceMaps ? {} : { prepareStackTrace: undefined });
-  const { stack = '' } = new Error('stack trace');
-  Object.assign(Error, original);
-  return stack;
-}
-
-/** The folders of our own code in a stack trace, with and without source maps. This file runs two levels below dist/. */
-const OWN_FOLDERS = ['../../../src/', '../../../dist/'].map((path) => new URL(path, import.meta.url).pathname);
-
-/** Whether a line of a stack trace is user code. */
-export function isUserFrame(line: string): boolean {
-  return (
-    /^\s+at .*:\d+:\d+\)?$/.test(line) &&
-    !/node:|node_modules/.test(line) &&
-    !OWN_FOLDERS.some((folder) => line.includes(folder))
-  );
 }
