@@ -1,12 +1,12 @@
 /** Tests that injected faults last long enough for the locks of the affected process to expire. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
-import { type SingleFault, listSingleFaults } from '../../src/simulate/faults.ts';
-import { simulateGlobals } from '../../src/simulate/globals.ts';
-import { type TestBody, type RunResult, runOnce } from '../../src/simulate/run.ts';
-import { EventLog } from '../../src/simulate/event-log.ts';
-import { FailureTrace } from '../../src/simulate/failure-trace.ts';
-import { createIdMask } from '../../src/simulate/ids.ts';
+import { type SingleFault, listSingleFaults } from '../../src/simulate/search/faults.ts';
+import { simulateGlobals } from '../../src/simulate/runtime/globals.ts';
+import { type TestBody, type RunResult, runOnce } from '../../src/simulate/search/run.ts';
+import { EventLog } from '../../src/simulate/events/event-log.ts';
+import { FailureTrace } from '../../src/simulate/events/failure-trace.ts';
+import { createIdMask } from '../../src/simulate/runtime/ids.ts';
 import type { ProcessContext } from '../../src/simulate.ts';
 import { captureFailure } from './failure.ts';
 

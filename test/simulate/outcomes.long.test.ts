@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { connect } from '../../src/client.ts';
 import { getErrorCode } from '../../src/lib/errors.ts';
-import type { TestBody } from '../../src/simulate/run.ts';
+import type { TestBody } from '../../src/simulate/search/run.ts';
 import type { ProcessContext } from '../../src/simulate.ts';
 import { captureError, captureWarnings, simulatePlannedFaults, simulateWithManualTimeout } from './failure.ts';
 

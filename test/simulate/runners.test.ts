@@ -2,7 +2,7 @@
 import timers, * as timerImports from 'node:timers';
 import vm from 'node:vm';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { CURRENT_ENV } from '../../src/simulate/globals.ts';
+import { CURRENT_ENV } from '../../src/simulate/runtime/globals.ts';
 import { simulate } from '../../src/simulate.ts';
 
 test('the copy of `process` that Jest gives a test file is simulated too', async () => {

@@ -4,7 +4,7 @@ import { mkdtempSync, rmdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { IdGenerator, IdNormalizer, createIdMask } from '../../src/simulate/ids.ts';
+import { IdGenerator, IdNormalizer, createIdMask } from '../../src/simulate/runtime/ids.ts';
 import { type Simulation, simulate } from '../../src/simulate.ts';
 import { captureWarnings } from './failure.ts';
 import { generateIds } from './ids.ts';

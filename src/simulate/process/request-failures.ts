@@ -2,18 +2,18 @@
  * Makes a read, a write or a watch of a simulated process fail. The error comes at once, and not after the client's
  * timeout, so that even a short test runs the code that handles it.
  */
-import { PortTransport } from '../client/port-transport.ts';
-import { COORDINATOR_RECORD_PREFIX } from '../client/sharding/reserved-keys.ts';
-import type { Attempt, AttemptOutcome, ClientTransportListener, TransportWatch } from '../client/transport.ts';
-import type { Operation, TxnStep } from '../kv/operation.ts';
-import { at } from '../lib/assert.ts';
-import { OxideError, getErrorMessage } from '../lib/errors.ts';
-import { getSingleKey } from '../lib/key-range.ts';
-import { isObject } from '../lib/validate.ts';
-import type { Request } from '../net/protocol.ts';
-import { decodeWriteOperation } from '../net/request-kinds.ts';
-import { type StoreCall, isProgramRead } from './event-log.ts';
-import { hasWritten } from './failure-trace.ts';
+import { PortTransport } from '../../client/port-transport.ts';
+import { COORDINATOR_RECORD_PREFIX } from '../../client/sharding/reserved-keys.ts';
+import type { Attempt, AttemptOutcome, ClientTransportListener, TransportWatch } from '../../client/transport.ts';
+import type { Operation, TxnStep } from '../../kv/operation.ts';
+import { at } from '../../lib/assert.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import { getSingleKey } from '../../lib/key-range.ts';
+import { isObject } from '../../lib/validate.ts';
+import type { Request } from '../../net/protocol.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
+import { type StoreCall, isProgramRead } from '../events/event-log.ts';
+import { hasWritten } from '../events/failure-trace.ts';
 import type { FaultPoints, NumberedRequest } from './fault-points.ts';
 
 /** What the client reports, and what has really happened. Every code but `unknown` means what `unavailable` does. */

@@ -1,5 +1,5 @@
 /** Detects whether modules are being loaded, which Node.js reveals through neither promises nor async hooks. */
-import { getValueAtPath } from '../lib/validate.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 
 /** The resources that the module loader uses: files, or the thread of a custom loader. */
 const LOADER_RESOURCES = /^(?:FSReq|MessagePort)/;

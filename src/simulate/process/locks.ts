@@ -9,10 +9,10 @@ import {
   type Put,
   type TxnStep,
   type TxnStepResult,
-} from '../kv/operation.ts';
-import { contains, getSingleKey } from '../lib/key-range.ts';
-import type { Reply, Request } from '../net/protocol.ts';
-import { decodeWriteOperation } from '../net/request-kinds.ts';
+} from '../../kv/operation.ts';
+import { contains, getSingleKey } from '../../lib/key-range.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 
 /** A process between one start and the next. After a restart, the process is a different holder. */
 export interface LockHolder {

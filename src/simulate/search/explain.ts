@@ -1,10 +1,10 @@
 /** Explains a failure: finds the fewest faults that lead to it, and lists the events. */
 import { types } from 'node:util';
-import { getErrorMessage } from '../lib/errors.ts';
-import { isUserFrame } from './stacks.ts';
-import { isAssertionError } from './request-failures.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { isUserFrame } from '../stacks.ts';
+import { isAssertionError } from '../process/request-failures.ts';
 import type { RunResult } from './run.ts';
-import { isServiceError } from './service.ts';
+import { isServiceError } from '../process/service.ts';
 
 interface RerunContext {
   /** Repeats the run. If `faultNames` is given, only those faults are injected. */

@@ -6,13 +6,13 @@
  * Each fault ends by itself and has its own random number generator, so omitting one fault does not change the others.
  * At most one node has a fault at a time, so that correct code can always make progress.
  */
-import { Random } from '../lib/random.ts';
-import type { LockTracker } from './locks.ts';
-import type { SupervisedProcess } from './supervised-process.ts';
-import { type StoreCall, TIMER_LABEL, formatStoreCall } from './event-log.ts';
-import type { HarnessCluster } from './harness-cluster.ts';
-import type { FaultTarget } from './target.ts';
-import { FAILURES, type RequestFailure } from './request-failures.ts';
+import { Random } from '../../lib/random.ts';
+import type { LockTracker } from '../process/locks.ts';
+import type { SupervisedProcess } from '../process/supervised-process.ts';
+import { type StoreCall, TIMER_LABEL, formatStoreCall } from '../events/event-log.ts';
+import type { HarnessCluster } from '../store/run-cluster.ts';
+import type { FaultTarget } from '../target.ts';
+import { FAILURES, type RequestFailure } from '../process/request-failures.ts';
 
 /**
  * The kinds of faults. Each key names the `FaultTarget` method that starts the fault, and `endMethod` names the one

@@ -2,10 +2,10 @@
 import { AsyncResource, createHook, executionAsyncId } from 'node:async_hooks';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
-import { getValueAtPath } from '../lib/validate.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import { CURRENT_ENV } from './globals.ts';
 import { ModuleLoadDetector } from './modules.ts';
-import { captureStack, isUserFrame } from './stacks.ts';
+import { captureStack, isUserFrame } from '../stacks.ts';
 
 /** Types of async resources that involve no I/O, and are ignored. */
 const INTERNAL_TYPES = /^(?:PROMISE|TickObject|Microtask|AsyncContextFrame|ELDHISTOGRAM|bound-anonymous-fn)/;

@@ -1,19 +1,19 @@
 /** One run of a test, in which the test body, its processes and the store share one virtual time. */
-import { OxideError, getErrorMessage } from '../lib/errors.ts';
-import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from './api.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
+import type { FaultControls, ProcessContext, SimulatedProcess, Simulation, SpawnOptions } from '../api.ts';
 import { type FaultPlan, FaultInjector } from './faults.ts';
-import { FaultPoints } from './fault-points.ts';
-import type { IdMask } from './ids.ts';
-import { LockTracker } from './locks.ts';
-import { SupervisedProcess } from './supervised-process.ts';
-import type { RealResources } from './real-resources.ts';
-import { type ProcessObserver, SimProcess } from './process.ts';
-import { createSimulatedClient } from './simulated-client.ts';
-import { type ProcessEvent, type EventLog, formatData } from './event-log.ts';
-import { wrapService } from './service.ts';
-import { HarnessCluster } from './harness-cluster.ts';
-import { type FailureTrace, type TraceOptions, getStoreOrder } from './failure-trace.ts';
-import { isInjectedError } from './request-failures.ts';
+import { FaultPoints } from '../process/fault-points.ts';
+import type { IdMask } from '../runtime/ids.ts';
+import { LockTracker } from '../process/locks.ts';
+import { SupervisedProcess } from '../process/supervised-process.ts';
+import type { RealResources } from '../runtime/real-resources.ts';
+import { type ProcessObserver, SimProcess } from '../process/process.ts';
+import { createSimulatedClient } from '../process/simulated-client.ts';
+import { type ProcessEvent, type EventLog, formatData } from '../events/event-log.ts';
+import { wrapService } from '../process/service.ts';
+import { HarnessCluster } from '../store/run-cluster.ts';
+import { type FailureTrace, type TraceOptions, getStoreOrder } from '../events/failure-trace.ts';
+import { isInjectedError } from '../process/request-failures.ts';
 
 export type TestBody = (simulation: Simulation) => unknown;
 

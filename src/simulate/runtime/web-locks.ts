@@ -3,7 +3,7 @@
  * a killed process, or of an earlier run, would stay taken forever.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { getValueAtPath, isObject } from '../lib/validate.ts';
+import { getValueAtPath, isObject } from '../../lib/validate.ts';
 import type { Fake, Fakes, ProcessEnvironment } from './fakes.ts';
 
 const suffixes: WeakMap<ProcessEnvironment, string> = new WeakMap();

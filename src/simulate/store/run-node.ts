@@ -1,8 +1,8 @@
 /** A node of a `HarnessCluster`, with the methods by which tests and the fault injector control it. */
-import type { VirtualAction } from '../sim/virtual/api.ts';
-import { BOOT_MS } from '../sim/virtual/virtual-node.ts';
-import type { SimulatedNode } from './api.ts';
-import type { FaultTarget } from './target.ts';
+import type { VirtualAction } from '../../sim/virtual/api.ts';
+import { BOOT_MS } from '../../sim/virtual/virtual-node.ts';
+import type { SimulatedNode } from '../api.ts';
+import type { FaultTarget } from '../target.ts';
 
 /** The part of `HarnessCluster` that a node needs. */
 interface ClusterControls {

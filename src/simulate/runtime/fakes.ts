@@ -1,7 +1,7 @@
 /** Fakes for the Node.js functions that simulated code calls: clocks, random numbers and output. */
 import { format } from 'node:util';
-import type { Random } from '../lib/random.ts';
-import { getValueAtPath } from '../lib/validate.ts';
+import type { Random } from '../../lib/random.ts';
+import { getValueAtPath } from '../../lib/validate.ts';
 import type { IdGenerator } from './ids.ts';
 
 /** The environment of a simulated process. */

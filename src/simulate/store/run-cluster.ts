@@ -2,17 +2,17 @@
  * A cluster that the processes of `simulate()` connect to. A run has one cluster, or several if the program under test
  * uses shards. All clusters and processes of a run share one virtual time.
  */
-import type { Change } from '../kv/operation.ts';
-import { at } from '../lib/assert.ts';
-import { InProcessHost } from '../sim/engine/in-process-host.ts';
-import type { Scheduler } from '../sim/engine/scheduler.ts';
+import type { Change } from '../../kv/operation.ts';
+import { at } from '../../lib/assert.ts';
+import { InProcessHost } from '../../sim/engine/in-process-host.ts';
+import type { Scheduler } from '../../sim/engine/scheduler.ts';
 import { ExpiryObserver } from './expiries.ts';
-import { HarnessNode } from './harness-node.ts';
-import { VirtualClients } from '../sim/virtual/virtual-clients.ts';
-import { VirtualRun } from '../sim/virtual/virtual-run.ts';
-import type { VirtualAction } from '../sim/virtual/api.ts';
-import { VirtualTime } from '../sim/virtual/virtual-time.ts';
-import { deriveRunSeed } from '../sim/virtual/run-settings.ts';
+import { HarnessNode } from './run-node.ts';
+import { VirtualClients } from '../../sim/virtual/virtual-clients.ts';
+import { VirtualRun } from '../../sim/virtual/virtual-run.ts';
+import type { VirtualAction } from '../../sim/virtual/api.ts';
+import { VirtualTime } from '../../sim/virtual/virtual-time.ts';
+import { deriveRunSeed } from '../../sim/virtual/run-settings.ts';
 
 /**
  * Idle nodes quiesce at once, because simulating their heartbeats would take up most of a run, and the program under

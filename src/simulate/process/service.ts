@@ -4,11 +4,11 @@
  */
 import EventEmitter from 'node:events';
 import { types } from 'node:util';
-import { isObject } from '../lib/validate.ts';
-import { formatCall, formatResult, formatThrown, getClassName } from './call-text.ts';
+import { isObject } from '../../lib/validate.ts';
+import { formatCall, formatResult, formatThrown, getClassName } from '../events/call-text.ts';
 import { ProcessCallbacks, hasCallbacks } from './callbacks.ts';
-import type { Fake, Fakes } from './fakes.ts';
-import { CURRENT_ENV } from './globals.ts';
+import type { Fake, Fakes } from '../runtime/fakes.ts';
+import { CURRENT_ENV } from '../runtime/globals.ts';
 import { SimProcess } from './process.ts';
 
 const serviceErrors: WeakSet<object> = new WeakSet();

@@ -3,7 +3,7 @@
  * getter or `toString()`, because that could change the run.
  */
 import { types } from 'node:util';
-import { isBytes } from '../lib/bytes.ts';
+import { isBytes } from '../../lib/bytes.ts';
 import { formatList, formatText, formatValue } from './event-log.ts';
 
 /** Objects that are nested more deeply are not shown, which also ends cycles. */

@@ -4,7 +4,7 @@
  * Random ids are the only values of a run that do not depend on the seed alone. Libraries remember ids from one run to
  * the next, so an id must not repeat when a seed is run again.
  */
-import { Random } from '../lib/random.ts';
+import { Random } from '../../lib/random.ts';
 
 /**
  * A 16-byte mask that is XORed into the ids of a run, so that they differ from those of other runs with the same seed.

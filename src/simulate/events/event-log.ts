@@ -1,7 +1,7 @@
 /** Records the events of a run: the requests, responses and output of each process, and the injected faults. */
-import { LOCK_QUEUE_PREFIX } from '../client/sharding/reserved-keys.ts';
-import { isWatchQuery } from '../client/watch.ts';
-import { describeCommand } from '../kv/describe.ts';
+import { LOCK_QUEUE_PREFIX } from '../../client/sharding/reserved-keys.ts';
+import { isWatchQuery } from '../../client/watch.ts';
+import { describeCommand } from '../../kv/describe.ts';
 import {
   NEWEST_REVISION_QUERY,
   PAGE_KEYS_MAX,
@@ -14,15 +14,15 @@ import {
   type Txn,
   type TxnStep,
   type TxnStepResult,
-} from '../kv/operation.ts';
-import { unreachable } from '../lib/assert.ts';
-import { decodeUtf8Lossy, fromLatin1, getPrefixEnd, isBytes, toLatin1 } from '../lib/bytes.ts';
-import { type KeyRange, getSingleKey } from '../lib/key-range.ts';
-import { sanitize } from '../lib/text.ts';
-import type { Reply, Request, WatchEvent, WatchRequest } from '../net/protocol.ts';
-import { decodeWriteOperation, createWriteRequest } from '../net/request-kinds.ts';
-import { RunHash } from '../sim/engine/run-hash.ts';
-import { IdNormalizer } from './ids.ts';
+} from '../../kv/operation.ts';
+import { unreachable } from '../../lib/assert.ts';
+import { decodeUtf8Lossy, fromLatin1, getPrefixEnd, isBytes, toLatin1 } from '../../lib/bytes.ts';
+import { type KeyRange, getSingleKey } from '../../lib/key-range.ts';
+import { sanitize } from '../../lib/text.ts';
+import type { Reply, Request, WatchEvent, WatchRequest } from '../../net/protocol.ts';
+import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
+import { RunHash } from '../../sim/engine/run-hash.ts';
+import { IdNormalizer } from '../runtime/ids.ts';
 
 /** An event of a process. A `step` means that the process's code resumed after a timer or a response. */
 export type ProcessEvent =

@@ -1,17 +1,17 @@
 /** A simulated process: its clocks, its timers, its connection to the store, and its faults. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Clock } from '../client/clock.ts';
-import { isWatchQuery } from '../client/watch.ts';
-import { Random } from '../lib/random.ts';
-import type { Reply, Request } from '../net/protocol.ts';
-import type { ClientProcess } from '../sim/virtual/virtual-clients.ts';
-import { CURRENT_ENV } from './globals.ts';
-import { IdGenerator, type IdMask } from './ids.ts';
+import type { Clock } from '../../client/clock.ts';
+import { isWatchQuery } from '../../client/watch.ts';
+import { Random } from '../../lib/random.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import type { ClientProcess } from '../../sim/virtual/virtual-clients.ts';
+import { CURRENT_ENV } from '../runtime/globals.ts';
+import { IdGenerator, type IdMask } from '../runtime/ids.ts';
 import type { LockHolder } from './locks.ts';
-import type { ProcessEnvironment } from './fakes.ts';
-import type { StoreCall, ProcessEvent } from './event-log.ts';
+import type { ProcessEnvironment } from '../runtime/fakes.ts';
+import type { StoreCall, ProcessEvent } from '../events/event-log.ts';
 import type { FaultPoints } from './fault-points.ts';
-import type { HarnessCluster } from './harness-cluster.ts';
+import type { HarnessCluster } from '../store/run-cluster.ts';
 import type { RequestFailure } from './request-failures.ts';
 
 /** The wall-clock time at which every run begins. */

@@ -2,18 +2,18 @@
  * Creates the clients of simulated processes. In a simulation, `connect()` also returns such a client, so that
  * production code runs unchanged.
  */
-import { type ConnectOptions, RemoteCluster, RemoteShards, setSimulatedConnect } from '../client/connect.ts';
-import { TIMEOUT_MS_DEFAULT } from '../client/dispatcher.ts';
-import type { StatusDocument } from '../client/status-document.ts';
-import type { TransportWatch } from '../client/transport.ts';
-import { at } from '../lib/assert.ts';
-import { isObject } from '../lib/validate.ts';
-import type { WatchEvent, WatchRequest } from '../net/protocol.ts';
-import { toStatusDocument } from '../server/json-lines/replies.ts';
-import { formatWatchEvent } from './event-log.ts';
-import { CURRENT_ENV } from './globals.ts';
+import { type ConnectOptions, RemoteCluster, RemoteShards, setSimulatedConnect } from '../../client/connect.ts';
+import { TIMEOUT_MS_DEFAULT } from '../../client/dispatcher.ts';
+import type { StatusDocument } from '../../client/status-document.ts';
+import type { TransportWatch } from '../../client/transport.ts';
+import { at } from '../../lib/assert.ts';
+import { isObject } from '../../lib/validate.ts';
+import type { WatchEvent, WatchRequest } from '../../net/protocol.ts';
+import { toStatusDocument } from '../../server/json-lines/replies.ts';
+import { formatWatchEvent } from '../events/event-log.ts';
+import { CURRENT_ENV } from '../runtime/globals.ts';
 import { SimProcess } from './process.ts';
-import type { HarnessCluster } from './harness-cluster.ts';
+import type { HarnessCluster } from '../store/run-cluster.ts';
 import { FailingTransport, attemptRead } from './request-failures.ts';
 
 /**

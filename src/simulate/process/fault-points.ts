@@ -6,10 +6,10 @@
  * A place in the code is recognized by its stack trace. So a loop that reaches the same `await` many times counts as
  * one place to inject a fault.
  */
-import type { Request } from '../net/protocol.ts';
-import { type StoreCall, TIMER_LABEL, formatStoreCall, formatRequest, isProgramWrite } from './event-log.ts';
-import { IdNormalizer } from './ids.ts';
-import { captureStack } from './stacks.ts';
+import type { Request } from '../../net/protocol.ts';
+import { type StoreCall, TIMER_LABEL, formatStoreCall, formatRequest, isProgramWrite } from '../events/event-log.ts';
+import { IdNormalizer } from '../runtime/ids.ts';
+import { captureStack } from '../stacks.ts';
 
 interface Step {
   readonly number: number;

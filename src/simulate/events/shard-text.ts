@@ -1,8 +1,8 @@
 /** Describes the requests of a sharded client in terms of the program's keys, without the client's bookkeeping. */
-import { LOCK_PREFIX, LOCK_QUEUE_PREFIX, isReservedKey } from '../client/sharding/reserved-keys.ts';
-import type { Txn, TxnStep } from '../kv/operation.ts';
-import type { Reply, Request } from '../net/protocol.ts';
-import { decodeWriteOperation } from '../net/request-kinds.ts';
+import { LOCK_PREFIX, LOCK_QUEUE_PREFIX, isReservedKey } from '../../client/sharding/reserved-keys.ts';
+import type { Txn, TxnStep } from '../../kv/operation.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
+import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import { formatData, formatList, formatRange, formatReadResult, formatTxnStep } from './event-log.ts';
 
 /** Returns whether a key belongs to the bookkeeping of a sharded client. */

@@ -1,5 +1,5 @@
 /** Fakes `performance` for simulated processes, so that marks and measures use the clock of the calling process. */
-import { isObject, getValueAtPath } from '../lib/validate.ts';
+import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 
 type TimelineEntry = ReturnType<typeof performance.getEntries>[number];

@@ -11,8 +11,8 @@ import Module from 'node:module';
 import timers, * as timerImports from 'node:timers';
 import timersPromises, * as promiseTimerImports from 'node:timers/promises';
 import { types } from 'node:util';
-import { getErrorMessage } from '../lib/errors.ts';
-import { isObject, getValueAtPath } from '../lib/validate.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
+import { isObject, getValueAtPath } from '../../lib/validate.ts';
 import {
   RANDOM_FAKES,
   CONSOLE_FAKES,

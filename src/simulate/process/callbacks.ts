@@ -1,9 +1,9 @@
 /** The functions that a simulated process hands to services and event emitters, and that other processes then call. */
 import EventEmitter from 'node:events';
 import { types } from 'node:util';
-import { isObject } from '../lib/validate.ts';
-import { formatCall, getFunctionName } from './call-text.ts';
-import { CURRENT_ENV } from './globals.ts';
+import { isObject } from '../../lib/validate.ts';
+import { formatCall, getFunctionName } from '../events/call-text.ts';
+import { CURRENT_ENV } from '../runtime/globals.ts';
 import { KilledError, SimProcess } from './process.ts';
 
 /** Matches the source text of a class, including a built-in one such as `Number`. */

@@ -1,5 +1,5 @@
 /** A process that the test has spawned. It creates a new `SimProcess` for each restart. */
-import type { FaultTarget } from './target.ts';
+import type { FaultTarget } from '../target.ts';
 import type { SimProcess } from './process.ts';
 
 /** The delay after which a supervisor restarts a process that has exited. */

@@ -1,5 +1,5 @@
 /** Builds the messages that report what a simulation did not cover. */
-import { OxideError, getErrorMessage } from '../lib/errors.ts';
+import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { type FaultPlan, RESUME_MARGIN_MS, type SingleFault } from './faults.ts';
 
 /** How far a simulation has got. */

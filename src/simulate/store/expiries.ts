@@ -1,9 +1,9 @@
 /** Observes which keys expire in a cluster, for the failure report. It only reads, so it cannot change a run. */
-import { isReservedKey } from '../client/sharding/reserved-keys.ts';
-import { decodeCommand } from '../kv/command-codec.ts';
-import type { Change } from '../kv/operation.ts';
-import type { NodeInspector } from '../node/inspector.ts';
-import type { Entry } from '../raft/entry.ts';
+import { isReservedKey } from '../../client/sharding/reserved-keys.ts';
+import { decodeCommand } from '../../kv/command-codec.ts';
+import type { Change } from '../../kv/operation.ts';
+import type { NodeInspector } from '../../node/inspector.ts';
+import type { Entry } from '../../raft/entry.ts';
 
 export class ExpiryObserver {
   /** The log index up to which some node has applied the entries, and the revision of the store at that index. */

@@ -1,10 +1,10 @@
 /** Collects the events that a failure report shows, in the order in which they took effect in the store. */
-import type { OperationResult, TxnStepResult } from '../kv/operation.ts';
-import { at } from '../lib/assert.ts';
-import { sanitize } from '../lib/text.ts';
-import type { Reply, Request } from '../net/protocol.ts';
+import type { OperationResult, TxnStepResult } from '../../kv/operation.ts';
+import { at } from '../../lib/assert.ts';
+import { sanitize } from '../../lib/text.ts';
+import type { Reply, Request } from '../../net/protocol.ts';
 import { type LoggedEvent, type ProcessEvent, formatEvent } from './event-log.ts';
-import { removeIds } from './ids.ts';
+import { removeIds } from '../runtime/ids.ts';
 import { formatShardRequest } from './shard-text.ts';
 
 export interface TraceOptions {

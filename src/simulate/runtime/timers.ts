@@ -1,6 +1,6 @@
 /** The timers of Node.js for simulated processes. */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';
+import { isAbortSignal, getValueAtPath } from '../../lib/validate.ts';
 import type { ProcessEnvironment, Fake, Fakes } from './fakes.ts';
 
 /** As in Node.js, a timer with a longer delay fires at once. */
