@@ -11,7 +11,7 @@ import type { LockHolder } from './locks.ts';
 import type { ProcessEnvironment } from '../runtime/fakes.ts';
 import type { StoreCall, ProcessEvent } from '../events/event-log.ts';
 import type { FaultPoints } from './fault-points.ts';
-import type { HarnessCluster } from '../store/run-cluster.ts';
+import type { RunCluster } from '../store/run-cluster.ts';
 import type { RequestFailure } from './request-failures.ts';
 
 /** The wall-clock time at which every run begins. */
@@ -62,7 +62,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   readonly random: Random;
   readonly ids: IdGenerator;
   readonly pid: number;
-  readonly firstCluster: HarnessCluster;
+  readonly firstCluster: RunCluster;
   readonly #observer: ProcessObserver;
   /** The clock skew: how far the wall clock is ahead of the true time. */
   #wallOffsetMs = 0;
@@ -97,7 +97,7 @@ export class SimProcess implements ProcessEnvironment, Clock, ClientProcess, Loc
   /** The callbacks that became due while the process was frozen. */
   #deferredCallbacks: { readonly run: () => void; readonly source: Source }[] = [];
 
-  constructor(name: string, bootId: number, firstCluster: HarnessCluster, observer: ProcessObserver, mask: IdMask) {
+  constructor(name: string, bootId: number, firstCluster: RunCluster, observer: ProcessObserver, mask: IdMask) {
     const seed = `${firstCluster.seed}/${name}/${bootId}`;
     this.name = name;
     this.random = new Random(seed);

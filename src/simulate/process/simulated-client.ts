@@ -13,7 +13,7 @@ import { toStatusDocument } from '../../server/json-lines/replies.ts';
 import { formatWatchEvent } from '../events/event-log.ts';
 import { CURRENT_ENV } from '../runtime/globals.ts';
 import { SimProcess } from './process.ts';
-import type { HarnessCluster } from '../store/run-cluster.ts';
+import type { RunCluster } from '../store/run-cluster.ts';
 import { FailingTransport, attemptRead } from './request-failures.ts';
 
 /**
@@ -83,7 +83,7 @@ class TracingTransport extends FailingTransport {
   }
 }
 
-function createClusterClient({ clients }: HarnessCluster, process: SimProcess, options: ConnectOptions): RemoteCluster {
+function createClusterClient({ clients }: RunCluster, process: SimProcess, options: ConnectOptions): RemoteCluster {
   const transport = new TracingTransport(process);
   const { timeoutMs = TIMEOUT_MS_DEFAULT, atMostOnce = false } = options;
   const client = new RemoteCluster(transport, {

@@ -10,7 +10,7 @@ import { Random } from '../../lib/random.ts';
 import type { LockTracker } from '../process/locks.ts';
 import type { SupervisedProcess } from '../process/supervised-process.ts';
 import { type StoreCall, TIMER_LABEL, formatStoreCall } from '../events/event-log.ts';
-import type { HarnessCluster } from '../store/run-cluster.ts';
+import type { RunCluster } from '../store/run-cluster.ts';
 import type { FaultTarget } from '../target.ts';
 import { FAILURES, type RequestFailure } from '../process/request-failures.ts';
 
@@ -117,7 +117,7 @@ function generateDurationMs(random: Random, durationMsMax: number): number {
 export class FaultInjector {
   readonly injectedFaults: Map<string, string> = new Map();
   readonly #plan: FaultPlan;
-  readonly #firstCluster: HarnessCluster;
+  readonly #firstCluster: RunCluster;
   readonly #locks: LockTracker;
   readonly #log: (targetName: string, text: string) => void;
   /**
@@ -137,7 +137,7 @@ export class FaultInjector {
 
   constructor(
     plan: FaultPlan,
-    firstCluster: HarnessCluster,
+    firstCluster: RunCluster,
     processes: readonly SupervisedProcess[],
     locks: LockTracker,
     log: (targetName: string, text: string) => void,

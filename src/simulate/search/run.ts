@@ -11,7 +11,7 @@ import { type ProcessObserver, SimProcess } from '../process/process.ts';
 import { createSimulatedClient } from '../process/simulated-client.ts';
 import { type ProcessEvent, type EventLog, formatData } from '../events/event-log.ts';
 import { wrapService } from '../process/service.ts';
-import { HarnessCluster } from '../store/run-cluster.ts';
+import { RunCluster } from '../store/run-cluster.ts';
 import { type FailureTrace, type TraceOptions, getStoreOrder } from '../events/failure-trace.ts';
 import { isInjectedError } from '../process/request-failures.ts';
 
@@ -86,7 +86,7 @@ export async function runOnce(runOptions: RunOptions, body: TestBody): Promise<R
 
 class Run {
   readonly #options: RunOptions;
-  readonly #firstCluster: HarnessCluster;
+  readonly #firstCluster: RunCluster;
   readonly #faults: FaultInjector;
   readonly #locks: LockTracker = new LockTracker();
   readonly #testProcess: SimProcess;
@@ -96,7 +96,7 @@ class Run {
 
   constructor(runOptions: RunOptions) {
     this.#options = runOptions;
-    this.#firstCluster = new HarnessCluster(runOptions.seed, runOptions.nodes);
+    this.#firstCluster = new RunCluster(runOptions.seed, runOptions.nodes);
     this.#firstCluster.onExpiry = ({ key, modRevision }) =>
       this.#trace('store', `${formatData(key)} expires`, modRevision);
     const logFault = (faultTarget: string, text: string): void =>

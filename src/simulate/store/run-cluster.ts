@@ -7,7 +7,7 @@ import { at } from '../../lib/assert.ts';
 import { InProcessHost } from '../../sim/engine/in-process-host.ts';
 import type { Scheduler } from '../../sim/engine/scheduler.ts';
 import { ExpiryObserver } from './expiries.ts';
-import { HarnessNode } from './run-node.ts';
+import { RunNode } from './run-node.ts';
 import { VirtualClients } from '../../sim/virtual/virtual-clients.ts';
 import { VirtualRun } from '../../sim/virtual/virtual-run.ts';
 import type { VirtualAction } from '../../sim/virtual/api.ts';
@@ -28,10 +28,10 @@ const WARM_UP_MS = 5000;
 const EPSILON_MS = 1e-6;
 
 /** A cluster has no `close` method. It stops when its `time` is closed. */
-export class HarnessCluster {
+export class RunCluster {
   readonly time: VirtualTime;
   readonly clients: VirtualClients;
-  readonly nodes: readonly HarnessNode[];
+  readonly nodes: readonly RunNode[];
   /**
    * Whether the program under test has accessed the list of nodes, so that its behaviour may depend on the number of
    * nodes.
@@ -45,7 +45,7 @@ export class HarnessCluster {
   /**
    * All clusters of the run, including this one. The first cluster's scheduler advances virtual time for all of them.
    */
-  readonly clusters: HarnessCluster[];
+  readonly clusters: RunCluster[];
   /**
    * The time of this cluster's next event. An alarm in the first cluster's scheduler runs that event. The first cluster
    * itself does not use this field.
@@ -53,13 +53,13 @@ export class HarnessCluster {
   #nextEventMs = Infinity;
 
   /** @param clusters the clusters that the run already has */
-  constructor(seed: number, nodeCount: number, clusters: HarnessCluster[] = []) {
+  constructor(seed: number, nodeCount: number, clusters: RunCluster[] = []) {
     this.seed = seed;
     const index = clusters.length;
     clusters.push(this);
     this.clusters = clusters;
     const ids = Array.from({ length: nodeCount }, (_, i) => index * nodeCount + i + 1);
-    this.nodes = ids.map((id) => new HarnessNode(id, this));
+    this.nodes = ids.map((id) => new RunNode(id, this));
 
     const host = new InProcessHost({ seed: deriveRunSeed(seed) });
     const expiries = new ExpiryObserver();
@@ -108,8 +108,8 @@ export class HarnessCluster {
   }
 
   /** Returns the cluster at this index, or creates a new cluster if the index is one past the last. */
-  getOrCreateCluster(index: number): HarnessCluster {
-    return this.clusters[index] ?? new HarnessCluster(this.seed + index, this.nodes.length, this.clusters);
+  getOrCreateCluster(index: number): RunCluster {
+    return this.clusters[index] ?? new RunCluster(this.seed + index, this.nodes.length, this.clusters);
   }
 
   /** Runs the cluster until it has had a leader for a while. */

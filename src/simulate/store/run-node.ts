@@ -1,17 +1,17 @@
-/** A node of a `HarnessCluster`, with the methods by which tests and the fault injector control it. */
+/** A node of a `RunCluster`, with the methods by which tests and the fault injector control it. */
 import type { VirtualAction } from '../../sim/virtual/api.ts';
 import { BOOT_MS } from '../../sim/virtual/virtual-node.ts';
 import type { SimulatedNode } from '../api.ts';
 import type { FaultTarget } from '../target.ts';
 
-/** The part of `HarnessCluster` that a node needs. */
+/** The part of `RunCluster` that a node needs. */
 interface ClusterControls {
   readonly leader: number;
   isUp(node: number): boolean;
   perform(action: VirtualAction): void;
 }
 
-export class HarnessNode implements SimulatedNode, FaultTarget {
+export class RunNode implements SimulatedNode, FaultTarget {
   readonly id: number;
   readonly #cluster: ClusterControls;
 

@@ -82,7 +82,7 @@ class FakeStore {
 }
 
 /** Connects clients to a store, and lets the test control the delivery of each request. */
-class Harness {
+class WorkloadDriver {
   readonly store: FakeStore = new FakeStore();
   readonly pendingRequests: PendingRequest[] = [];
   readonly sentRequests: PendingRequest[] = [];
@@ -191,51 +191,51 @@ function createUnreliableHandler(
 }
 
 /** Returns a function that runs the clients against a store that misbehaves after a while. */
-function createFaultyRun(respondWrongly: (harness: Harness, pendingRequest: PendingRequest) => Reply): () => void {
+function createFaultyRun(respondWrongly: (driver: WorkloadDriver, pendingRequest: PendingRequest) => Reply): () => void {
   return () => {
-    const harness = new Harness();
-    harness.run(1000, ({ request }) => harness.store.respond(request));
-    harness.run(5000, (pendingRequest) => respondWrongly(harness, pendingRequest));
-    harness.runUntilIdle();
-    harness.workload.beginFinalReads();
-    harness.tick(false);
-    harness.runUntilIdle();
-    harness.workload.checkLinearizable();
+    const driver = new WorkloadDriver();
+    driver.run(1000, ({ request }) => driver.store.respond(request));
+    driver.run(5000, (pendingRequest) => respondWrongly(driver, pendingRequest));
+    driver.runUntilIdle();
+    driver.workload.beginFinalReads();
+    driver.tick(false);
+    driver.runUntilIdle();
+    driver.workload.checkLinearizable();
   };
 }
 
 describe('Workload', () => {
   test('runs one operation per client at a time', () => {
-    const harness = new Harness({ clientCount: 4, thinkMsMax: 10, clientTimeoutMs: 60_000 });
+    const driver = new WorkloadDriver({ clientCount: 4, thinkMsMax: 10, clientTimeoutMs: 60_000 });
     for (let responseCount = 0; responseCount < 100; responseCount++) {
       // Every client has enough time to begin further operations, but none times out.
-      harness.run(50, () => undefined);
-      expect(harness.sentRequests).toHaveLength(4 + responseCount);
-      const { request, done } = at(harness.sentRequests, responseCount);
-      done(harness.store.respond(request));
+      driver.run(50, () => undefined);
+      expect(driver.sentRequests).toHaveLength(4 + responseCount);
+      const { request, done } = at(driver.sentRequests, responseCount);
+      done(driver.store.respond(request));
     }
   });
 
   test('uses all keys and all kinds of operations', () => {
-    const harness = new Harness();
-    harness.run(5000, ({ request }) => harness.store.respond(request));
-    const kinds = new Set(harness.sentRequests.map(({ request }) => getKind(request)));
+    const driver = new WorkloadDriver();
+    driver.run(5000, ({ request }) => driver.store.respond(request));
+    const kinds = new Set(driver.sentRequests.map(({ request }) => getKind(request)));
     // The kind 'write' stands for the requests that open a session.
     expect([...kinds].toSorted()).toEqual(['cas', 'deleteRange', 'get', 'page', 'put', 'write']);
-    const { ok, failed, unknown } = harness.workload.counts;
-    expect(ok).toBe(harness.workload.history.length);
+    const { ok, failed, unknown } = driver.workload.counts;
+    expect(ok).toBe(driver.workload.history.length);
     expect(ok).toBeGreaterThan(500);
     expect([failed, unknown]).toEqual([0, 0]);
-    const keys = new Set(harness.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)));
+    const keys = new Set(driver.workload.history.flatMap(({ action }) => listSteps(action).map((s) => s.key)));
     expect([...keys].toSorted()).toEqual(['k0', 'k1', 'k2']);
-    expect(harness.workload.checkLinearizable()).toBe(true);
+    expect(driver.workload.checkLinearizable()).toBe(true);
   });
 
   test('is deterministic for a seed', () => {
     const texts = ['x', 'x', 'y'].map((seed) => {
-      const harness = new Harness({ seed });
-      harness.run(500, ({ request }) => harness.store.respond(request));
-      return JSON.stringify(harness.sentRequests);
+      const driver = new WorkloadDriver({ seed });
+      driver.run(500, ({ request }) => driver.store.respond(request));
+      return JSON.stringify(driver.sentRequests);
     });
     expect(texts[0]).toBe(texts[1]);
     expect(texts[0]).not.toBe(texts[2]);
@@ -244,24 +244,24 @@ describe('Workload', () => {
   test.each(Array.from({ length: 20 }, (_, i) => i))(
     'records a linearizable history against an unreliable store (seed %i)',
     (seed) => {
-      const harness = new Harness({ seed: `${seed}`, hasScans: seed % 2 === 0 });
-      harness.run(1500, createUnreliableHandler(harness.store, new Random(`mood ${seed}`)));
-      harness.runUntilIdle();
-      harness.workload.beginFinalReads();
-      harness.tick(false);
-      harness.runUntilIdle();
-      expect(harness.workload.checkLinearizable()).toBe(true);
-      const { ok, failed, unknown } = harness.workload.counts;
+      const driver = new WorkloadDriver({ seed: `${seed}`, hasScans: seed % 2 === 0 });
+      driver.run(1500, createUnreliableHandler(driver.store, new Random(`mood ${seed}`)));
+      driver.runUntilIdle();
+      driver.workload.beginFinalReads();
+      driver.tick(false);
+      driver.runUntilIdle();
+      expect(driver.workload.checkLinearizable()).toBe(true);
+      const { ok, failed, unknown } = driver.workload.counts;
       expect(Math.min(ok, failed, unknown)).toBeGreaterThan(0);
-      expect(harness.workload.history.length).toBeLessThanOrEqual(ok + failed + unknown);
+      expect(driver.workload.history.length).toBeLessThanOrEqual(ok + failed + unknown);
     },
   );
 
   test('retries a write with the same session id and sequence number', () => {
-    const harness = new Harness();
-    harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
+    const driver = new WorkloadDriver();
+    driver.run(5000, createUnreliableHandler(driver.store, new Random('mood')));
     const attempts = new Map<string, PendingRequest[]>();
-    for (const pendingRequest of harness.sentRequests) {
+    for (const pendingRequest of driver.sentRequests) {
       const value = getWrittenValue(pendingRequest.request);
       if (value === undefined) continue;
       attempts.set(value, [...(attempts.get(value) ?? []), pendingRequest]);
@@ -275,9 +275,9 @@ describe('Workload', () => {
   });
 
   test('never retries a write without a session if it may have taken effect', () => {
-    const harness = new Harness();
-    harness.run(2000, ({ request }) => (isWrite(request) ? 'lost' : harness.store.respond(request)));
-    const sessionlessWrites = harness.sentRequests.filter(
+    const driver = new WorkloadDriver();
+    driver.run(2000, ({ request }) => (isWrite(request) ? 'lost' : driver.store.respond(request)));
+    const sessionlessWrites = driver.sentRequests.filter(
       ({ request }) => isWrite(request) && decodeWriteOperation(request)?.session === undefined,
     );
     const values = sessionlessWrites.map(({ request }) => getWrittenValue(request));
@@ -287,24 +287,24 @@ describe('Workload', () => {
   });
 
   test('follows the leader hint in an error', () => {
-    const harness = new Harness({ clientCount: 1 });
+    const driver = new WorkloadDriver({ clientCount: 1 });
     let rejectionCount = 0;
-    harness.run(1000, ({ node, request }) => {
-      if (node === 3) return harness.store.respond(request);
+    driver.run(1000, ({ node, request }) => {
+      if (node === 3) return driver.store.respond(request);
       rejectionCount += 1;
-      expect(harness.sentRequests.length).toBeGreaterThan(0);
+      expect(driver.sentRequests.length).toBeGreaterThan(0);
       return { kind: 'error', code: 'not_leader', message: '', leader: { id: 3, client: '' } };
     });
-    const firstRejectedIndex = harness.sentRequests.findIndex(({ node }) => node !== 3);
+    const firstRejectedIndex = driver.sentRequests.findIndex(({ node }) => node !== 3);
     expect(rejectionCount).toBeGreaterThan(5);
-    expect(harness.sentRequests[firstRejectedIndex + 1]?.node).toBe(3);
+    expect(driver.sentRequests[firstRejectedIndex + 1]?.node).toBe(3);
   });
 
   test('gives a client a new process id in the history after an operation with an unknown outcome, as Jepsen does', () => {
-    const harness = new Harness({ clientCount: 1 });
-    harness.run(20_000, createUnreliableHandler(harness.store, new Random('mood')));
+    const driver = new WorkloadDriver({ clientCount: 1 });
+    driver.run(20_000, createUnreliableHandler(driver.store, new Random('mood')));
     const abandonedProcesses = new Set<number>();
-    for (const { process, outcome } of harness.workload.history) {
+    for (const { process, outcome } of driver.workload.history) {
       expect(abandonedProcesses.has(process)).toBe(false);
       if (outcome === 'unknown') abandonedProcesses.add(process);
     }
@@ -312,36 +312,36 @@ describe('Workload', () => {
   });
 
   test('times out, ignores late responses, and starts no operation while new operations are disabled', () => {
-    const harness = new Harness({ clientCount: 1, clientTimeoutMs: 100 });
-    harness.run(100, () => undefined);
-    const [firstRequest] = harness.sentRequests;
+    const driver = new WorkloadDriver({ clientCount: 1, clientTimeoutMs: 100 });
+    driver.run(100, () => undefined);
+    const [firstRequest] = driver.sentRequests;
     assert(firstRequest !== undefined, 'Expected the client to have sent a request');
-    harness.run(2000, () => undefined);
-    expect(harness.sentRequests.length).toBeGreaterThan(2);
-    firstRequest.done(harness.store.respond(firstRequest.request));
+    driver.run(2000, () => undefined);
+    expect(driver.sentRequests.length).toBeGreaterThan(2);
+    firstRequest.done(driver.store.respond(firstRequest.request));
     firstRequest.done('lost');
-    harness.runUntilIdle();
-    const count = harness.sentRequests.length;
-    harness.run(500, ({ request }) => harness.store.respond(request), false);
-    expect(harness.sentRequests.length).toBe(count);
+    driver.runUntilIdle();
+    const count = driver.sentRequests.length;
+    driver.run(500, ({ request }) => driver.store.respond(request), false);
+    expect(driver.sentRequests.length).toBe(count);
   });
 
   test('waits while no node is available', () => {
-    const harness = new Harness();
-    harness.nowMs = 1;
-    harness.workload.tick([], true);
-    expect(harness.sentRequests).toEqual([]);
-    expect(harness.workload.deadlineMs).toBeGreaterThan(1);
-    harness.nowMs = 500;
-    harness.tick();
-    expect(harness.sentRequests.length).toBe(4);
+    const driver = new WorkloadDriver();
+    driver.nowMs = 1;
+    driver.workload.tick([], true);
+    expect(driver.sentRequests).toEqual([]);
+    expect(driver.workload.deadlineMs).toBeGreaterThan(1);
+    driver.nowMs = 500;
+    driver.tick();
+    expect(driver.sentRequests.length).toBe(4);
   });
 
   test('reports its next deadline', () => {
-    const harness = new Harness({ clientCount: 1 });
-    harness.tick();
-    expect(harness.workload.deadlineMs).toBe(50);
-    expect(harness.workload.isIdle).toBe(false);
+    const driver = new WorkloadDriver({ clientCount: 1 });
+    driver.tick();
+    expect(driver.workload.deadlineMs).toBe(50);
+    expect(driver.workload.isIdle).toBe(false);
   });
 });
 
@@ -349,10 +349,10 @@ describe('a faulty store is detected', () => {
   test('when it loses an acknowledged write', () => {
     expectViolation(
       'linearizable read',
-      createFaultyRun((harness, { request }) => {
+      createFaultyRun((driver, { request }) => {
         if (getWrittenValue(request) === undefined) return { kind: 'error', code: 'unavailable', message: '' };
-        harness.store.index += 1;
-        return createPutReply(harness.store.index);
+        driver.store.index += 1;
+        return createPutReply(driver.store.index);
       }),
     );
   });
@@ -361,9 +361,9 @@ describe('a faulty store is detected', () => {
     const staleValues = new Map<string, Uint8Array>();
     expectViolation(
       'linearizable read',
-      createFaultyRun((harness, { request }) => {
-        if (staleValues.size === 0) for (const [key, value] of harness.store.values) staleValues.set(key, value);
-        if (request.kind !== 'query' || request.query.kind !== 'get') return harness.store.respond(request);
+      createFaultyRun((driver, { request }) => {
+        if (staleValues.size === 0) for (const [key, value] of driver.store.values) staleValues.set(key, value);
+        if (request.kind !== 'query' || request.query.kind !== 'get') return driver.store.respond(request);
         return createGetReply(staleValues.get(request.query.key));
       }),
     );
@@ -372,8 +372,8 @@ describe('a faulty store is detected', () => {
   test('when it applies a write that it rejects', () => {
     expectViolation(
       'linearizable read',
-      createFaultyRun((harness, { request }) => {
-        const response = harness.store.respond(request);
+      createFaultyRun((driver, { request }) => {
+        const response = driver.store.respond(request);
         return getWrittenValue(request) !== undefined ? { kind: 'error', code: 'unavailable', message: '' } : response;
       }),
     );
@@ -382,12 +382,12 @@ describe('a faulty store is detected', () => {
   test('when it rejects a compare-and-set although the key has the expected value', () => {
     expectViolation(
       'state machine safety',
-      createFaultyRun((harness, { request }) => {
+      createFaultyRun((driver, { request }) => {
         const operation = decodeWriteOperation(request)?.operation;
-        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return harness.store.respond(request);
-        harness.store.index += 1;
+        if (operation?.kind !== 'put' || operation.onlyIf === undefined) return driver.store.respond(request);
+        driver.store.index += 1;
         const { value } = operation.onlyIf;
-        return createCasMismatchReply(harness.store.index, value === undefined ? undefined : fromLatin1(value));
+        return createCasMismatchReply(driver.store.index, value === undefined ? undefined : fromLatin1(value));
       }),
     );
   });
@@ -395,9 +395,9 @@ describe('a faulty store is detected', () => {
 
 describe('the recorded history', () => {
   test('has no end time for a write with an unknown outcome, and represents a scan as reads of all keys', () => {
-    const harness = new Harness();
-    harness.run(5000, createUnreliableHandler(harness.store, new Random('mood')));
-    const { history } = harness.workload;
+    const driver = new WorkloadDriver();
+    driver.run(5000, createUnreliableHandler(driver.store, new Random('mood')));
+    const { history } = driver.workload;
     const unknownOperations = history.filter(({ outcome }) => outcome === 'unknown');
     expect(unknownOperations.length).toBeGreaterThan(5);
     expect(unknownOperations.every(({ end, action }) => end === undefined && action.kind !== 'get')).toBe(true);
