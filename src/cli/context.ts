@@ -2,7 +2,7 @@
 import { closeSync, fstatSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import type { Context, StopSignal } from './command.ts';
-import { isInBackground } from '../dashboard/job-control.ts';
+import { isInBackground } from '../dashboard/terminal/job-control.ts';
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 import { EXIT } from './failure.ts';

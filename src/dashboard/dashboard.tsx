@@ -4,14 +4,14 @@
  */
 import { render, useInput, useStdout } from 'ink';
 import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
-import { LOAD_RATES } from './actions.ts';
+import { LOAD_RATES } from './input/actions.ts';
 import { countKeyspaceRows, Screen } from './components/screen.tsx';
-import { createKeyDecoder } from './keys.ts';
-import { isTooSmall, type Size } from './layout.ts';
+import { createKeyDecoder } from './input/keys.ts';
+import { isTooSmall, type Size } from './terminal/layout.ts';
 import { DashboardSession } from './session.ts';
 import type { DashboardSource } from './source.ts';
-import { createInkInput } from './terminal-input.ts';
-import { createInkOutput, readTerminalSize } from './terminal.ts';
+import { createInkInput } from './terminal/terminal-input.ts';
+import { createInkOutput, readTerminalSize } from './terminal/terminal.ts';
 
 const CURSOR_HOME = '\u001b[H';
 const ERASE_SCREEN = '\u001b[2J';

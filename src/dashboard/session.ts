@@ -4,12 +4,12 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { at } from '../lib/assert.ts';
-import { LOAD_RATES } from './actions.ts';
-import type { UiState, DashboardState } from './dashboard-state.ts';
-import type { Tone } from './event-text.ts';
-import { handleKey } from './keys.ts';
+import { LOAD_RATES } from './input/actions.ts';
+import type { UiState, DashboardState } from './state/dashboard-state.ts';
+import type { Tone } from './state/event-text.ts';
+import { handleKey } from './input/keys.ts';
 import type { DashboardSource } from './source.ts';
-import { makePrintable } from './text.ts';
+import { makePrintable } from './terminal/text.ts';
 
 /** Drawing a frame with Ink is expensive, so changes in the cluster cause at most four frames per second. */
 const PUBLISH_INTERVAL_MS = 250;

@@ -1,15 +1,15 @@
 /** What the dashboard needs from the cluster that it shows, and the implementation for a cluster of the store. */
 import type { InteractiveCluster } from '../sim/virtual/api.ts';
-import { STORE_CONTROLS } from './actions.ts';
-import { CommandRunner } from './command-runner.ts';
-import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './dashboard-state.ts';
-import { describeEvent } from './event-text.ts';
-import { type KeyspaceWindow, KeyspaceWindowReader } from './keyspace.ts';
-import { Outcomes } from './outcomes.ts';
+import { STORE_CONTROLS } from './input/actions.ts';
+import { CommandRunner } from './input/command-runner.ts';
+import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './state/dashboard-state.ts';
+import { describeEvent } from './state/event-text.ts';
+import { type KeyspaceWindow, KeyspaceWindowReader } from './state/keyspace.ts';
+import { Outcomes } from './outcome/outcomes.ts';
 import { findDirectory, findNode } from './queries.ts';
-import { Recovery } from './recovery.ts';
-import { Timeline } from './timeline.ts';
-import type { Tour } from './tour.ts';
+import { Recovery } from './state/recovery.ts';
+import { Timeline } from './state/timeline.ts';
+import type { Tour } from './tour/tour.ts';
 
 export interface DashboardSource extends Pick<CommandRunner, 'run'>, Pick<DashboardState, 'controls'> {
   readonly timeline: Timeline;

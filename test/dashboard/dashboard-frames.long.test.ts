@@ -1,9 +1,9 @@
 /** Tests the dashboard on simulated clusters, from key presses to rendered frames. */
 import { describe, expect, test } from 'vitest';
-import { describeRealCluster, type NodeSummary, summarizeNodes } from '../../src/dashboard/dashboard-state.ts';
-import { editInput } from '../../src/dashboard/keys.ts';
-import { chooseColumns } from '../../src/dashboard/log-window.ts';
-import { makePrintable } from '../../src/dashboard/text.ts';
+import { describeRealCluster, type NodeSummary, summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
+import { editInput } from '../../src/dashboard/input/keys.ts';
+import { chooseColumns } from '../../src/dashboard/state/log-window.ts';
+import { makePrintable } from '../../src/dashboard/terminal/text.ts';
 import { at } from '../../src/lib/assert.ts';
 import { SIZES, expectWellFormed, expectEveryPageFits } from './frames.ts';
 import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';

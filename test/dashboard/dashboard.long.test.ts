@@ -1,6 +1,6 @@
 /** Tests the dashboard with the smallest and largest clusters, with every menu item, and with thousands of keys. */
 import { describe, expect, test } from 'vitest';
-import { MENU } from '../../src/dashboard/actions.ts';
+import { MENU } from '../../src/dashboard/input/actions.ts';
 import { expectEveryPageFits } from './frames.ts';
 import { openSession, SMALL_TERMINAL } from './support.ts';
 

@@ -3,7 +3,7 @@
  * cases.
  */
 import { describe, expect, test } from 'vitest';
-import { splitKeys } from '../../src/dashboard/keys.ts';
+import { splitKeys } from '../../src/dashboard/input/keys.ts';
 import { openSession, SMALL_TERMINAL } from './support.ts';
 
 describe('key presses', () => {

@@ -8,7 +8,7 @@
  * `SEED=7` in the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
  */
 import { expect, test } from 'vitest';
-import { HOTKEYS } from '../../src/dashboard/actions.ts';
+import { HOTKEYS } from '../../src/dashboard/input/actions.ts';
 import { at, defined } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { findLeader } from './oracle/comparison.ts';

@@ -1,7 +1,7 @@
 /** Checks the layout of the frames that the dashboard renders. */
 import { expect } from 'vitest';
-import { HOTKEYS } from '../../src/dashboard/actions.ts';
-import { measureWidth } from '../../src/dashboard/text.ts';
+import { HOTKEYS } from '../../src/dashboard/input/actions.ts';
+import { measureWidth } from '../../src/dashboard/terminal/text.ts';
 import { LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 
 export const SIZES = [SMALL_TERMINAL, { width: 101, height: 30 }, LARGE_TERMINAL];

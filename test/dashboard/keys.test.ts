@@ -4,8 +4,8 @@ import { setImmediate } from 'node:timers/promises';
 import { render, useInput } from 'ink';
 import { createElement } from 'react';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { createKeyDecoder, editInput } from '../../src/dashboard/keys.ts';
-import { createInkInput } from '../../src/dashboard/terminal-input.ts';
+import { createKeyDecoder, editInput } from '../../src/dashboard/input/keys.ts';
+import { createInkInput } from '../../src/dashboard/terminal/terminal-input.ts';
 import { LONG } from '../support/tags.ts';
 import { ESC, SEQUENCES } from './terminal-sequences.ts';
 

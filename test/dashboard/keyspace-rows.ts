@@ -1,5 +1,5 @@
 /** Reads the visible window of the keyspace panel, and formats its rows for comparison. */
-import { KeyspaceWindowReader, type KeyspaceView, type KeyspaceWindow } from '../../src/dashboard/keyspace.ts';
+import { KeyspaceWindowReader, type KeyspaceView, type KeyspaceWindow } from '../../src/dashboard/state/keyspace.ts';
 import type { InteractiveCluster } from '../../src/sim/virtual/api.ts';
 
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };

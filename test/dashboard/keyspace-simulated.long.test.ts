@@ -1,6 +1,6 @@
 /** Tests the visible window of the keyspace panel, on simulated clusters. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { KeyspaceWindowReader } from '../../src/dashboard/keyspace.ts';
+import { KeyspaceWindowReader } from '../../src/dashboard/state/keyspace.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../src/sim/virtual/virtual-time.ts';
 import { formatRows, readView, readRows } from './keyspace-rows.ts';

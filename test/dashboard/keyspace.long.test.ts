@@ -1,6 +1,6 @@
 /** Tests the visible window of the keyspace panel on real clusters. */
 import { describe, expect, test } from 'vitest';
-import { KeyspaceWindowReader, type KeyspaceWindow } from '../../src/dashboard/keyspace.ts';
+import { KeyspaceWindowReader, type KeyspaceWindow } from '../../src/dashboard/state/keyspace.ts';
 import { awaitConvergence, startCluster, until } from '../cluster/support.ts';
 import { formatRows, readView, readRows } from './keyspace-rows.ts';
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { formatJsonLine, formatPlainLine, startPrintingEvents, type LineOutput } from '../../src/dashboard/plain.ts';
+import { formatJsonLine, formatPlainLine, startPrintingEvents, type LineOutput } from '../../src/dashboard/plain/plain.ts';
 import type { ClusterEvent, EventLevel } from '../../src/cluster/view.ts';
 
 class ScriptedEvents {

@@ -1,9 +1,9 @@
 /** Tests that counts, notices, advice and key labels follow the present state, and that past events stay readable. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { MENU } from '../../src/dashboard/actions.ts';
+import { MENU } from '../../src/dashboard/input/actions.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
-import { Timeline } from '../../src/dashboard/timeline.ts';
+import { Timeline } from '../../src/dashboard/state/timeline.ts';
 import { expectWellFormed, SIZES } from './frames.ts';
 import { drawScreen, LARGE_TERMINAL, openSession, SMALL_TERMINAL } from './support.ts';
 

@@ -3,7 +3,7 @@
  */
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
-import { runScreenReader } from '../../src/dashboard/screen-reader.ts';
+import { runScreenReader } from '../../src/dashboard/plain/screen-reader.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 interface ScreenReaderFixture {

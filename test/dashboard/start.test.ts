@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { splitKeys } from '../../src/dashboard/keys.ts';
+import { splitKeys } from '../../src/dashboard/input/keys.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
 import { reservePort } from '../../src/net/listen.ts';

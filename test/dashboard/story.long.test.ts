@@ -1,7 +1,7 @@
 /** Plays the story of a demo without a terminal, on a simulated cluster. */
 import { once } from 'node:events';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Story } from '../../src/dashboard/story.ts';
+import { Story } from '../../src/dashboard/plain/story.ts';
 import { FIRST_CLIENT_EVENT } from '../../src/node/events.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 

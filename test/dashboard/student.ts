@@ -1,7 +1,7 @@
 /** A scripted student who takes the tour on a simulated cluster. */
 import { expect, onTestFinished } from 'vitest';
 import { wrapPage } from '../../src/dashboard/components/tour-panel.tsx';
-import { Tour, type TourPage } from '../../src/dashboard/tour.ts';
+import { Tour, type TourPage } from '../../src/dashboard/tour/tour.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { parseCommand } from '../../src/sim/script/commands.ts';
 import { Executor } from '../../src/sim/script/executor.ts';

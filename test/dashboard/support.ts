@@ -5,13 +5,13 @@ import { createElement } from 'react';
 import { onTestFinished } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { countKeyspaceRows, Screen } from '../../src/dashboard/components/screen.tsx';
-import type { DashboardState } from '../../src/dashboard/dashboard-state.ts';
-import { describeEvent } from '../../src/dashboard/event-text.ts';
-import { splitKeys } from '../../src/dashboard/keys.ts';
-import type { Size } from '../../src/dashboard/layout.ts';
+import type { DashboardState } from '../../src/dashboard/state/dashboard-state.ts';
+import { describeEvent } from '../../src/dashboard/state/event-text.ts';
+import { splitKeys } from '../../src/dashboard/input/keys.ts';
+import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
-import { FILLER } from '../../src/dashboard/text.ts';
+import { FILLER } from '../../src/dashboard/terminal/text.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 export const SMALL_TERMINAL: Size = { width: 80, height: 24 };

@@ -1,7 +1,7 @@
 /** Tests which text is shown as it is, and that its measured width is the one on a terminal. */
 import headless from '@xterm/headless';
 import { expect, test } from 'vitest';
-import { makePrintable, measureWidth, shortenNames } from '../../src/dashboard/text.ts';
+import { makePrintable, measureWidth, shortenNames } from '../../src/dashboard/terminal/text.ts';
 
 const WORDS = (
   'Tiếng ключ λ 漢字 かな 한국 ｶﾞ می\u200cخواهم مرحبا، שלום भाषा नमस्ते हिंदी। क्षत्रिय বাংলা தமிழ் తెలుగు ಕನ್ನಡ മലയാളം ગુજરાતી ' +

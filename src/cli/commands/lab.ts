@@ -10,8 +10,8 @@ import { formatReport, formatStages, type ReportOptions, STAGE_NAMES } from '../
 import { runLab } from '../../lab/run-lab.ts';
 import { formatOptionalConventions, readSkeleton } from '../../lab/skeleton.ts';
 import type { Progress } from '../../lab/search/parts.ts';
-import { createLinePrinter } from '../../dashboard/plain.ts';
-import { withAlternateScreen } from '../../dashboard/terminal.ts';
+import { createLinePrinter } from '../../dashboard/plain/plain.ts';
+import { withAlternateScreen } from '../../dashboard/terminal/terminal.ts';
 import { getErrorCode, getErrorMessage } from '../../lib/errors.ts';
 import { sanitize } from '../../lib/text.ts';
 import { JSON_OPTION, type JsonFlags } from '../options/client-options.ts';

@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Option, type Command } from '@commander-js/extra-typings';
 import { RemoteSource } from '../../dashboard/top/source.ts';
-import type { EventLine } from '../../dashboard/dashboard-state.ts';
-import { createLinePrinter } from '../../dashboard/plain.ts';
-import { withAlternateScreen } from '../../dashboard/terminal.ts';
-import { makePrintable } from '../../dashboard/text.ts';
+import type { EventLine } from '../../dashboard/state/dashboard-state.ts';
+import { createLinePrinter } from '../../dashboard/plain/plain.ts';
+import { withAlternateScreen } from '../../dashboard/terminal/terminal.ts';
+import { makePrintable } from '../../dashboard/terminal/text.ts';
 import { splitEndpoint } from '../../net/address.ts';
 import { DEFAULT_TIMEOUT_MS } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';

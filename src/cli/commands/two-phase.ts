@@ -8,7 +8,7 @@ import { TwoPhaseCommit } from '../../client/sharding/two-phase.ts';
 import type { StoreClient } from '../../client/store-client.ts';
 import type { TransactionAttempt, StoreConnection } from '../../client/transaction.ts';
 import type { Cluster } from '../../cluster/cluster.ts';
-import { wrap } from '../../dashboard/text.ts';
+import { wrap } from '../../dashboard/terminal/text.ts';
 import { at } from '../../lib/assert.ts';
 import { toLatin1 } from '../../lib/bytes.ts';
 import type { CommandContext, Context } from '../command.ts';

@@ -3,8 +3,8 @@
  * afterwards.
  */
 import { Option } from '@commander-js/extra-typings';
-import { startPrintingEvents } from '../../dashboard/plain.ts';
-import { watchHangUp, withAlternateScreen } from '../../dashboard/terminal.ts';
+import { startPrintingEvents } from '../../dashboard/plain/plain.ts';
+import { watchHangUp, withAlternateScreen } from '../../dashboard/terminal/terminal.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import type { Context } from '../command.ts';
@@ -95,7 +95,7 @@ export async function showCluster(options: ShowClusterOptions, context: Context)
       case 'screenReader': {
         const [cluster, { runScreenReader }] = await Promise.all([
           readyCluster,
-          import('../../dashboard/screen-reader.ts'),
+          import('../../dashboard/plain/screen-reader.ts'),
         ]);
         if (cluster === undefined) return;
         await runScreenReader({
@@ -108,7 +108,7 @@ export async function showCluster(options: ShowClusterOptions, context: Context)
       }
       case 'story': {
         out.line(`${output.reason}, so the demo injects faults by itself. To leave the cluster alone, give --plain.`);
-        const [cluster, { Story }] = await Promise.all([readyCluster, import('../../dashboard/story.ts')]);
+        const [cluster, { Story }] = await Promise.all([readyCluster, import('../../dashboard/plain/story.ts')]);
         if (cluster !== undefined) await new Story(cluster, (text) => out.line(text)).play(stopped);
         return await stopped;
       }

@@ -4,10 +4,10 @@ import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
 import type { EngineStats } from '../../cluster/view.ts';
 import { formatBytes } from '../../lib/units.ts';
-import type { InspectedStatus } from '../dashboard-state.ts';
-import { adaptRemedy } from '../event-text.ts';
-import type { Size } from '../layout.ts';
-import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap, wrapPath } from '../text.ts';
+import type { InspectedStatus } from '../state/dashboard-state.ts';
+import { adaptRemedy } from '../state/event-text.ts';
+import type { Size } from '../terminal/layout.ts';
+import { alignLeft, clip, drawBar, formatNode, makePrintable, wrap, wrapPath } from '../terminal/text.ts';
 import { type FixedSizeProps, Lines, Muted, Panel, Span } from './theme.tsx';
 
 const NAME_WIDTH = 13;

@@ -4,9 +4,9 @@
  */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { type KeyAction, adviseRepairs, createContext, describeAction, HOTKEYS, MENU } from '../actions.ts';
-import type { DashboardState, UiState } from '../dashboard-state.ts';
-import { makePrintable, measureWidth, wrap } from '../text.ts';
+import { type KeyAction, adviseRepairs, createContext, describeAction, HOTKEYS, MENU } from '../input/actions.ts';
+import type { DashboardState, UiState } from '../state/dashboard-state.ts';
+import { makePrintable, measureWidth, wrap } from '../terminal/text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
 type Hint = Pick<KeyAction, 'key' | 'label'>;

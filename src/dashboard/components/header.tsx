@@ -5,10 +5,10 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
-import type { DashboardState } from '../dashboard-state.ts';
-import type { EventText } from '../event-text.ts';
+import type { DashboardState } from '../state/dashboard-state.ts';
+import type { EventText } from '../state/event-text.ts';
 import { isVoter } from '../queries.ts';
-import { formatNode, makePrintable, wrap } from '../text.ts';
+import { formatNode, makePrintable, wrap } from '../terminal/text.ts';
 import { Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';
 

@@ -5,10 +5,10 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { at } from '../../lib/assert.ts';
-import { PANEL_CHROME_ROWS } from '../layout.ts';
-import type { KeyRow, KeyspaceView } from '../keyspace.ts';
-import type { DashboardState } from '../dashboard-state.ts';
-import { alignLeft, alignRight, clip, makePrintable, measureWidth } from '../text.ts';
+import { PANEL_CHROME_ROWS } from '../terminal/layout.ts';
+import type { KeyRow, KeyspaceView } from '../state/keyspace.ts';
+import type { DashboardState } from '../state/dashboard-state.ts';
+import { alignLeft, alignRight, clip, makePrintable, measureWidth } from '../terminal/text.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
 /** A replica's column shows values if it is at least this wide. A narrower column shows only `≠`. */

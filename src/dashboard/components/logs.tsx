@@ -2,10 +2,10 @@
  * The cells of the logs. Each cell shows the term of an entry: filled if it is committed, and in parentheses if not.
  */
 import { Fragment, type ReactNode } from 'react';
-import { chooseColumns, type LogColumn } from '../log-window.ts';
+import { chooseColumns, type LogColumn } from '../state/log-window.ts';
 import { findTerm } from '../queries.ts';
-import type { NodeSummary } from '../dashboard-state.ts';
-import { alignCenter } from '../text.ts';
+import type { NodeSummary } from '../state/dashboard-state.ts';
+import { alignCenter } from '../terminal/text.ts';
 import { Muted, type FixedWidthProps, Span, getTermStyle } from './theme.tsx';
 
 const COMMIT_BAR = '▌';

@@ -1,10 +1,10 @@
 /** The menu and the help, which cover the panels while they are open. */
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { createContext, describeAction, HOTKEYS, MENU } from '../actions.ts';
-import type { HelpRow } from '../dashboard-state.ts';
-import { PANEL_CHROME_ROWS } from '../layout.ts';
-import { alignLeft } from '../text.ts';
+import { createContext, describeAction, HOTKEYS, MENU } from '../input/actions.ts';
+import type { HelpRow } from '../state/dashboard-state.ts';
+import { PANEL_CHROME_ROWS } from '../terminal/layout.ts';
+import { alignLeft } from '../terminal/text.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
 /** The menu lists the faults and membership changes that have no hotkey. */

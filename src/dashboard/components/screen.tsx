@@ -1,8 +1,8 @@
 /** The whole screen, as a function of the dashboard state and the size of the terminal. */
 import { Box, Text } from 'ink';
 import type { ReactNode } from 'react';
-import { CARD_ROWS, CHART_ROWS, type Layout, PANEL_CHROME_ROWS, planLayout, type Size, isTooSmall } from '../layout.ts';
-import type { DashboardState } from '../dashboard-state.ts';
+import { CARD_ROWS, CHART_ROWS, type Layout, PANEL_CHROME_ROWS, planLayout, type Size, isTooSmall } from '../terminal/layout.ts';
+import type { DashboardState } from '../state/dashboard-state.ts';
 import { Details } from './details.tsx';
 import { Events } from './events-panel.tsx';
 import { countFooterRows, Footer } from './footer.tsx';

@@ -4,10 +4,10 @@
  */
 import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import { Children, type ReactNode } from 'react';
-import type { Tone } from '../event-text.ts';
-import type { Size } from '../layout.ts';
-import type { NodeSummary, DashboardState } from '../dashboard-state.ts';
-import { addFillers } from '../text.ts';
+import type { Tone } from '../state/event-text.ts';
+import type { Size } from '../terminal/layout.ts';
+import type { NodeSummary, DashboardState } from '../state/dashboard-state.ts';
+import { addFillers } from '../terminal/text.ts';
 
 /** The props of a component that is given a width and chooses its own height. */
 export type FixedWidthProps = Readonly<{ dashboard: DashboardState; width: number }>;

@@ -1,7 +1,7 @@
 /** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a gap. */
 import type { ReactNode } from 'react';
-import type { DashboardState } from '../dashboard-state.ts';
-import { CHART_ROWS } from '../layout.ts';
+import type { DashboardState } from '../state/dashboard-state.ts';
+import { CHART_ROWS } from '../terminal/layout.ts';
 import { Lines, Muted, Panel, type FixedWidthProps, Span } from './theme.tsx';
 
 const BLOCKS = ' ▁▂▃▄▅▆▇█';

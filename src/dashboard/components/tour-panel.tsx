@@ -1,7 +1,7 @@
 /** The panel of the guided tour, which is shown above the footer. */
 import type { ReactNode } from 'react';
-import { wrap } from '../text.ts';
-import type { TourPage } from '../tour.ts';
+import { wrap } from '../terminal/text.ts';
+import type { TourPage } from '../tour/tour.ts';
 import { type FixedSizeProps, Lines, Panel, type FixedWidthProps } from './theme.tsx';
 
 /** The length of the longest page of the tour, in character cells. */

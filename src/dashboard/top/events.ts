@@ -1,8 +1,8 @@
 /** Turns the changes between the answers of the members into events. */
 import { unreachable } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
-import type { EventLine } from '../dashboard-state.ts';
-import type { EventText } from '../event-text.ts';
+import type { EventLine } from '../state/dashboard-state.ts';
+import type { EventText } from '../state/event-text.ts';
 import { type Member, OTHER_CLUSTER_FAILURE } from './members.ts';
 import type { RemoteStatus } from './status.ts';
 

@@ -5,8 +5,8 @@
 import type { PageResult } from '../../kv/operation.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';
-import type { KeyRow, KeyspaceView, KeyspaceWindow } from '../keyspace.ts';
-import { makePrintable } from '../text.ts';
+import type { KeyRow, KeyspaceView, KeyspaceWindow } from '../state/keyspace.ts';
+import { makePrintable } from '../terminal/text.ts';
 import type { Probe } from './probe.ts';
 
 const KEYS_MAX = 500;

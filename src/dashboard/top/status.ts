@@ -18,7 +18,7 @@ import {
 } from '../../lib/validate.ts';
 import type { MemberStatus, NodeStatus } from '../../net/protocol.ts';
 import type { LogPosition } from '../../raft/messages.ts';
-import type { InspectedStatus } from '../dashboard-state.ts';
+import type { InspectedStatus } from '../state/dashboard-state.ts';
 
 /** No list in a status may have more items than this, which bounds the work for each frame. */
 const ITEMS_MAX = 256;

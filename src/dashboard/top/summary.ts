@@ -4,9 +4,9 @@
  */
 import { isLearner } from '../../net/protocol.ts';
 import { majority } from '../../raft/quorum.ts';
-import type { ClusterSummary, InspectedNode, NodeFault, NodeSummary } from '../dashboard-state.ts';
-import type { EventText } from '../event-text.ts';
-import { makePrintable } from '../text.ts';
+import type { ClusterSummary, InspectedNode, NodeFault, NodeSummary } from '../state/dashboard-state.ts';
+import type { EventText } from '../state/event-text.ts';
+import { makePrintable } from '../terminal/text.ts';
 import {
   doesMajorityAnswer,
   findLeader,

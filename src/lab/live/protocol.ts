@@ -3,7 +3,7 @@
  * terminal.
  */
 import type { LinkView } from '../../cluster/view.ts';
-import type { EventLine } from '../../dashboard/dashboard-state.ts';
+import type { EventLine } from '../../dashboard/state/dashboard-state.ts';
 import type { CodeError, NodeState, Stage } from '../protocol.ts';
 import type { Property } from '../search/safety.ts';
 

@@ -6,20 +6,20 @@ import { majority } from '../../raft/quorum.ts';
 import { type Action, resolveLeader } from '../../sim/script/action.ts';
 import { parseCommand } from '../../sim/script/commands.ts';
 import { LOAD_KEYS } from '../../sim/script/workload.ts';
-import { STORE_CONTROLS } from '../../dashboard/actions.ts';
-import type { CommandOutcome } from '../../dashboard/command-runner.ts';
+import { STORE_CONTROLS } from '../../dashboard/input/actions.ts';
+import type { CommandOutcome } from '../../dashboard/input/command-runner.ts';
 import {
   type ClusterSummary,
   type Controls,
   countUpVoters,
   type EventLine,
   type NodeSummary,
-} from '../../dashboard/dashboard-state.ts';
-import { type IncidentState, observeIncident } from '../../dashboard/incident.ts';
-import type { KeyspaceView, KeyspaceWindow } from '../../dashboard/keyspace.ts';
+} from '../../dashboard/state/dashboard-state.ts';
+import { type IncidentState, observeIncident } from '../../dashboard/outcome/incident.ts';
+import type { KeyspaceView, KeyspaceWindow } from '../../dashboard/state/keyspace.ts';
 import type { DashboardSource } from '../../dashboard/source.ts';
-import { clip, makePrintable } from '../../dashboard/text.ts';
-import { Timeline } from '../../dashboard/timeline.ts';
+import { clip, makePrintable } from '../../dashboard/terminal/text.ts';
+import { Timeline } from '../../dashboard/state/timeline.ts';
 import { type Language, findLanguage, spell } from '../languages.ts';
 import type { Stage } from '../protocol.ts';
 import { LiveCluster } from './cluster.ts';

@@ -1,7 +1,7 @@
 /** Compares a frame of the dashboard with what the nodes and their data directories say. */
 import { isDeepStrictEqual } from 'node:util';
-import type { NodeSummary } from '../../../src/dashboard/dashboard-state.ts';
-import type { KeyRow, KeyspaceView } from '../../../src/dashboard/keyspace.ts';
+import type { NodeSummary } from '../../../src/dashboard/state/dashboard-state.ts';
+import type { KeyRow, KeyspaceView } from '../../../src/dashboard/state/keyspace.ts';
 import type { Frame } from './frame-rules.ts';
 import type { NodeObservation, Observation, PortStatus } from './sources.ts';
 

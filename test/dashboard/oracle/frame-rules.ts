@@ -3,7 +3,7 @@ import { stripVTControlCharacters } from 'node:util';
 import { renderToString } from 'ink';
 import { createElement } from 'react';
 import { Header } from '../../../src/dashboard/components/header.tsx';
-import type { DashboardState } from '../../../src/dashboard/dashboard-state.ts';
+import type { DashboardState } from '../../../src/dashboard/state/dashboard-state.ts';
 
 const RAFT_ROLES: ReadonlySet<string> = new Set(['leader', 'candidate', 'preCandidate', 'follower', 'learner']);
 

@@ -7,8 +7,8 @@ import { type Member, updateMembers } from '../../../src/dashboard/top/members.t
 import type { ProbeState } from '../../../src/dashboard/top/probe.ts';
 import { parseStatus } from '../../../src/dashboard/top/status.ts';
 import { inspectMember, summarizeMembers, summarizeRemoteCluster } from '../../../src/dashboard/top/summary.ts';
-import type { UiState } from '../../../src/dashboard/dashboard-state.ts';
-import { measureWidth } from '../../../src/dashboard/text.ts';
+import type { UiState } from '../../../src/dashboard/state/dashboard-state.ts';
+import { measureWidth } from '../../../src/dashboard/terminal/text.ts';
 import type { NodeStatus } from '../../../src/net/protocol.ts';
 import { toStatusDocument } from '../../../src/server/json-lines/replies.ts';
 import { NodeServer } from '../../../src/server/node-server.ts';

@@ -1,8 +1,8 @@
 /** Describes the events of a cluster in the words of the Raft paper, briefly enough for a narrow panel. */
-import { shouldPrintEvent } from '../cluster/event-stream.ts';
-import type { ClusterEvent, EventDetail } from '../cluster/view.ts';
-import { unreachable } from '../lib/assert.ts';
-import type { VoteRejection } from '../raft/messages.ts';
+import { shouldPrintEvent } from '../../cluster/event-stream.ts';
+import type { ClusterEvent, EventDetail } from '../../cluster/view.ts';
+import { unreachable } from '../../lib/assert.ts';
+import type { VoteRejection } from '../../raft/messages.ts';
 
 /** The category of a text, which the theme maps to a colour. The tone `action` marks what the user did. */
 export type Tone = 'good' | 'warning' | 'bad' | 'action' | 'plain' | 'muted';

@@ -1,5 +1,5 @@
 /** States what the nodes recovered from their data directories when the demo started. */
-import type { ClusterEvent } from '../cluster/view.ts';
+import type { ClusterEvent } from '../../cluster/view.ts';
 
 export class Recovery {
   /** The first recovery of each node. Later ones follow a crash, which has an outcome of its own. */

@@ -1,14 +1,14 @@
 /** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
-import { findMostCommittedStatus, isUp } from '../cluster/cluster-view.ts';
-import type { ClusterView, NodeView } from '../cluster/view.ts';
-import { type ElectionTimer, isLearner, type NodeStatus } from '../net/protocol.ts';
-import type { LogPosition, Role } from '../raft/messages.ts';
-import type { HistorySummary, Executor } from '../sim/script/executor.ts';
+import { findMostCommittedStatus, isUp } from '../../cluster/cluster-view.ts';
+import type { ClusterView, NodeView } from '../../cluster/view.ts';
+import { type ElectionTimer, isLearner, type NodeStatus } from '../../net/protocol.ts';
+import type { LogPosition, Role } from '../../raft/messages.ts';
+import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
-import { canWriteLog, findNode, isFollowingLeader, isInMinority, isVoter } from './queries.ts';
-import { clip, makePrintable } from './text.ts';
-import type { TourPage } from './tour.ts';
+import { canWriteLog, findNode, isFollowingLeader, isInMinority, isVoter } from '../queries.ts';
+import { clip, makePrintable } from '../terminal/text.ts';
+import type { TourPage } from '../tour/tour.ts';
 
 const VERDICTS: Readonly<Record<HistorySummary['verdict'], EventText>> = {
   linearizable: { text: '✓ linearizable', tone: 'good' },

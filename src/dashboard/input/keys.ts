@@ -4,9 +4,9 @@
  */
 import type { Key as InkKey } from 'ink';
 import { type KeyAction, HOTKEYS, MENU, type ActionContext, createContext } from './actions.ts';
-import type { UiState, DashboardState } from './dashboard-state.ts';
-import { makePrintable } from './text.ts';
-import { countEventsToBottom } from './timeline.ts';
+import type { UiState, DashboardState } from '../state/dashboard-state.ts';
+import { makePrintable } from '../terminal/text.ts';
+import { countEventsToBottom } from '../state/timeline.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
 const PAGE_KEYS: Readonly<Record<string, UiState['page']>> = { return: 'details', m: 'menu', e: 'events', '?': 'help' };

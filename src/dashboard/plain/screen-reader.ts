@@ -3,18 +3,18 @@
  * by line.
  */
 import type { Readable } from 'node:stream';
-import { isUp } from '../cluster/cluster-view.ts';
-import { LineSplitter } from '../lib/line-splitter.ts';
-import { formatAction } from '../sim/script/action.ts';
-import { COMMANDS } from '../sim/script/commands.ts';
-import type { Executor } from '../sim/script/executor.ts';
-import type { InteractiveCluster } from '../sim/virtual/api.ts';
-import { describeEvent } from './event-text.ts';
-import { CommandRunner } from './command-runner.ts';
-import { Outcomes } from './outcomes.ts';
-import { findDirectory, findNode } from './queries.ts';
-import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from './dashboard-state.ts';
-import type { TourPage } from './tour.ts';
+import { isUp } from '../../cluster/cluster-view.ts';
+import { LineSplitter } from '../../lib/line-splitter.ts';
+import { formatAction } from '../../sim/script/action.ts';
+import { COMMANDS } from '../../sim/script/commands.ts';
+import type { Executor } from '../../sim/script/executor.ts';
+import type { InteractiveCluster } from '../../sim/virtual/api.ts';
+import { describeEvent } from '../state/event-text.ts';
+import { CommandRunner } from '../input/command-runner.ts';
+import { Outcomes } from '../outcome/outcomes.ts';
+import { findDirectory, findNode } from '../queries.ts';
+import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from '../state/dashboard-state.ts';
+import type { TourPage } from '../tour/tour.ts';
 
 const LINE_BYTES_MAX = 8192;
 const VERDICT_TEXTS = {

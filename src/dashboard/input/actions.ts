@@ -2,9 +2,9 @@
  * Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the
  * prompt.
  */
-import { at } from '../lib/assert.ts';
-import type { Controls, NodeFault, NodeSummary, DashboardState } from './dashboard-state.ts';
-import { isVoter } from './queries.ts';
+import { at } from '../../lib/assert.ts';
+import type { Controls, NodeFault, NodeSummary, DashboardState } from '../state/dashboard-state.ts';
+import { isVoter } from '../queries.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
 export type ActionContext = DashboardState & { readonly node: NodeSummary };

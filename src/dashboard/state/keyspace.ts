@@ -7,13 +7,13 @@
  * values that were last read from it, and its other values are unknown. They are never taken from another replica,
  * because the panel is there to show whether the replicas agree.
  */
-import type { ClusterView, NodeView } from '../cluster/view.ts';
-import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../lib/bytes.ts';
-import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../node/requests/keyspace-reader.ts';
-import { LOAD_KEYS } from '../sim/script/workload.ts';
-import type { InteractiveCluster } from '../sim/virtual/api.ts';
-import { findNode } from './queries.ts';
-import { makePrintable } from './text.ts';
+import type { ClusterView, NodeView } from '../../cluster/view.ts';
+import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
+import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../../node/requests/keyspace-reader.ts';
+import { LOAD_KEYS } from '../../sim/script/workload.ts';
+import type { InteractiveCluster } from '../../sim/virtual/api.ts';
+import { findNode } from '../queries.ts';
+import { makePrintable } from '../terminal/text.ts';
 
 /** The listing of all keys is truncated at this many bytes, which is about 300,000 short keys. */
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;

@@ -3,9 +3,9 @@
  * follow from comparing two views of the cluster, and cites the relevant rules from the Raft paper (§) or from Ongaro's
  * thesis.
  */
-import type { ClusterView, NodeView } from '../cluster/view.ts';
-import { at, defined } from '../lib/assert.ts';
-import { findNode, findTerm, isInMinority, listWaitingReads } from './queries.ts';
+import type { ClusterView, NodeView } from '../../cluster/view.ts';
+import { at, defined } from '../../lib/assert.ts';
+import { findNode, findTerm, isInMinority, listWaitingReads } from '../queries.ts';
 import {
   createNodePrompt,
   findFaultPrompt,

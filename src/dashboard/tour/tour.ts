@@ -2,9 +2,9 @@
  * The guided tour. It only compares views of the cluster. It never acts on the cluster, and never learns which keys
  * were pressed.
  */
-import { at } from '../lib/assert.ts';
-import type { Executor } from '../sim/script/executor.ts';
-import type { ClusterView } from '../cluster/view.ts';
+import { at } from '../../lib/assert.ts';
+import type { Executor } from '../../sim/script/executor.ts';
+import type { ClusterView } from '../../cluster/view.ts';
 import { type Prompt, findUnhealthyClusterPrompt } from './tour-prompts.ts';
 import { type StepProgress, STEPS } from './tour-steps.ts';
 
