@@ -9,7 +9,7 @@ import { App } from './play/app.tsx';
 import { Essay } from './essay/essay-page.tsx';
 import { LabView } from './lab/lab-view.tsx';
 import { Lecture } from './lecture/lecture.tsx';
-import { parseLectureFragment, rememberLecturePlace } from './lecture/lecture-address.ts';
+import { parseLectureFragment, rememberLecturePlace } from './common/lecture-address.ts';
 import { Player } from './play/player.ts';
 import { Sheet } from './essay/sheet-page.tsx';
 

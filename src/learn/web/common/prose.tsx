@@ -4,7 +4,7 @@
  */
 import type { ReactNode } from 'react';
 import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
-import { createTermStyle } from '../pictures/glyphs.tsx';
+import { createTermStyle } from './glyphs.tsx';
 
 const PAPER = { href: 'https://raft.github.io/raft.pdf', title: 'In Search of an Understandable Consensus Algorithm' };
 const THESIS = { href: 'https://github.com/ongardie/dissertation', title: 'Consensus: Bridging Theory and Practice' };

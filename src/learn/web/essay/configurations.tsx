@@ -2,7 +2,7 @@
 import type { ReactNode } from 'react';
 import type { Frame, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { findLogEnd, hasEntry } from '../../lessons/run-history.ts';
-import { Icon } from '../pictures/glyphs.tsx';
+import { Icon } from '../common/glyphs.tsx';
 
 export interface Configuration {
   readonly name: 'C-old' | 'C-new';

@@ -4,7 +4,7 @@ import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Frame } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { CrashRun, describeAvailability } from './crash-run.ts';
-import { Icon } from '../pictures/glyphs.tsx';
+import { Icon } from '../common/glyphs.tsx';
 import type { Playback } from './playback.tsx';
 import { computeReadingMs, type Step } from './recording.ts';
 

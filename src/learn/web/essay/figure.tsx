@@ -5,7 +5,7 @@ import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Frame } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/essay.ts';
 import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
-import { useMedia } from '../pictures/glyphs.tsx';
+import { useMedia } from '../common/glyphs.tsx';
 import { drawForPrint } from './printing.tsx';
 import { type Playback, usePlayback } from './playback.tsx';
 import { formatText } from '../common/prose.tsx';

@@ -7,7 +7,7 @@
  */
 import { at } from '../../../lib/assert.ts';
 import type { Flight } from '../pictures/causes.ts';
-import type { Point } from '../pictures/glyphs.tsx';
+import type { Point } from '../common/glyphs.tsx';
 
 export const HEIGHT = 232;
 export const CLIENT_WIDTH = 28;

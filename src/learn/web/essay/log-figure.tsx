@@ -27,7 +27,7 @@ import {
   Stroke,
   Term,
   useMedia,
-} from '../pictures/glyphs.tsx';
+} from '../common/glyphs.tsx';
 import { type Column, findRemovedEntries, findSnapshotState } from '../pictures/log-columns.ts';
 import { Paragraphs } from '../common/prose.tsx';
 import { findConfigurations, listTallies, VoterCells } from './configurations.tsx';

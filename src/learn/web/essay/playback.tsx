@@ -1,6 +1,6 @@
 /** Moves through the stills of a recording in real time. */
 import { useEffect, useState } from 'react';
-import { useMedia } from '../pictures/glyphs.tsx';
+import { useMedia } from '../common/glyphs.tsx';
 import { type Step, STILL_MS } from './recording.ts';
 
 export interface Playback {

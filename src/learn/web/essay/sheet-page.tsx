@@ -14,8 +14,8 @@ import {
   STORE_RULE_GROUPS,
 } from '../../lessons/sheet.ts';
 import { useClassroom } from '../common/classroom-client.tsx';
-import { Dialog, LevelList } from '../common/dialogs.tsx';
-import { Navigation, ThemeButton } from '../common/header.tsx';
+import { Dialog, LevelList } from '../play/dialogs.tsx';
+import { Navigation, ThemeButton } from '../play/header.tsx';
 import { recordProgress } from '../common/progress.ts';
 import { formatText, PaperReference, Paragraphs } from '../common/prose.tsx';
 import { RoleDiagram } from './role-diagram.tsx';

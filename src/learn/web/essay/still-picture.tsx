@@ -8,7 +8,7 @@ import { LogFigure } from './log-figure.tsx';
 import { type Recording, selectRun, type Still } from './recording.ts';
 import { findConfigurations, listTallies } from './configurations.tsx';
 import { listIntervals } from './history.tsx';
-import { Icon } from '../pictures/glyphs.tsx';
+import { Icon } from '../common/glyphs.tsx';
 
 /**
  * Draws the ring or the logs, with only the parts that the section shows. The CSS variable `--picture` sets the height.

@@ -11,8 +11,8 @@ import {
   listSlides,
   type Slide,
 } from '../../lessons/slides.ts';
-import { Icon } from '../pictures/glyphs.tsx';
-import { rememberLecturePlace } from './lecture-address.ts';
+import { Icon } from '../common/glyphs.tsx';
+import { rememberLecturePlace } from '../common/lecture-address.ts';
 import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './lecture-class.tsx';
 import { PrintedSlides } from './lecture-print.tsx';
 import { SlideView, useSlideFigure } from './lecture-slide.tsx';

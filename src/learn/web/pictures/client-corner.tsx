@@ -3,7 +3,7 @@ import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../../sim/script/executor.ts';
 import { isSentForClient } from '../../../sim/trace/trace-messages.ts';
 import type { Frame, Trace } from '../../../sim/trace/trace.ts';
-import { PositionedGroup, Box } from './glyphs.tsx';
+import { PositionedGroup, Box } from '../common/glyphs.tsx';
 
 /** Draws the request whose sending or response is the latest client event up to `frame`. */
 export function Client({ trace, frame, nowMs }: { trace: Trace; frame: Frame; nowMs: number }): ReactNode {

@@ -26,7 +26,7 @@ import {
   Stroke,
   useIsPhone,
   useMedia,
-} from './glyphs.tsx';
+} from '../common/glyphs.tsx';
 
 interface ClusterProps {
   readonly frame: Frame;

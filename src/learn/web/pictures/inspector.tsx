@@ -3,7 +3,7 @@ import { type ReactNode, useState } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../../sim/trace/trace.ts';
 import { findLogEnd } from '../../lessons/run-history.ts';
 import { describeRole } from './cluster-picture.tsx';
-import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from './glyphs.tsx';
+import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from '../common/glyphs.tsx';
 import { MoreButton } from './more-button.tsx';
 import { formatText } from '../common/prose.tsx';
 import type { ToolAction } from '../play/tools.ts';

@@ -4,7 +4,7 @@ import type { LogEntry, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { findEntry, findLeader } from '../../lessons/run-history.ts';
 import type { ComparedCell } from './causes.ts';
 import { chooseBadge, describeRole } from './cluster-picture.tsx';
-import { Icon, type Selection, Term, createTermStyle, useIsPhone } from './glyphs.tsx';
+import { Icon, type Selection, Term, createTermStyle, useIsPhone } from '../common/glyphs.tsx';
 import {
   chooseColumns,
   type Column,

@@ -1,6 +1,6 @@
 /** The button behind which free play keeps its less common actions. */
 import type { ReactNode } from 'react';
-import { Icon } from './glyphs.tsx';
+import { Icon } from '../common/glyphs.tsx';
 
 interface MoreButtonProps {
   /** The name for a screen reader, which tells this button from the other ones on the page. */

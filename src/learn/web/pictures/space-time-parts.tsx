@@ -7,7 +7,7 @@ import type { Message, ServerState } from '../../../sim/trace/trace.ts';
 import { findEntry, findServer } from '../../lessons/run-history.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';
-import { PositionedGroup, Box, EntryBox, RpcGlyph, type Point, SvgIcon, createTermStyle } from './glyphs.tsx';
+import { PositionedGroup, Box, EntryBox, RpcGlyph, type Point, SvgIcon, createTermStyle } from '../common/glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 
 /** The layout and the geometry that all parts of the diagram share. */

@@ -1,7 +1,7 @@
 /** The space-time diagram of a run, with one lane for each server. Time runs to the right, or downwards on a phone. */
 import { type ReactNode, useMemo, useState } from 'react';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';
-import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from './glyphs.tsx';
+import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from '../common/glyphs.tsx';
 import { formatText } from '../common/prose.tsx';
 import { layOutDiagram, measureCommand } from './space-time-layout.ts';
 import { Arrows, Callouts, type DiagramGeometry, FinalLogs, Lane, SmallGlyph } from './space-time-parts.tsx';

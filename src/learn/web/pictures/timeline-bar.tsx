@@ -1,7 +1,7 @@
 /** The timeline of a run: its terms and events, and the playback controls. */
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../../sim/trace/trace.ts';
-import { Icon, type IconName, createTermStyle, useIsPhone } from './glyphs.tsx';
+import { Icon, type IconName, createTermStyle, useIsPhone } from '../common/glyphs.tsx';
 
 interface TimelineProps {
   readonly trace: Trace;

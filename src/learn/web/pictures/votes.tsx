@@ -1,7 +1,7 @@
 /** The votes of an election in which several candidates compete (§5.2). */
 import type { ReactNode } from 'react';
 import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
-import { Term, createTermStyle } from './glyphs.tsx';
+import { Term, createTermStyle } from '../common/glyphs.tsx';
 
 /** The servers that have voted for one candidate in one term. Their replies may still be on the way. */
 interface Tally {

@@ -6,8 +6,8 @@ import { isLevel, type Level, countSolutionActions, describeTask } from '../../l
 import { LEVELS } from '../../lessons/levels.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import { findForwardingNote } from '../pictures/client-corner.tsx';
-import type { PanelProps } from '../common/dialogs.tsx';
-import { Icon } from '../pictures/glyphs.tsx';
+import type { PanelProps } from './dialogs.tsx';
+import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs } from '../common/prose.tsx';
 import type { Scene } from './scene.ts';
 import { DiagramSteps } from '../pictures/space-time.tsx';

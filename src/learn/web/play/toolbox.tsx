@@ -2,7 +2,7 @@
  * The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands.
  */
 import { type ReactNode, useState } from 'react';
-import type { PanelProps } from '../common/dialogs.tsx';
+import type { PanelProps } from './dialogs.tsx';
 import { MoreButton } from '../pictures/more-button.tsx';
 import {
   type ToolAction,

@@ -6,8 +6,8 @@ import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule } from '../../lessons/rules.ts';
 import type { PanelProps } from './dialogs.tsx';
-import { Icon } from '../pictures/glyphs.tsx';
-import { getLecturePlace } from '../lecture/lecture-address.ts';
+import { Icon } from '../common/glyphs.tsx';
+import { getLecturePlace } from '../common/lecture-address.ts';
 
 export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
   const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;

@@ -4,9 +4,9 @@ import type { Frame } from '../../../sim/trace/trace.ts';
 import { GLOSSARY } from '../../lessons/glossary.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule, PROPERTIES } from '../../lessons/rules.ts';
-import { Icon } from '../pictures/glyphs.tsx';
+import { Icon } from '../common/glyphs.tsx';
 import type { Player, PlayerView } from '../play/player.ts';
-import { PaperReference, Paragraphs } from './prose.tsx';
+import { PaperReference, Paragraphs } from '../common/prose.tsx';
 import type { Scene } from '../play/scene.ts';
 
 export type DialogName = 'levels' | 'safety' | 'glossary' | 'share';
