@@ -6,7 +6,7 @@ import { describeRole } from './cluster-picture.tsx';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from '../common/glyphs.tsx';
 import { MoreButton } from './more-button.tsx';
 import { formatText } from '../common/prose.tsx';
-import type { ToolAction } from '../play/tools.ts';
+import type { ToolAction } from '../common/tool-action.ts';
 import { listVoterGroups } from './votes.tsx';
 
 interface InspectorProps {

@@ -22,7 +22,8 @@ import { recordProgress } from '../common/progress.ts';
 import { listHiddenParts } from './scene.ts';
 import { ViolationSummary, SpaceTimeDiagram } from '../pictures/space-time.tsx';
 import { Timeline } from '../pictures/timeline-bar.tsx';
-import { type ToolAction, isAllowed, isBehindMore, listMessageActions, listServerActions } from './tools.ts';
+import type { ToolAction } from '../common/tool-action.ts';
+import { isAllowed, isBehindMore, listMessageActions, listServerActions } from './tools.ts';
 
 export function App({ player }: { readonly player: Player }): ReactNode {
   const view = useSyncExternalStore(player.subscribe, () => player.view);

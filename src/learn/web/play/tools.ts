@@ -8,15 +8,8 @@ import { matchesCommand } from '../../../sim/script/commands.ts';
 import type { Frame, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { isLevel } from '../../lessons/level.ts';
+import type { ToolAction } from '../common/tool-action.ts';
 import type { Scene } from './scene.ts';
-
-/** A button that carries out a command. */
-export interface ToolAction {
-  readonly label: string;
-  readonly command: string;
-  /** The keyboard shortcut of the button. */
-  readonly key?: string | undefined;
-}
 
 /** Whether a scene allows a command. A level allows only the commands in its `tools`. */
 export function isAllowed({ lesson }: Scene, command: string): boolean {
