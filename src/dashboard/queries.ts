@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { ClusterView, NodeView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
 import { isLearner } from '../net/protocol.ts';
-import { shortenForDisplay } from '../node/status.ts';
+import { shortenForDisplay } from '../node/requests/keyspace-reader.ts';
 import type { LogPosition } from '../raft/messages.ts';
 
 /** Returns undefined for a node that was removed, and for the id 0. */

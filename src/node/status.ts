@@ -1,5 +1,4 @@
 /** The status of a node, for clients and for display. */
-import { decodeUtf8Lossy, fromLatin1, isAscii } from '../lib/bytes.ts';
 import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
@@ -16,12 +15,12 @@ import type { LogWriter } from './log/log-writer.ts';
 import type { MemoryQuota } from './space/memory-quota.ts';
 import type { Peers } from './peers/peers.ts';
 import type { Scrubber } from './recovery/scrubber.ts';
+import { shortenForDisplay } from './requests/keyspace-reader.ts';
 import type { RequestTracker } from './requests/requests.ts';
 import type { Checkpoints } from './snapshot/checkpoints.ts';
 
 const LOG_ENTRIES_MAX = 16;
 const TERM_STARTS_MAX = 16;
-const VALUE_CHARACTERS_MAX = 24;
 
 interface StatusContext {
   readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
@@ -159,11 +158,4 @@ export function summarizeEntry(entry: Entry): string {
   if (entry.kind === 'command') return describeCommand(entry.payload);
   const config = decodeConfig(entry.payload);
   return config === undefined ? 'config' : describeConfig(config);
-}
-
-/** Returns the beginning of a key or a value, as text for display. */
-export function shortenForDisplay(bytes: string): string {
-  const start = bytes.slice(0, 4 * VALUE_CHARACTERS_MAX);
-  const text = isAscii(start) ? start : decodeUtf8Lossy(fromLatin1(start));
-  return text.length > VALUE_CHARACTERS_MAX ? `${text.slice(0, VALUE_CHARACTERS_MAX - 1)}…` : text;
 }

@@ -1,11 +1,12 @@
 /** Reads the state machine of one replica. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
 import type { StateMachine } from '../../kv/state-machine.ts';
-import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
-import { shortenForDisplay } from '../status.ts';
+import { decodeUtf8Lossy, fromLatin1, isAscii } from '../../lib/bytes.ts';
 
 /** The size of a page of keys is limited, because the node does nothing else while it reads the page. */
 const PAGE_KEYS_MAX = 1000;
 const PAGE_BYTES_MAX = 4 * 1024 * 1024;
+
+const VALUE_CHARACTERS_MAX = 24;
 
 /** Keys and filters are Latin-1 strings, with one character per byte. */
 export interface KeyspaceQuery {
@@ -79,4 +80,11 @@ export function readKeyspace(machine: Readonly<StateMachine>, query: KeyspaceQue
     if (key.includes(list.filter)) keys.push(key);
   }
   return { values, keys, next: undefined };
+}
+
+/** Returns the beginning of a key or a value, as text for display. */
+export function shortenForDisplay(bytes: string): string {
+  const start = bytes.slice(0, 4 * VALUE_CHARACTERS_MAX);
+  const text = isAscii(start) ? start : decodeUtf8Lossy(fromLatin1(start));
+  return text.length > VALUE_CHARACTERS_MAX ? `${text.slice(0, VALUE_CHARACTERS_MAX - 1)}…` : text;
 }
