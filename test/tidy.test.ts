@@ -26,13 +26,16 @@ const INDEPENDENT_FOLDER_GROUPS = [
   ['node', 'server', 'client'],
 ];
 
-/** The folders of `src/node`, from the lowest to the highest. The files next to them assemble or serve all of them. */
-const NODE_FOLDER_ORDER = ['log', 'peers', 'snapshot', 'recovery', 'space', 'requests'];
-
-/** Returns the position in `NODE_FOLDER_ORDER` of the folder that holds a file, or -1. */
-function findNodeFolder(path: string): number {
-  return NODE_FOLDER_ORDER.findIndex((name) => path.startsWith(`src/node/${name}/`));
-}
+/**
+ * The parts of some folders, from the lowest to the highest. Each may import only the parts before it. The files that
+ * are not listed assemble the parts, and come last.
+ */
+const PART_ORDERS = {
+  node: 'safety-hooks.ts env.ts events.ts metrics.ts log peers snapshot recovery space requests',
+  simulate: 'api.ts target.ts stacks.ts runtime events store process search',
+  dashboard: 'queries.ts terminal tour state outcome input components plain source.ts top',
+  'learn/web': 'node-shims.ts server common pictures play lab essay lecture',
+};
 
 /** Returns the position in `LAYER_ORDER` of the folder that holds a file, or -1. */
 function findLayer(path: string): number {
@@ -117,11 +120,20 @@ describe('the sources', () => {
     expect(violations).toEqual([]);
   });
 
-  test('import only lower folders within node', () => {
-    const pathsInFolders = [...sources.keys()].filter((path) => /^src\/node\/.+\//.test(path));
-    const violations = pathsInFolders.flatMap((path) => {
-      expect(findNodeFolder(path), `${path} is not covered by NODE_FOLDER_ORDER`).not.toBe(-1);
-      const higherImports = listImports(path).filter((target) => findNodeFolder(target) > findNodeFolder(path));
+  test.each(Object.entries(PART_ORDERS))('import only lower parts within %s', (folder, order) => {
+    const prefix = `src/${folder}/`;
+    const parts = order.split(' ');
+    const findPart = (path: string): number => {
+      if (!path.startsWith(prefix)) return -1;
+      const [name = '', ...rest] = path.slice(prefix.length).split('/');
+      if (parts.includes(name)) return parts.indexOf(name);
+      expect(rest, `${path} is not covered by PART_ORDERS`).toEqual([]);
+      return parts.length;
+    };
+
+    const pathsInFolder = [...sources.keys()].filter((path) => path.startsWith(prefix));
+    const violations = pathsInFolder.flatMap((path) => {
+      const higherImports = listImports(path).filter((target) => findPart(target) > findPart(path));
       return higherImports.map((target) => `${path} imports ${target}`);
     });
     expect(violations).toEqual([]);
