@@ -15,7 +15,7 @@ const CHAPTERS = Array.from(
 
 /** Lists the TypeScript files to which this text of a chapter links, in the order of the links. */
 function listLinkedSources(chapter: string, text: string): readonly string[] {
-  return Array.from(text.matchAll(/\]\(([^)]+\.ts)\)/g), (match) => posix.join(posix.dirname(chapter), at(match, 1)));
+  return Array.from(text.matchAll(/\]\(([^)]+\.tsx?)\)/g), (match) => posix.join(posix.dirname(chapter), at(match, 1)));
 }
 
 /** Returns the declaration that begins with this line, without its indentation, or undefined if there is none. */
@@ -48,7 +48,7 @@ test.each(CHAPTERS)('%s quotes whole declarations, exactly as its sources have t
   }
 });
 
-test.each(['src/server/README.md', 'src/client/README.md'])(
+test.each(['src/server/README.md', 'src/client/README.md', 'src/cluster/README.md', 'src/lab/README.md'])(
   '%s names only code in the files that it links',
   (chapter) => {
     const page = readPage(chapter);
