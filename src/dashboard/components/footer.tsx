@@ -44,8 +44,10 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
   const navigationKeys = NAVIGATION_KEYS.filter(isAvailable);
   const context = createContext(dashboard);
   const hotkeys = HOTKEYS.filter(isAvailable).map((each) => ({ ...each, label: describeAction(each, context) }));
-  const hasLongLabels = hotkeys.filter(({ label }) => label.includes(' ')).length > 1;
-  const hotkeyGap = hasLongLabels ? gap.slice(gap.length / 2) : gap;
+  const hotkeysText = hotkeys.map(({ key, label }) => `${key} ${label}`).join(gap);
+  const targetText = isWide ? `${gap}target n${selectedNodeId}` : `n${selectedNodeId}: `;
+  const isCrowded = measureWidth(hotkeysText + targetText) > width - 2;
+  const hotkeyGap = isCrowded ? gap.slice(gap.length / 2) : gap;
 
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1}>
