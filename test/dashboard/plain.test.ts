@@ -1,5 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { formatJsonLine, formatPlainLine, startPrintingEvents, type LineOutput } from '../../src/dashboard/plain/plain.ts';
+import {
+  formatJsonLine,
+  formatPlainLine,
+  startPrintingEvents,
+  type LineOutput,
+} from '../../src/dashboard/plain/plain.ts';
 import type { ClusterEvent, EventLevel } from '../../src/cluster/view.ts';
 
 class ScriptedEvents {

@@ -1,7 +1,15 @@
 /** The whole screen, as a function of the dashboard state and the size of the terminal. */
 import { Box, Text } from 'ink';
 import type { ReactNode } from 'react';
-import { CARD_ROWS, CHART_ROWS, type Layout, PANEL_CHROME_ROWS, planLayout, type Size, isTooSmall } from '../terminal/layout.ts';
+import {
+  CARD_ROWS,
+  CHART_ROWS,
+  type Layout,
+  PANEL_CHROME_ROWS,
+  planLayout,
+  type Size,
+  isTooSmall,
+} from '../terminal/layout.ts';
 import type { DashboardState } from '../state/dashboard-state.ts';
 import { Details } from './details.tsx';
 import { Events } from './events-panel.tsx';

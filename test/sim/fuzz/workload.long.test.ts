@@ -191,7 +191,9 @@ function createUnreliableHandler(
 }
 
 /** Returns a function that runs the clients against a store that misbehaves after a while. */
-function createFaultyRun(respondWrongly: (driver: WorkloadDriver, pendingRequest: PendingRequest) => Reply): () => void {
+function createFaultyRun(
+  respondWrongly: (driver: WorkloadDriver, pendingRequest: PendingRequest) => Reply,
+): () => void {
   return () => {
     const driver = new WorkloadDriver();
     driver.run(1000, ({ request }) => driver.store.respond(request));
