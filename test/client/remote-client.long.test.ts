@@ -1,21 +1,23 @@
 /** Tests the remote client against real servers backed by an in-memory node, and against servers that misbehave. */
 import { connect as connectTo } from 'node:net';
-import { setTimeout as sleep, setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { type RemoteClient, connect } from '../../src/client/connect.ts';
-import { encodeUtf8 } from '../../src/lib/bytes.ts';
+import { Cluster } from '../../src/cluster/cluster.ts';
 import type { CommandSession } from '../../src/kv/command.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { LIMITS, type Reply, type Request } from '../../src/net/protocol.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
 import { decodeWriteOperation } from '../../src/net/request-kinds.ts';
+import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
-import { service, server, connectClient, STATUS, NODE_HUNG_AFTER_HANDSHAKE, useServer } from './connect-fixture.ts';
+import { NODE_HUNG_AFTER_HANDSHAKE, STATUS, connectClient, server, service, useServer } from './connect-fixture.ts';
 import {
+  HUNG_NODE,
   type UnaryService,
-  getServerEndpoint,
   closeLater,
   findUnusedEndpoint,
+  getServerEndpoint,
   openServer,
   openTcpServer,
 } from './servers.ts';
@@ -117,6 +119,18 @@ describe('remote client: operations', () => {
     expect(await kv.status()).toMatchObject({ raft: { id: 1, role: 'pre_candidate' }, wal_bytes: 100 });
     const otherClient = await connectClient([getServerEndpoint(other)]);
     await expect(otherClient.status()).rejects.toMatchObject({ code: 'unavailable', message: 'not me' });
+  });
+
+  test('10,000 pipelined writes are each applied once, over one connection', async () => {
+    const kv = await connectClient([getServerEndpoint(server)]);
+    const startMs = performance.now();
+    const revisions = await Promise.all(Array.from({ length: 10_000 }, (_, i) => kv.set(`k${i}`, `v${i}`)));
+    const elapsedMs = performance.now() - startMs;
+    expect(new Set(revisions).size).toBe(10_000);
+    expect(service.writeCount).toBe(10_000);
+    expect(service.data.size).toBe(10_000);
+    expect(server.connectionCount).toBe(1);
+    process.stdout.write(`client: 10,000 pipelined writes in ${elapsedMs.toFixed(0)} ms\n`);
   });
 });
 
@@ -400,6 +414,19 @@ describe('remote client: finding a node', () => {
     await pending;
     expect(service.writeCount).toBe(2);
   });
+
+  test.each<[string, UnaryService]>([
+    ['before the handshake', HUNG_NODE],
+    ['after the handshake', NODE_HUNG_AFTER_HANDSHAKE],
+  ])('soon leaves a node that hangs %s, despite a long timeout', async (_, node) => {
+    const hungNode = await openServer(node);
+    // A client that waited for even a small part of this timeout would outlast the test.
+    const kv = await connectClient([getServerEndpoint(hungNode), getServerEndpoint(server)], {
+      timeoutMs: 3_600_000,
+    });
+    await kv.set('a', '1');
+    expect(service.writeCount).toBe(1);
+  });
 });
 
 describe('remote client: no response', () => {
@@ -565,4 +592,23 @@ describe('a membership change', () => {
     const options = JSON.parse('{"lerner":true}');
     await expect(kv.addNode(2, 'a:1', options)).rejects.toThrow('did you mean learner?');
   });
+});
+
+test('a client leaves a leader that is cut off, and a node that restarts in the minority still names the majority', async () => {
+  const cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true });
+  closeLater({ close: () => cluster.stop() });
+  const node = await cluster.leader();
+  const kv = await connectClient([node.client], { timeoutMs: 60_000 });
+  const changes = kv.watch('a')[Symbol.asyncIterator]();
+  await kv.set('a', '1');
+  cluster.isolate(node.id);
+  await kv.lock('job', () => kv.set('a', '2'));
+  expect([(await changes.next()).value, (await changes.next()).value]).toMatchObject([{ version: 1 }, { version: 2 }]);
+  await changes.return?.();
+
+  await node.crash();
+  await node.restart();
+  const newcomer = await connect(node.client, { timeoutMs: 20_000 });
+  closeLater(newcomer);
+  expect(await newcomer.getText('a')).toBe('2');
 });

@@ -1,33 +1,56 @@
-/**
- * Tests the client ports of standalone nodes and of a cluster that changes its members, does not forward, or serves
- * probes.
- */
+/** Tests the client ports of real nodes, both in a cluster of threads and standalone. */
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { expect, onTestFinished, test, describe, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { DEADLINE_MS, getStatus, startCluster, listFollowers, sendLine, temporaryDirectory, until } from './support.ts';
-
-test('a client switches to another member after the node that it connected to is replaced', async () => {
-  const cluster = await startCluster({ clientPorts: true });
-  // The client fetches the member list when it connects.
-  await until(
-    'node 1 knows the client addresses of all members',
-    () => getStatus(cluster, 1)?.members.filter(({ client }) => client !== '').length === 3,
-  );
-  const client = await connect(cluster.node(1).client);
-  onTestFinished(() => client.close());
-  await client.set('a', '1');
-  await cluster.replaceNode(1);
-  expect(await client.getText('a')).toBe('1');
-});
+import {
+  DEADLINE_MS,
+  getStatus,
+  listFollowers,
+  sendLine,
+  sharedCluster,
+  startCluster,
+  temporaryDirectory,
+  until,
+} from './support.ts';
 
 describe('Cluster servers', () => {
+  const getCluster = sharedCluster({ clientPorts: true });
+
+  test('accept any request on every node, and forward it to the leader', async () => {
+    const cluster = await getCluster();
+    for (const writer of cluster.nodes) {
+      const value = `by ${writer.id}`;
+      expect(await sendLine(writer.client, { Set: { key: 'a', value } })).toMatchObject({ status: 'ok' });
+      for (const reader of cluster.nodes) {
+        expect(await sendLine(reader.client, { Get: { key: 'a' } })).toEqual({ status: 'ok', data: value });
+      }
+    }
+    const [follower] = listFollowers(cluster);
+    expect(await sendLine(follower?.client ?? '', { Get: { key: 'b' } })).toEqual({ status: 'not_found' });
+    const client = await connect(cluster.nodes.map((node) => node.client));
+    onTestFinished(() => client.close());
+    expect(await client.getText('a')).toBe('by 3');
+    expect(await cluster.client().getText('a')).toBe('by 3');
+  });
+
+  test('close when their node crashes, and reopen at the same address when it restarts', async () => {
+    const cluster = await getCluster();
+    const [follower] = listFollowers(cluster);
+    if (follower === undefined) throw new Error('There is no follower');
+    const address = follower.client;
+    await follower.crash();
+    await expect(sendLine(address, { Get: { key: 'a' } })).rejects.toMatchObject({ code: 'ECONNREFUSED' });
+    await follower.restart();
+    expect(follower.client).toBe(address);
+    expect(await sendLine(address, { Get: { key: 'a' } })).toEqual({ status: 'not_found' });
+  });
+
   test('without forwarding, a follower responds that it is not the leader, and names the leader', async () => {
     const cluster = await startCluster({
       nodes: 2,
@@ -66,44 +89,21 @@ describe('Cluster servers', () => {
   });
 });
 
-/** Returns an address at which another server listens. */
-async function takeAddress(): Promise<string> {
-  const port = await findFreePorts(1);
-  const server = createServer().listen(port, '127.0.0.1');
-  onTestFinished(() => void server.close());
-  await once(server, 'listening');
-  return `127.0.0.1:${port}`;
-}
-
-describe('a start that cannot listen', () => {
-  test.each(['addr', 'clientAddr', 'probes'])(
-    'on %s leaves a new directory empty, and keeps a used one',
-    async (name) => {
-      const dataDir = temporaryDirectory();
-      const port = await findFreePorts(2);
-      const addresses = { addr: `127.0.0.1:${port}`, clientAddr: `127.0.0.1:${port + 1}` };
-      const options = { id: 1, ...addresses, peers: [], clusterName: 'blue', dataDir, forward: true };
-      const wrongOptions = { ...options, [name]: await takeAddress() };
-      await expect(startStandaloneNode(wrongOptions)).rejects.toThrow('the port is taken');
-      expect(readdirSync(dataDir)).toEqual([]);
-
-      const node = await startStandaloneNode(options);
-      await node.stop();
-      const names = readdirSync(dataDir);
-      await expect(startStandaloneNode(wrongOptions)).rejects.toThrow('the port is taken');
-      expect(readdirSync(dataDir)).toEqual(expect.arrayContaining(names));
-    },
-  );
-
-  test('for probes leaves the new directory of a cluster empty', async () => {
-    const dataDir = temporaryDirectory();
-    const clientPorts = { probes: await takeAddress() };
-    await expect(Cluster.start({ nodes: 1, dataDir, clientPorts })).rejects.toThrow('the port is taken');
-    expect(readdirSync(dataDir)).toEqual([]);
-  });
-});
-
 describe('startStandaloneNode()', () => {
+  test('rejects a malformed address and a port that is in use', async () => {
+    const dataDir = temporaryDirectory();
+    const port = await findFreePorts(2);
+    const options = { id: 1, clientAddr: `127.0.0.1:${port}`, peers: [], dataDir, forward: true };
+    await expect(startStandaloneNode({ ...options, addr: 'nowhere' })).rejects.toMatchObject({
+      code: 'bad_request',
+    });
+    const node = await startStandaloneNode({ ...options, addr: `127.0.0.1:${port + 1}` });
+    onTestFinished(() => node.stop());
+    await expect(
+      startStandaloneNode({ ...options, addr: `127.0.0.1:${port + 1}`, dataDir: `${dataDir}/2` }),
+    ).rejects.toMatchObject({ name: 'StartError', code: 'EADDRINUSE' });
+  });
+
   test('forms a cluster over TCP that keeps working while one node is stopped, and lets that node rejoin', async () => {
     const directory = temporaryDirectory();
     const basePort = await findFreePorts(6);
@@ -143,5 +143,56 @@ describe('startStandaloneNode()', () => {
     const response = await sendLine(at(clientAddresses, leader - 1), { Get: { key: 'without' } });
     expect(response).toEqual({ status: 'ok', data: 'one' });
     expect(await client.scan('k')).toHaveLength(3);
+  });
+});
+
+test('a client switches to another member after the node that it connected to is replaced', async () => {
+  const cluster = await startCluster({ clientPorts: true });
+  // The client fetches the member list when it connects.
+  await until(
+    'node 1 knows the client addresses of all members',
+    () => getStatus(cluster, 1)?.members.filter(({ client }) => client !== '').length === 3,
+  );
+  const client = await connect(cluster.node(1).client);
+  onTestFinished(() => client.close());
+  await client.set('a', '1');
+  await cluster.replaceNode(1);
+  expect(await client.getText('a')).toBe('1');
+});
+
+/** Returns an address at which another server listens. */
+async function takeAddress(): Promise<string> {
+  const port = await findFreePorts(1);
+  const server = createServer().listen(port, '127.0.0.1');
+  onTestFinished(() => void server.close());
+  await once(server, 'listening');
+  return `127.0.0.1:${port}`;
+}
+
+describe('a start that cannot listen', () => {
+  test.each(['addr', 'clientAddr', 'probes'])(
+    'on %s leaves a new directory empty, and keeps a used one',
+    async (name) => {
+      const dataDir = temporaryDirectory();
+      const port = await findFreePorts(2);
+      const addresses = { addr: `127.0.0.1:${port}`, clientAddr: `127.0.0.1:${port + 1}` };
+      const options = { id: 1, ...addresses, peers: [], clusterName: 'blue', dataDir, forward: true };
+      const wrongOptions = { ...options, [name]: await takeAddress() };
+      await expect(startStandaloneNode(wrongOptions)).rejects.toThrow('the port is taken');
+      expect(readdirSync(dataDir)).toEqual([]);
+
+      const node = await startStandaloneNode(options);
+      await node.stop();
+      const names = readdirSync(dataDir);
+      await expect(startStandaloneNode(wrongOptions)).rejects.toThrow('the port is taken');
+      expect(readdirSync(dataDir)).toEqual(expect.arrayContaining(names));
+    },
+  );
+
+  test('for probes leaves the new directory of a cluster empty', async () => {
+    const dataDir = temporaryDirectory();
+    const clientPorts = { probes: await takeAddress() };
+    await expect(Cluster.start({ nodes: 1, dataDir, clientPorts })).rejects.toThrow('the port is taken');
+    expect(readdirSync(dataDir)).toEqual([]);
   });
 });

@@ -1,28 +1,59 @@
-/**
- * Tests link faults, encryption, restarts, snapshots and membership changes on the transports between the threads of a
- * cluster.
- */
+/** A cluster behaves the same whether its threads are connected by MessageChannel or by sockets. */
 import { once } from 'node:events';
 import { type Server, type Socket, connect, createServer } from 'node:net';
-import { expect, test, describe, onTestFinished, vi } from 'vitest';
-import { defined } from '../../src/lib/assert.ts';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import type { Cluster } from '../../src/cluster/cluster.ts';
 import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
+import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
 import {
   awaitConvergence,
+  awaitVoters,
+  catchErrorCode,
   collectEvents,
   expectReplication,
   listFollowers,
+  runProgram,
+  sharedCluster,
   startCluster,
   temporaryDirectory,
   until,
-  awaitVoters,
-  runProgram,
-  catchErrorCode,
-  sharedCluster,
 } from './support.ts';
-import { getPeerAddress, describeLinkFaults } from './transport-suite.ts';
+
+function getPeerAddress(cluster: Cluster, id: number): Address {
+  const node = cluster.node(id);
+  return defined(node instanceof SupervisedNode ? node.peerAddress : undefined, 'peer address');
+}
+
+async function awaitOtherLeader(cluster: Cluster, oldLeaderId: number): Promise<void> {
+  await until('another node leads', () => ![0, oldLeaderId].includes(cluster.view().leader));
+}
+
+describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
+  const getCluster = sharedCluster({ transport });
+
+  test('view() reports which transport is in use', async () => {
+    expect((await getCluster()).view().transport).toBe(transport);
+  });
+
+  test.each<readonly [string, (cluster: Cluster, id: number, other: number) => void]>([
+    ['a partition', (cluster, id) => cluster.partition([[id]])],
+    ['isolation', (cluster, id) => cluster.isolate(id)],
+    ['blocked outgoing links', (cluster, id, other) => cluster.link(id, other, { blocked: true })],
+    ['blocked incoming links', (cluster, id, other) => cluster.link(other, id, { blocked: true })],
+    ['100 % message loss', (cluster, id, other) => cluster.link(id, other, { loss: 1 })],
+    ['a long delay', (cluster, id, other) => cluster.link(id, other, { delayMs: 60_000 })],
+  ])('the leader is deposed by %s, and catches up after heal()', async (name, inject) => {
+    const cluster = await getCluster();
+    const { id } = await cluster.leader();
+    for (const other of cluster.nodes) if (other.id !== id) inject(cluster, id, other.id);
+    await awaitOtherLeader(cluster, id);
+    await cluster.client().set('b', name);
+    cluster.heal();
+    expect(await cluster.client({ node: id }).getText('b')).toBe(name);
+  });
+});
 
 test.each(['memory', 'lsm'] as const)('lagging and new members get a snapshot of the %s engine', async (engine) => {
   const cluster = await startCluster({ transport: 'tcp', engine });
@@ -80,8 +111,6 @@ async function listen(server: Server, port: number): Promise<number> {
   return await listenOn(server, { host: HOST, port });
 }
 
-describeLinkFaults(['channel']);
-
 describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
   const getCluster = sharedCluster({ transport });
 
@@ -108,6 +137,17 @@ describe.each(['channel', 'tcp'] as const)('over %s', (transport) => {
 
 describe('over tcp', () => {
   const transport = 'tcp';
+
+  test('the peer port rejects a connection that does not use the cluster’s shared secret', async () => {
+    const cluster = await startCluster({ transport, nodes: 1 });
+    const events = collectEvents(cluster);
+    const socket = connect(getPeerAddress(cluster, 1)).on('error', () => undefined);
+    socket.resume().write('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+    await until(
+      'the connection is rejected',
+      () => socket.destroyed && events.some(({ text }) => text.includes('no secret')),
+    );
+  });
 
   test('peer messages are encrypted, and travel only through the sockets', async () => {
     // Every node is told to dial a proxy in place of its peer.

@@ -1,6 +1,7 @@
-/** Tests that the dashboard shows how reads are confirmed. */
+/** Tests that the dashboard shows how reads are confirmed, and what the LSM engine does. */
 import { expect, test } from 'vitest';
 import { listWaitingReads } from '../../src/dashboard/queries.ts';
+import { LONG } from '../support/tags.ts';
 import { openEventLog, openSession } from './support.ts';
 
 test('a get is confirmed by ReadIndex, and waits at an isolated leader until the network heals', async () => {
@@ -42,4 +43,12 @@ test('with lease reads, a get names the lease only if the lease confirmed it', a
   await run('thaw n1', 0);
   await run('get x via n1', 5);
   expect(await run('thaw n2', 1000)).toContain('get x via n1 → no such key (confirmed by ReadIndex)');
+});
+
+test('every LSM tree flushes and compacts within a minute at 20 writes a second', LONG, async () => {
+  const { run } = await openEventLog(3, 'lsm');
+  const events = await run('load 20', 45_000);
+  for (const id of [1, 2, 3]) {
+    expect(events).toMatch(new RegExp(`(n${id} flushes its memtable[^]*){4}n${id} compacts its tables: L0 4 → L1`));
+  }
 });

@@ -1,5 +1,5 @@
 /**
- * Tests the screen reader mode of the demo on a simulated cluster. cli/end-to-end.long.test.ts runs it on a real one.
+ * Tests the screen reader mode of the demo on a simulated cluster. cli/process.long.test.ts runs it on a real one.
  */
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';

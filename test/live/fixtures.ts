@@ -1,6 +1,6 @@
 /**
  * `npm run tool -- fixtures` writes small cluster directories for each engine to test/fixtures/data, under the number
- * of the current format. test/fixtures/formats.long.test.ts checks the contents. A directory that exists is kept,
+ * of the current format. test/fixtures/formats.test.ts checks the contents. A directory that exists is kept,
  * because the fixtures of a released format must never change.
  */
 import { cpSync, existsSync, writeFileSync } from 'node:fs';

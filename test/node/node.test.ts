@@ -1,13 +1,13 @@
-/** Tests edge cases of a single node, in which snapshots, disk faults, peers and requests coincide. */
-import { createGetRequest, extractValue } from '../support/requests.ts';
-import { createPut, createExpiringPut } from '../../src/kv/operation.ts';
+/** Tests edge cases of a node, in which snapshots, disk faults, peers and requests coincide. */
 import { describe, expect, test } from 'vitest';
+import { createExpiringPut, createPut } from '../../src/kv/operation.ts';
 import type { Request } from '../../src/net/protocol.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import type { CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { NodeNetwork } from '../support/node-network.ts';
-import { SoloNode, createHello, omitHellosAndAlarms, createPutEntries, createSnapshotPart } from './solo.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { LONG } from '../support/tags.ts';
+import { SoloNode, createHello, createPutEntries, createSnapshotPart, omitHellosAndAlarms } from './solo.ts';
 
 const FAIL_WITH_EIO: CallInterceptor = () => ({ kind: 'error', errno: 'EIO' });
 
@@ -417,4 +417,29 @@ describe('Node that adds a former member again', () => {
       expect(solo.node.status().raft.peers.find(({ id }) => id === 4)).toMatchObject({ match: 0 });
     }
   });
+});
+
+describe('a cluster on slow links', LONG, () => {
+  test.each([1, 2, 3])(
+    'holds no election while clients write, with a latency of up to 40 ms each way: seed %i',
+    (seed) => {
+      const network = new NodeNetwork({ nodes: 3, seed });
+      network.runUntilElected();
+      for (const from of [1, 2, 3]) {
+        for (const to of [1, 2, 3]) if (from !== to) network.link(from, to, { jitterMs: 40 });
+      }
+      const roleChanges: string[] = [];
+      network.run(network.nowMs + 1000);
+      network.afterTurn = (host) => {
+        const { id } = host;
+        for (const { kind, text } of host.takeEvents()) if (kind === 'role') roleChanges.push(`n${id}: ${text}`);
+      };
+      for (const host of network.hosts) host.takeEvents();
+      for (let i = 0; i < 500; i++) {
+        const request: Request = createWriteRequest(createPut('k', `${i}`));
+        expect(network.submitAndWait((i % 3) + 1, request)).toMatchObject({ kind: 'done' });
+      }
+      expect(roleChanges).toEqual([]);
+    },
+  );
 });

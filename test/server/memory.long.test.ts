@@ -1,4 +1,7 @@
-/** In every protocol, the server reserves memory before it builds a response, and no client can starve the others. */
+/**
+ * In every protocol, the server reserves memory before it builds a response, and no client can starve the others.
+ * Requests and watches that wait for memory are processed exactly once and in order.
+ */
 import type { Socket } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -8,6 +11,7 @@ import type { ServerLimits } from '../../src/server/connection.ts';
 import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
+import { openRawConnection } from './raw-connection.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -79,4 +83,39 @@ test('clients that do not read are evicted when a well-behaved client needs thei
   await waitUntilIdle();
   await expectToBeServed(server.port);
   await expect.poll(() => sockets.some(({ closed }) => closed)).toBe(true);
+});
+
+async function fetchReadiness(): Promise<string> {
+  return (await fetch(`http://127.0.0.1:${server.probePort}/readyz`)).text();
+}
+
+test('JSON watches that waited for memory get each change once', async () => {
+  await openServer({ evictionMs: Infinity });
+  const connections = await Promise.all(Array.from({ length: 8 }, () => openRawConnection(server.port)));
+  sockets.push(...connections.map(({ socket }) => socket));
+  for (const socket of sockets) socket.write('{"Watch":{"prefix":"w"}}\n');
+  await Promise.all(connections.map((connection) => connection.waitForLines(1)));
+  for (const key of ['w1', 'w2', 'w3']) service.apply(createPut(key, 'v'.repeat(MIB)));
+  for (const lines of await Promise.all(connections.map((connection) => connection.waitForLines(4)))) {
+    expect(lines.slice(1).map((line) => /"key":"(\w+)"/.exec(line)?.[1])).toEqual(['w1', 'w2', 'w3']);
+  }
+});
+
+test('JSON requests that waited for memory take effect in the order in which they were sent', async () => {
+  await openServer();
+  const connection = await openRawConnection(server.port);
+  sockets.push(connection.socket);
+  const reads = '{"Get":{"key":"big/10"}}\n{"Get":{"key":"k"}}\n'.repeat(10);
+  connection.socket.write(['1', '2'].map((value) => `{"Set":{"key":"k","value":"${value}"}}\n${reads}`).join(''));
+  // Each response becomes one character: "-" for a write, "v" for the large value, and "1" or "2" for the value of k.
+  const values = (await connection.waitForLines(42)).map((line) => /"data":"(.)/.exec(line)?.[1] ?? '-');
+  expect(values.join('')).toBe(`-${'v1'.repeat(10)}-${'v2'.repeat(10)}`);
+});
+
+test('a node at its connection limit is not ready', async () => {
+  await openServer({ connectionsMax: 2 });
+  for (let i = 0; i < 2; i++) sockets.push((await openRawConnection(server.port)).socket);
+  await expect.poll(fetchReadiness).toBe('The node is at its limit of 2 connections\n');
+  sockets.pop()?.destroy();
+  await expect.poll(fetchReadiness).toBe('ok\n');
 });

@@ -2,18 +2,40 @@
 import { describe, expect, test } from 'vitest';
 import { equalBytes } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
-import { IncomingSnapshot } from '../../src/storage/incoming-snapshot.ts';
+import { Random } from '../../src/lib/random.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
-import { computeIdentity, buildSnapshotBytes } from '../support/snapshots.ts';
 import { failNthCall } from '../support/disk-faults.ts';
-import {
-  DIRECTORY,
-  POSITION,
-  createSnapshotBytes,
-  newDisk,
-  openIncoming,
-  verifyAll,
-} from './incoming-snapshot-support.ts';
+import { buildSnapshotBytes, computeIdentity, splitIntoSlices } from '../support/snapshots.ts';
+import { LONG } from '../support/tags.ts';
+
+const POSITION = { index: 9, term: 2 };
+const DIRECTORY = 'snapshots';
+
+function newDisk(): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fs.makeDirectory(DIRECTORY);
+  fs.syncDirectory('.');
+  return fs;
+}
+
+/** Returns a snapshot of about `length` bytes. */
+function createSnapshotBytes(length: number): Uint8Array {
+  const lines = Array.from({ length: Math.ceil(length / 1000) }, (_, i) => `${i} `.padEnd(999, 'x'));
+  return buildSnapshotBytes(POSITION, lines);
+}
+
+function openIncoming(fs: CrashFileSystem, bytes: Uint8Array): IncomingSnapshot {
+  return new IncomingSnapshot(fs, DIRECTORY, computeIdentity(POSITION, bytes));
+}
+
+function verifyAll(incoming: IncomingSnapshot): string {
+  for (;;) {
+    const result = incoming.verify();
+    if (result.kind !== 'inProgress') return result.kind;
+  }
+}
 
 describe('IncomingSnapshot', () => {
   test('writes a part only if it extends the bytes already received without a gap', () => {
@@ -100,5 +122,30 @@ describe('IncomingSnapshot', () => {
     incoming.close();
     expect(fs.list(DIRECTORY)).toEqual([]);
     expect(fs.openFileCount).toBe(0);
+  });
+
+  test('resumes after a restart or a power cut, and every byte that it keeps is correct', LONG, () => {
+    // On resuming, the last `UNSYNCED_BYTES_MAX` bytes are discarded, because they may be torn. The snapshot is a
+    // little larger than that, so some bytes can be kept.
+    const bytes = createSnapshotBytes(1.3 * UNSYNCED_BYTES_MAX);
+    const slices = splitIntoSlices(bytes);
+    const random = new Random('arrival');
+    let resumedRuns = 0;
+    for (let run = 0; run < 4; run++) {
+      let fs = newDisk();
+      let incoming = openIncoming(fs, bytes);
+      fs.syncDirectory(DIRECTORY);
+      const sentSliceCount = random.int(Math.ceil(0.9 * slices.length), slices.length - 1);
+      for (const slice of slices.slice(0, sentSliceCount)) incoming.write(...slice);
+      if (run === 0) incoming.close();
+      else fs = fs.crash(random);
+      incoming = openIncoming(fs, bytes);
+      if (incoming.receivedBytes > 0) resumedRuns += 1;
+      const keptBytes = fs.peekFile(incoming.path).subarray(0, incoming.receivedBytes);
+      if (!equalBytes(keptBytes, bytes.subarray(0, incoming.receivedBytes))) expect.fail(`run ${run}`);
+      for (const slice of slices) incoming.write(...slice);
+      expect(verifyAll(incoming)).toBe('valid');
+    }
+    expect(resumedRuns).toBeGreaterThan(1);
   });
 });

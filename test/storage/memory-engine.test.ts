@@ -1,22 +1,58 @@
+/** Tests the memory engine, also while it is frozen, and that it frees the memory of dropped versions. */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
-import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import type { Random } from '../../src/lib/random.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
+import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { type Version, compareRevisions } from '../../src/storage/version-engine.ts';
 import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
 import { scaleIterations } from '../support/iterations.ts';
+import { LONG } from '../support/tags.ts';
 import {
   type EngineUnderTest,
+  FullHistoryEngine,
   LATEST_REVISION,
   VersionWriter,
   collectResults,
   describeVersion,
   finishBackgroundWork,
 } from '../support/version-model.ts';
-import { createFilledEngine, listRetainedWithTombstones } from './memory-engine-support.ts';
-import { LONG } from '../support/tags.ts';
+
+/** Creates an engine with random versions, and a model with the same versions. */
+function createFilledEngine(seed: string, count: number): { engine: MemoryEngine; model: FullHistoryEngine } {
+  const engine = new MemoryEngine();
+  const model = new FullHistoryEngine();
+  const writer = new VersionWriter([engine, model]);
+  const random = new Random(seed);
+  for (let i = 0; i < count; i++) {
+    writer.nextRevision();
+    const key = String(random.int(0, 99));
+    if (random.chance(0.3)) writer.delete(key);
+    else writer.put(key, encodeUtf8(String(i)));
+  }
+  return { engine, model };
+}
+
+/**
+ * Works like `listRetained`, but also includes a compacted tombstone if its key has a newer version. The engine drops
+ * such a tombstone only when the compacted revision reaches that newer version.
+ */
+function listRetainedWithTombstones(model: FullHistoryEngine, compactedRevision: number): readonly Version[] {
+  const retained: Version[] = [];
+  let newerVersion: Version | undefined;
+  for (const version of model.changes(ALL_KEYS, 0, LATEST_REVISION)) {
+    if (newerVersion?.key !== version.key) newerVersion = undefined;
+    const isSuperseded = newerVersion !== undefined && newerVersion.revision <= compactedRevision;
+    if (!isSuperseded && (newerVersion !== undefined || version.revision >= compactedRevision || version.version > 0)) {
+      retained.push(version);
+    }
+    newerVersion = version;
+  }
+  return retained;
+}
 
 function createEngineUnderTest(): EngineUnderTest {
   const engine = new MemoryEngine();
@@ -221,6 +257,51 @@ describe('MemoryEngine', () => {
       'newest version first',
     );
   });
+
+  test(
+    'freeze() yields the versions that a compaction would keep, even if versions are added and dropped during the iteration',
+    LONG,
+    () => {
+      for (const compactedRevision of [0, 3000, 10_000]) {
+        const { engine, model } = createFilledEngine('frozen', 10_000);
+        const expected = listRetained(model, compactedRevision);
+        engine.compact(compactedRevision);
+        const writer = new VersionWriter([engine], 10_000);
+        const actual: string[] = [];
+        for (const versions of engine.freeze()) {
+          actual.push(...versions.map(describeVersion));
+          writer.nextRevision();
+          writer.put(String(writer.revision % 150), encodeUtf8('later'));
+          engine.compact(writer.revision);
+          engine.doBackgroundWork();
+        }
+        expect(actual).toEqual(expected);
+      }
+    },
+  );
+
+  test('frees the memory of dropped versions', LONG, () => {
+    setFlagsFromString('--expose-gc');
+    const collectGarbage: unknown = runInNewContext('gc');
+    if (typeof collectGarbage !== 'function') throw new Error('gc() is not exposed');
+    const measureUsedMb = (): number => {
+      collectGarbage();
+      const { heapUsed, external } = process.memoryUsage();
+      return (heapUsed + external) / 1e6;
+    };
+    const engine = new MemoryEngine();
+    for (let revision = 1; revision <= 100; revision++) {
+      // `repeat` is avoided, because its strings would share memory.
+      const value = Buffer.alloc(1_000_000, revision).toString('latin1');
+      engine.put({ key: 'k', revision, subRevision: 0, createRevision: 1, version: revision, lease: 0n, value });
+    }
+    // Only the decrease is measured, because the garbage of other tests may be collected at any time.
+    const usedMbBeforeCompaction = measureUsedMb();
+    engine.compact(100);
+    finishBackgroundWork(engine);
+    expect(usedMbBeforeCompaction - measureUsedMb()).toBeGreaterThan(90);
+    expect(engine.versionCount).toBe(1);
+  });
 });
 
 test('a version is measured once when it is added, and not when it is dropped or its size is known', () => {
@@ -239,3 +320,13 @@ test('a version is measured once when it is added, and not when it is dropped or
   finishBackgroundWork(engine);
   expect([measuredCount, engine.escapeBytes]).toEqual([2, 3]);
 });
+
+/**
+ * Returns the versions that a compaction to `compactedRevision` must keep, sorted by key and then from newest to
+ * oldest.
+ */
+function listRetained(model: FullHistoryEngine, compactedRevision: number): readonly string[] {
+  return listRetainedWithTombstones(model, compactedRevision)
+    .filter(({ revision, version }) => revision >= compactedRevision || version > 0)
+    .map(describeVersion);
+}

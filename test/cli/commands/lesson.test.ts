@@ -4,8 +4,21 @@
  */
 import { expect, test } from 'vitest';
 import { parseLevelFragment } from '../../../src/learn/lessons/level-link.ts';
-import { LEVEL } from './lesson-fixture.ts';
+import { LONG } from '../../support/tags.ts';
 import { runInProcess } from '../fake-context.ts';
+
+const LEVEL = `# Away with n1
+# cluster: 3 nodes, seed 1, n1 n2 first
+# tools: crash
+# text: Make n2 the leader.
+# goal: leader n2
+# hint: Who is in the way?
+# why: n1 was silent.
+run until leader n1
+# solution
+crash n1
+run until leader n2
+`;
 
 test.each([
   [['lesson', 'check', '-'], 'Cannot read the level: -, line 5: There is no condition "leadr n2": did you mean'],
@@ -33,4 +46,24 @@ test('a mistyped subcommand is reported as unknown, and is not treated as a file
   const { code, err } = await runInProcess(['lesson', 'chek', 'my-level.txt']);
   expect(err).toContain('There is no action "chek"');
   expect(code).toBe(64);
+});
+
+test('check exits with 0 for a valid level', LONG, async () => {
+  const { code, out, err } = await runInProcess(['lesson', 'check', '-'], { stdin: LEVEL });
+  expect(out).toMatch(
+    /^ok {5}The solution solves the level after \d+ ms: leader n2\nok {5}Without "crash n1" \(line \d+\), the solution does not solve the level\nok {5}On the page, the solution wins.*\nok {5}On the page, (\d+) of \1 sequences .*\n$/,
+  );
+  expect(err).toBe('"Away with n1": 4 checks passed, 0 failed\n');
+  expect(code).toBe(0);
+});
+
+test('check exits with 1 if the solution has an unnecessary action, also with --json', LONG, async () => {
+  const stdin = LEVEL.replace('crash n1', 'heal\ncrash n1').replace('tools: crash', 'tools: crash, heal');
+  const { code, out } = await runInProcess(['lesson', 'check', '-', '--json'], { stdin });
+  const checkResults: readonly unknown[] = out
+    .trimEnd()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+  expect(checkResults).toMatchObject([{ ok: true }, { ok: false }, { ok: true }]);
+  expect(code).toBe(1);
 });

@@ -1,15 +1,108 @@
-/** Tests that `oxide-kv sim` repeats a trace exactly, and that Ctrl-C interrupts it. */
+/**
+ * Tests the `sim` command on real worker threads. The threads load compiled code, so the project must be built first.
+ */
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { describeTotals } from '../../../src/cli/format/fuzz-report.ts';
 import { run } from '../../../src/cli/main.ts';
+import { LOSS_PATH } from '../../../src/sim/fuzz/outage.ts';
+import { EMPTY_TOTALS } from '../../../src/sim/fuzz/totals.ts';
 import { createFakeContext } from '../fake-context.ts';
 import { runSim } from './sim-fixture.ts';
 
-/** Removes the timings from the output. */
-function stripTimings(text: string): string {
-  return text.replace(/ in \S+ s \(\d+ ×\)/, '');
-}
-
 describe('sim', () => {
+  test('runs every seed on several threads, and appends the totals to the results file', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
+    try {
+      const file = join(directory, 'results.jsonl');
+      const { code, out } = await runSim(
+        '--seeds',
+        '16..21',
+        '--rerun-every',
+        '3',
+        '--jobs',
+        '2',
+        '--json',
+        '--results',
+        file,
+      );
+      expect(code, out).toBe(0);
+      const result: unknown = JSON.parse(out);
+      expect(result).toMatchObject({ profile: 'core', seedsRun: 6, seedsRunTwice: 2, failures: [] });
+      expect(result).toMatchObject({ vacuous: expect.toSatisfy((count: number) => count < 3) });
+      expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({
+        kind: 'sim',
+        seedsRun: 6,
+        node: process.version,
+      });
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  });
+
+  test.each(['--seed', '--seeds'])('appends the totals of a single seed, given by %s, too', async (option) => {
+    const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
+    try {
+      const file = join(directory, 'results.jsonl');
+      await runSim(option, '7', '--jobs', '2', '--results', file);
+      expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ kind: 'sim', seeds: '7', jobs: 1, seedsRun: 1 });
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
+  });
+
+  test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
+    const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '2..2000', '--jobs', '1');
+    expect(code).toBe(1);
+    expect(out).toMatch(/^Broken on purpose: \w.*\n\nSeed \d+ violates [a-z]+/);
+    const [, shrunkCount, originalCount] = /^Script \((\d+) faults?, shrunk from (\d+) /m.exec(out) ?? [];
+    expect(Number(shrunkCount)).toBeLessThan(Number(originalCount));
+    const reproduceArgs = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
+    expect(reproduceArgs).toContain('--broken lowers-the-match-index');
+    expect(reproduceArgs).toMatch(/ --omit \d/);
+    const replayed = await runSim(...reproduceArgs.split(' '));
+    expect(replayed.code).toBe(1);
+    expect(replayed.out).toMatch(/^Broken on purpose: .*\n\nSeed /);
+    expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
+  });
+
+  test('counts one of a thing in the singular, and claims no success if every seed was vacuous', () => {
+    const ones = {
+      seeds: 1,
+      vacuous: 1,
+      rerunSeedCount: 1,
+      pausedReadCount: 1,
+      paths: new Map([[`${LOSS_PATH}x`, 1]]),
+    };
+    const describeRun = (seeds: number): string =>
+      describeTotals('core', { ...EMPTY_TOTALS, ...ones, seeds }, 1, 1).join('\n');
+    expect(describeRun(1)).toContain('core: 1 seed in');
+    expect(describeRun(1)).not.toMatch(/\b1 [a-z]+s\b|every invariant held/);
+    expect(describeRun(2)).toMatch(/^core: 2 seeds in[^]*every invariant held/);
+  });
+
+  test('--broken list prints the bugs that can be injected', async () => {
+    const { out } = await runSim('--broken', 'list');
+    expect(out).toContain('forgets-its-vote');
+    expect(out).toContain('never-syncs');
+  });
+
+  test.each([
+    [['--profile', 'ful'], "argument 'ful' is invalid. Allowed choices are core, log"],
+    [['--broken', 'forgets-its-votes'], 'Did you mean forgets-its-vote?'],
+    [['--seeds', '5..1'], '"5..1" is not a list'],
+    [['--trace'], 'Option --trace needs --seed N'],
+    [['--seeds', '1..9', '--omit', '3'], 'Option --omit needs --seed N'],
+    [['--seed', '1', '--omit', 'x'], '"x" is not a list of numbers'],
+    [['--jobs', '0'], "Option '--jobs <N>' argument '0' is invalid"],
+  ])('%j is a usage error', async (argv, message) => {
+    const { code, err } = await runSim(...argv);
+    expect(code).toBe(64);
+    expect(err).toContain(message);
+  });
+
   test('reports the violation immediately on Ctrl-C, without shrinking the fault script', async () => {
     const controller = new AbortController();
     const stopped = new Promise<void>((resolve) => {
@@ -39,3 +132,8 @@ describe('sim', () => {
     expect(stripTimings((await runSim('--seed', '17', '--trace')).out)).toBe(stripTimings(first.out));
   });
 });
+
+/** Removes the timings from the output. */
+function stripTimings(text: string): string {
+  return text.replace(/ in \S+ s \(\d+ ×\)/, '');
+}

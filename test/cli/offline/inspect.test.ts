@@ -4,12 +4,14 @@
  */
 import { describe, expect, test } from 'vitest';
 import { inspect, listNodeDirectories } from '../../../src/cli/offline/inspect.ts';
+import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { writeChecksummedJson } from '../../../src/storage/checksummed-json.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
-import { writeChecksummedJson } from '../../../src/storage/checksummed-json.ts';
 import { getStride } from '../../support/iterations.ts';
-import { DIRECTORY, createDataDirectory, listFiles, readAllFiles, inspectDirectory } from './support.ts';
+import { LONG } from '../../support/tags.ts';
+import { DIRECTORY, createDataDirectory, inspectDirectory, listFiles, readAllFiles } from './support.ts';
 
 const SEGMENT_2 = `${DIRECTORY}/wal/000002.wal`;
 
@@ -219,5 +221,19 @@ describe('inspect()', () => {
     for (const id of [10, 2]) fs.makeDirectory(`data/node-${id}`);
     fs.overwriteFile('data/cluster.json', new Uint8Array(0));
     expect(listNodeDirectories('data', fs)).toEqual(['data/node-1', 'data/node-2', 'data/node-10']);
+  });
+
+  test('never throws if a file is replaced with random bytes', LONG, () => {
+    const random = new Random(20_261_123);
+    for (let run = 0; run < 200; run++) {
+      const fs = createDataDirectory(random.chance(0.5) ? 'memory' : 'lsm');
+      const paths = listFiles(fs, DIRECTORY);
+      const path = paths[random.int(0, paths.length - 1)] ?? '';
+      fs.overwriteFile(
+        path,
+        Uint8Array.from({ length: random.int(0, 400) }, () => random.int(0, 255)),
+      );
+      expect(() => inspectDirectory(fs, true)).not.toThrow();
+    }
   });
 });

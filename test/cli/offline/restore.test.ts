@@ -1,28 +1,30 @@
 /** Tests that both engines restore a backup with its revisions and leases, and that a damaged backup is rejected. */
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
-import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { Random } from '../../../src/lib/random.ts';
-import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
-import { type KeyValue, createExpiringPut, createPut } from '../../../src/kv/operation.ts';
-import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { computeRestoreRevision } from '../../../src/cli/offline/restore.ts';
-import { readIdentity } from '../../../src/storage/data-directory.ts';
+import { type KeyValue, createExpiringPut, createPut } from '../../../src/kv/operation.ts';
+import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { CorruptionError } from '../../../src/lib/errors.ts';
+import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
+import { Random } from '../../../src/lib/random.ts';
+import type { WatchEvent } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { readIdentity } from '../../../src/storage/data-directory.ts';
 import type { SoloNode } from '../../node/solo.ts';
+import { LONG } from '../../support/tags.ts';
 import {
-  RESTORE_TIME_MS,
   ALL_KEYS_QUERY,
-  createKeyValue,
-  LOW_ID,
   KEY_VALUES,
+  LOW_ID,
+  RESTORE_TIME_MS,
   buildEtcdBackup,
-  encodeWithChecksum,
   createDisk,
-  verify,
+  createKeyValue,
+  encodeWithChecksum,
   restore,
-  startNode,
   runQuery,
+  startNode,
+  verify,
 } from './backups.ts';
 
 const RESTORED_REVISION = computeRestoreRevision(9, RESTORE_TIME_MS);
@@ -194,5 +196,33 @@ describe('the database file of an etcd member', () => {
     expect(runQuery(startNode(fs, engine), ALL_KEYS_QUERY)).toMatchObject({
       keyValues: [{ key: 'apple' }, { key }],
     });
+  });
+});
+
+describe('the database file of an etcd member', LONG, () => {
+  const database = buildEtcdBackup(KEY_VALUES.filter(({ lease }) => lease !== 99n)).subarray(0, -32);
+
+  test('is either rejected as corrupt or restored to a working store after random bytes were changed', () => {
+    const random = new Random('mutations');
+    const usedOffsets = [...database.keys()].filter((i) => database.subarray(i, i + 8).some((byte) => byte !== 0));
+    const outcomes = new Set<string>();
+    for (let i = 0; i < 600; i++) {
+      const bytes = new Uint8Array(database);
+      for (let n = random.int(1, 3); n > 0; n--) {
+        bytes[random.pick(usedOffsets)] = random.pick([0, 1, 0xff, random.int(0, 255)]);
+      }
+      const fs = createDisk(bytes);
+      try {
+        verify(fs);
+      } catch (error) {
+        expect(error).toBeInstanceOf(CorruptionError);
+        outcomes.add('rejected');
+        continue;
+      }
+      const engine = random.pick(['memory', 'lsm'] as const);
+      restore(fs, engine);
+      outcomes.add(runQuery(startNode(fs, engine), ALL_KEYS_QUERY).kind);
+    }
+    expect(outcomes).toEqual(new Set(['rejected', 'page']));
   });
 });

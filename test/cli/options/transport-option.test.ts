@@ -1,7 +1,11 @@
-/** Tests that `serve` and `demo` reject a wrong use of `--transport`. */
-import { expect, test } from 'vitest';
+/** Tests the option `--transport` of `serve` and `demo`. */
+import { join } from 'node:path';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { EXIT } from '../../../src/cli/failure.ts';
 import { run } from '../../../src/cli/main.ts';
+import { Cluster } from '../../../src/cluster/cluster.ts';
+import { temporaryDirectory, until } from '../../cluster/support.ts';
+import { LONG } from '../../support/tags.ts';
 import { createFakeContext } from '../fake-context.ts';
 
 test.each([
@@ -12,4 +16,24 @@ test.each([
   const context = createFakeContext({});
   expect(await run(line.split(' '), context)).toBe(EXIT.usage);
   expect(context.errSink.text).toContain(message);
+});
+
+test.each(['serve', 'demo'])('%s --transport tcp starts a cluster on sockets', LONG, async (command) => {
+  const start = vi.spyOn(Cluster, 'start');
+  onTestFinished(() => start.mockRestore());
+  const signals = new EventTarget();
+  const stopped = new Promise<void>((resolve) => signals.addEventListener('stop', () => resolve()));
+  const context = createFakeContext({});
+  const options = ['--nodes', '2', '--client-port', '0', '--data', join(temporaryDirectory(), 'data')];
+  const exitCode = run([command, '--transport', 'tcp', '--json', ...options], {
+    ...context,
+    watchSignals: () => ({ stopped, isStopped: false, release: () => undefined }),
+  });
+  try {
+    await until('a leader is reported', () => context.outSink.text.includes('leader'));
+    expect(start.mock.calls).toMatchObject([[{ transport: 'tcp' }, expect.any(String)]]);
+  } finally {
+    signals.dispatchEvent(new Event('stop'));
+    await exitCode;
+  }
 });

@@ -1,14 +1,18 @@
 /** Tests `oxide-kv node --secret` and `oxide-kv proto`. */
+import protobuf from 'protobufjs';
 import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import protobuf from 'protobufjs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
 import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
+import { temporaryDirectory, until } from '../../cluster/support.ts';
 import { createNumberedEnvelope } from '../../conformance/transport.ts';
+import { findFreePorts } from '../../support/ports.ts';
+import { LONG } from '../../support/tags.ts';
 import { runInProcess } from '../fake-context.ts';
 import { parseNodeWords } from '../parse.ts';
+import { CliProcess } from '../processes.ts';
 
 let directory = '';
 const resolvePath = (name: string): string => join(directory, name);
@@ -46,6 +50,46 @@ describe('node --secret', () => {
     expect(parseListenAddresses('--insecure-listen')).toEqual(['kv-0:8001', 'kv-0:9001', 'kv-0:9001']);
     expect(() => parseListenAddresses('--client-addr', 'kv-0:9001')).toThrow('Refused to listen on kv-0');
     expect(() => parseListenAddresses('--client-listen', '0.0.0.0')).toThrow('Refused to listen on 0.0.0.0');
+  });
+
+  test('rejects a node with a different secret, and both sides report the reason', LONG, async () => {
+    const folder = temporaryDirectory();
+    await writeFile(join(folder, 'secret'), new Uint8Array(32).fill(1));
+    await writeFile(join(folder, 'other'), new Uint8Array(32).fill(2));
+    const basePort = await findFreePorts(6);
+    const addresses = [0, 1, 2].map((i) => `127.0.0.1:${basePort + i}`);
+    const clients = [3, 4, 5].map((i) => `127.0.0.1:${basePort + i}`);
+    const nodes = ['secret', 'secret', 'other'].map(
+      (secret, i) =>
+        new CliProcess(
+          [
+            'node',
+            '--addr',
+            addresses[i] ?? '',
+            '--client-addr',
+            clients[i] ?? '',
+            '--secret',
+            join(folder, secret),
+          ].concat(['--data', join(folder, `node-${i}`), '--peers'], addresses),
+        ),
+    );
+    const readStatusOutput = async (i: number): Promise<string> =>
+      (await runInProcess(['status', '-e', clients[i] ?? ''])).out;
+    try {
+      await Promise.all(nodes.map((each) => each.waitForOutput(/for nodes/)));
+      expect(await runInProcess(['set', 'k', 'v', '-e', clients[0] ?? ''])).toMatchObject({ code: 0 });
+      await until('both sides report the different secret', async () => {
+        const [first, third] = [await readStatusOutput(0), await readStatusOutput(2)];
+        return (
+          /^n1\b.*: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(first) &&
+          /^n1\b.*: It cannot reach n3 at .*: it has another secret$/m.test(first) &&
+          /^n3: It refuses a connection from 127\.0\.0\.1, which has another secret$/m.test(third) &&
+          /^n3: It cannot reach n1 at .*: it has another secret$/m.test(third)
+        );
+      });
+    } finally {
+      await Promise.all(nodes.map((each) => each.stop('SIGKILL')));
+    }
   });
 });
 

@@ -1,18 +1,205 @@
-/** Tests the watches and expiring keys of a sharded store whose writer dies after the commit decision. */
-import { describe, expect, test } from 'vitest';
+/** Tests the guarantees and the restrictions of a sharded client over two real clusters. */
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { ClusterClient } from '../../../src/client/api.ts';
 import { sharded } from '../../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../../src/client/store-client.ts';
 import type { QueryResult } from '../../../src/kv/operation.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
-import { shareShards, KEYS } from './shards-fixture.ts';
-import { until } from '../../cluster/support.ts';
+import { createStoreClient, sharedCluster, until } from '../../cluster/support.ts';
 
-type LeaseInfo = NonNullable<Extract<QueryResult, { kind: 'leaseTimeToLive' }>['lease']>;
+/**
+ * Shares two clusters among the tests of a file. The returned function empties them, and returns one sharded client for
+ * both clusters and a direct client for each.
+ */
+function shareShards(): () => Promise<{
+  readonly store: ClusterClient;
+  readonly clients: readonly StoreClient[];
+}> {
+  const clusterGetters = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
+  return async () => {
+    const clusters = await Promise.all(clusterGetters.map((getCluster) => getCluster()));
+    const clients = clusters.map(createStoreClient);
+    const store = sharded(clusters.map((cluster) => cluster.client()));
+    onTestFinished(async () => {
+      await store.close();
+      await Promise.all(clients.map((client) => client.close()));
+    });
+    return { store, clients };
+  };
+}
+
+/** These keys are spread over both shards. */
+const KEYS = Array.from({ length: 12 }, (_, i) => `key/${i}`);
 
 const openShards = shareShards();
 
+async function listKeys(clients: readonly StoreClient[]): Promise<readonly (readonly string[])[]> {
+  return Promise.all(clients.map(async (client) => (await client.scan('')).map(({ key }) => key.toString('latin1'))));
+}
+
 describe('sharded()', () => {
+  test('puts each key on one shard, and reads, changes and deletes it there', async () => {
+    const { store, clients } = await openShards();
+    for (const key of KEYS) expect(await store.set(key, key)).toBeGreaterThan(1);
+    const keysByShard = (await listKeys(clients)).map((keys) => keys.filter((key) => !key.startsWith('\0')));
+    expect(keysByShard.map((keys) => keys.length > 0)).toEqual([true, true]);
+    expect(keysByShard.flat().toSorted()).toEqual(KEYS.toSorted());
+    expect(await store.getText('key/3')).toBe('key/3');
+    expect(await store.get('nothing')).toBeUndefined();
+    expect(await store.cas('key/3', 'other', 'new')).toBe(false);
+    expect(await store.cas('key/3', 'key/3', 'new')).toBe(true);
+    expect(await store.cas('key/3', null, 'newer')).toBe(false);
+    expect(await store.cas('fresh', undefined, '1')).toBe(true);
+    expect(await store.getText('key/3')).toBe('new');
+    expect(await store.delete('key/3')).toBe(true);
+    expect(await store.delete('key/3')).toBe(false);
+    expect(await store.increment('visits')).toBe(1);
+    expect(await store.increment('visits', 4)).toBe(5);
+    await expect(store.increment('visits', 0.5)).rejects.toMatchObject({ code: 'bad_request' });
+  });
+
+  test('scans all shards in byte order, page by page, and hides the internal keys of two-phase commit', async () => {
+    const { store } = await openShards();
+    await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'v')));
+    const sortedKeys = KEYS.toSorted();
+    expect((await store.scan('')).map(({ key }) => String(key))).toEqual(sortedKeys);
+    expect((await store.scan('key/1', { limit: 2 })).map(({ key }) => String(key))).toEqual(['key/1', 'key/10']);
+    const nextPage = await store.scan('', { after: sortedKeys[3] ?? '', limit: 3 });
+    expect(nextPage.map(({ key }) => String(key))).toEqual(sortedKeys.slice(4, 7));
+    expect(await store.clear('key/1')).toBe(3);
+    expect(await store.clear('')).toBe(KEYS.length - 3);
+    expect(await store.scan('')).toEqual([]);
+  });
+
+  test('commits a transaction on both shards, or on none', async () => {
+    const { store } = await openShards();
+    await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1')));
+    const readSum = (): Promise<number> =>
+      store.transaction(async (tx) => {
+        let total = 0;
+        for (const key of KEYS) total += Number(await tx.getText(key));
+        return total;
+      });
+    expect(await readSum()).toBe(KEYS.length);
+    const failed = store.transaction((tx) => {
+      KEYS.forEach((key) => tx.set(key, '2'));
+      throw new Error('Not like this');
+    });
+    await expect(failed).rejects.toThrow('Not like this');
+    expect(await readSum()).toBe(KEYS.length);
+    await store.transaction((tx) => KEYS.forEach((key) => tx.delete(key)));
+    expect(await store.scan('')).toEqual([]);
+  });
+
+  test('keeps keys with the same {tag} on one shard, so that a transaction may scan them', async () => {
+    const { store, clients } = await openShards();
+    const keys = KEYS.map((key) => `user/{ann}/${key}`);
+    await store.transaction((tx) => keys.forEach((key) => tx.set(key, 'v')));
+    expect(
+      (await listKeys(clients)).map((shardKeys) => shardKeys.filter((key) => key.includes('{ann}')).length),
+    ).toContain(12);
+    const count = await store.transaction(async (tx) => {
+      const { length } = await tx.scan('user/{ann}/');
+      tx.set('user/{ann}/count', String(length));
+      return length;
+    });
+    expect(count).toBe(12);
+    await expect(store.transaction((tx) => tx.scan('user/'))).rejects.toMatchObject({ code: 'bad_request' });
+    const crossShard = store.transaction(async (tx) => {
+      await tx.scan('user/{ann}/');
+      KEYS.forEach((key) => tx.set(key, 'v'));
+    });
+    await expect(crossShard).rejects.toMatchObject({ code: 'bad_request' });
+  });
+
+  test('applies the time to live of keys written across shards, and increment() preserves it', async () => {
+    const { store, clients } = await openShards();
+    await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, '1', { ttlMs: 600_000 })));
+    for (const key of KEYS) await store.increment(key);
+    await store.close();
+    const keyValues = (await Promise.all(clients.map((client) => client.scan('key/')))).flat();
+    expect(keyValues.map(({ value }) => String(value))).toEqual(KEYS.map(() => '2'));
+    expect(keyValues.every(({ lease }) => lease !== undefined)).toBe(true);
+    const internalKeys = (await listKeys(clients)).flat().filter((key) => key.startsWith('\0'));
+    expect(internalKeys.map((key) => key.split('\0')[1])).toEqual(['shard', 'shard']);
+  });
+
+  test('watches all shards, and delivers each change once', async () => {
+    const { store } = await openShards();
+    const received: string[] = [];
+    const changes = store.watch('', { after: 0 });
+    await store.transaction((tx) => KEYS.forEach((key) => tx.set(key, 'new')));
+    for await (const { key, value } of changes) {
+      received.push(`${String(key)}=${String(value)}`);
+      if (received.length === KEYS.length) break;
+    }
+    expect(received.toSorted()).toEqual(KEYS.map((key) => `${key}=new`).toSorted());
+    await expect(store.watch('key/', { after: 7 })[Symbol.asyncIterator]().next()).rejects.toMatchObject({
+      code: 'bad_request',
+    });
+    const revision = await store.set('{t}a', '1');
+    await store.set('{t}b', '2');
+    for await (const change of store.watch('{t}', { after: revision })) {
+      expect(String(change.key)).toBe('{t}b');
+      break;
+    }
+    const controller = new AbortController();
+    const next = store.watch('', { signal: controller.signal })[Symbol.asyncIterator]().next();
+    controller.abort(new Error('shutting down'));
+    await expect(next).rejects.toThrow('shutting down');
+  });
+
+  test('acquires a lock, and every shard rejects the holder’s writes once the lock is lost', async () => {
+    const { store, clients } = await openShards();
+    await store.lock('job', async (signal, token, lockedClient) => {
+      expect(token).toBeGreaterThan(0);
+      for (const key of KEYS) await lockedClient.set(key, 'mine');
+      expect(await lockedClient.getText('key/1')).toBe('mine');
+      for (const client of clients) await client.delete('job');
+      for (const key of KEYS) {
+        await expect(lockedClient.set(key, 'late')).rejects.toMatchObject({ code: 'compare_failed' });
+      }
+      expect(signal.aborted).toBe(true);
+      expect(await lockedClient.getText('key/1')).toBe('mine');
+    });
+  });
+
+  test('warns if a key lock that it cannot read holds up a lock or a watch, and goes on once that is deleted', async () => {
+    const emitWarning = vi.spyOn(process, 'emitWarning').mockReturnValue();
+    onTestFinished(() => emitWarning.mockRestore());
+    const { store, clients } = await openShards();
+    await store.get('job');
+    for (const client of clients) await client.set('\0lock\0job', 'garbage');
+
+    const change = store.watch('job')[Symbol.asyncIterator]().next();
+    const locked = store.lock('job', () => 'done');
+    for (const subject of ['The lock "job"', 'The search for unfinished transactions']) {
+      const warning = expect.stringMatching(`^${subject} keeps waiting .* and delete it$`);
+      await expect.poll(() => emitWarning.mock.calls).toContainEqual([warning]);
+    }
+
+    for (const client of clients) await client.delete('\0lock\0job');
+    expect([await locked, String((await change).value?.key)]).toEqual(['done', 'job']);
+  });
+
+  test('copies its arguments when a method is called, so later changes to a buffer do not affect retries', async () => {
+    const { store } = await openShards();
+    const buffers = Array.from({ length: 8 }, () => Buffer.from('k'));
+    const attempts = buffers.map((key) => store.cas(key, undefined, key));
+    for (const buffer of buffers) buffer.write('z');
+    expect((await Promise.all(attempts)).filter((isSet) => isSet)).toHaveLength(1);
+    expect((await store.scan('')).map(({ key, value }) => `${String(key)}=${String(value)}`)).toEqual(['k=k']);
+  });
+
+  test('rejects keys that are reserved for two-phase commit', async () => {
+    const { store } = await openShards();
+    for (const key of ['\0lock\0a', '']) {
+      await expect(store.set(key, '1')).rejects.toMatchObject({ code: 'bad_request' });
+    }
+    await expect(store.scan('\0')).rejects.toMatchObject({ code: 'bad_request' });
+    expect(() => sharded([])).toThrow(/two clients/);
+  });
+
   test.each([
     { action: 'sets', watchStart: 'before' },
     { action: 'deletes', watchStart: 'before' },
@@ -51,6 +238,8 @@ describe('sharded()', () => {
     },
   );
 });
+
+type LeaseInfo = NonNullable<Extract<QueryResult, { kind: 'leaseTimeToLive' }>['lease']>;
 
 function readAll(store: ClusterClient): Promise<readonly (string | undefined)[]> {
   return Promise.all(KEYS.map((key) => store.getText(key)));

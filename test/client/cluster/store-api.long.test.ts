@@ -1,12 +1,25 @@
 /** Tests transactions, locks, watches and expiring keys against a real store. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { sleepFor } from '../../../src/client/clock.ts';
 import { Dispatcher } from '../../../src/client/dispatcher.ts';
+import { StoreClient } from '../../../src/client/store-client.ts';
 import { Cluster, type ClusterClient, type KeyChange, connect } from '../../../src/index.ts';
-import { listTransportsWithProxy } from '../../support/transports.ts';
-import { describeExpiry, describeIncrement } from './transactions-suite.ts';
-import { createStoreClient } from '../../cluster/support.ts';
+import { createRangeQuery } from '../../../src/kv/operation.ts';
+import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import { createStoreClient, until } from '../../cluster/support.ts';
+import { listTransports, listTransportsWithProxy } from '../../support/transports.ts';
 import { runInVirtualTime } from './virtual-fixture.ts';
+
+/** Returns the id of the lease with which a key will expire. Throws if there is none. */
+async function readLease(client: ClusterClient, key: string): Promise<bigint> {
+  if (!(client instanceof StoreClient)) throw new Error('The client is not a StoreClient');
+  const result = await client.query(createRangeQuery(createSingleKeyRange(key)));
+  const lease = result.kind === 'range' ? result.keyValues[0]?.lease : undefined;
+  if (lease === undefined || lease === 0n) throw new Error(`The key ${key} has no lease`);
+  return lease;
+}
 
 let cluster: Cluster;
 
@@ -17,8 +30,70 @@ beforeAll(async () => {
 afterAll(() => cluster.stop());
 
 const TRANSPORTS = listTransportsWithProxy(() => cluster);
+const DIRECT_TRANSPORTS = listTransports(() => cluster);
 
-describeExpiry(TRANSPORTS.slice(0, 1));
+describe.each(DIRECT_TRANSPORTS)('set() with ttlMs, over %s', (_transport, open) => {
+  test('expires a key after its time to live and not before, unless it is set again', async () => {
+    const client = await open();
+    const firstRevision = await client.set('renewed', '1', { ttlMs: 400 });
+    await client.set('kept', '1', { ttlMs: 400 });
+    expect(await client.set('renewed', '2', { ttlMs: 60_000 })).toBeGreaterThan(firstRevision);
+    await client.set('kept', '2');
+
+    // This key is set last, so the first time to live of the others has passed when it expires.
+    const beginMs = performance.now();
+    await client.set('brief', '1', { ttlMs: 400 });
+    while ((await client.get('brief')) !== undefined) await sleep(5);
+    expect(performance.now() - beginMs).toBeGreaterThan(400);
+    expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
+    await client.close();
+  });
+
+  test('cas() accepts ttlMs too, and keeps the key’s time to live if ttlMs is omitted', async () => {
+    const client = await open();
+    expect(await client.cas('swapped', null, '1', { ttlMs: 60_000 })).toBe(true);
+    expect(await client.cas('swapped', null, '2', { ttlMs: 60_000 })).toBe(false);
+    expect(await client.cas('swapped', '1', Uint8Array.of(0xff), { ttlMs: 600_000 })).toBe(true);
+    const lease = await readLease(client, 'swapped');
+    expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
+    expect(await readLease(client, 'swapped')).toBe(lease);
+    expect(await client.cas('swapped', '3', '4', { ttlMs: 100 })).toBe(true);
+    while ((await client.get('swapped')) !== undefined) await sleep(5);
+    await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
+    await client.close();
+  });
+
+  test.each<[unknown, string]>([
+    [{ ttlMs: 0 }, 'set(): ttlMs is 0, expected a number from 1 to 9000000000000'],
+    [{ ttlMs: -5 }, 'ttlMs is -5'],
+    [{ ttlMs: Number.NaN }, 'ttlMs is NaN'],
+    [{ ttlMs: 1e13 }, 'ttlMs is 10000000000000'],
+    [{ ttlMs: '30s' }, 'ttlMs is "30s"'],
+    [{ ttl: 30 }, 'set() has no option ttl: did you mean ttlMs?'],
+    [30, 'set() takes its options as an object, and got 30'],
+  ])('rejects %o', async (options, message) => {
+    const client = await open();
+    const set = (...args: [string, string]): Promise<number> => client.set(...args);
+    await expect(Reflect.apply(set, undefined, ['k', 'v', options])).rejects.toMatchObject({
+      code: 'bad_request',
+      message: expect.stringContaining(message),
+    });
+    await client.close();
+  });
+
+  test('enforces the same request size limit as set() without a TTL and as tx.set()', async () => {
+    const client = await open();
+    const largeValue = 'x'.repeat(LIMITS.requestBytesMax);
+    const rejection = { code: 'too_large', message: 'Request has 1572865 bytes, the limit is 1572864' };
+    await expect(client.set('k', largeValue, { ttlMs: 1000 })).rejects.toMatchObject(rejection);
+    await expect(client.transaction((tx) => tx.set('k', largeValue))).rejects.toMatchObject(rejection);
+    const oversized = client.transaction((tx) => {
+      for (const key of ['a', 'b']) tx.set(key, largeValue.slice(1), { ttlMs: 1000 });
+    });
+    await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
+    await client.close();
+  });
+});
 
 test('deleting or overwriting a key removes its time to live', async () => {
   const client = createStoreClient(cluster);
@@ -112,7 +187,46 @@ test.each([
   await client.close();
 });
 
-describeIncrement(TRANSPORTS.slice(0, 1));
+describe.each(DIRECT_TRANSPORTS)('increment(), over %s', (_transport, open) => {
+  test('counts every concurrent call, including those of other clients', async () => {
+    const [first, second] = [await open(), await open()];
+    await first.delete('visits');
+    const sums = await Promise.all(
+      Array.from({ length: 60 }, (_, i) => (i % 3 === 0 ? second : first).increment('visits')),
+    );
+    expect(new Set(sums)).toEqual(new Set(Array.from({ length: 60 }, (_, i) => i + 1)));
+    expect(await first.increment('visits', -61)).toBe(-1);
+    expect(await first.getText('visits')).toBe('-1');
+    await Promise.all([first.close(), second.close()]);
+  });
+
+  test('keeps the key’s time to live', async () => {
+    const client = await open();
+    await client.set('window', '1', { ttlMs: 600_000 });
+    const lease = await readLease(client, 'window');
+    expect(await client.increment('window')).toBe(2);
+    expect(await readLease(client, 'window')).toBe(lease);
+    await client.close();
+  });
+
+  test.each<[string, number, string]>([
+    ['five', 1, 'Cannot add 1 to "five"'],
+    ['', 1, 'Cannot add 1 to ""'],
+    ['1.5', 1, 'Cannot add 1 to "1.5"'],
+    [String(Number.MAX_SAFE_INTEGER), 1, 'Cannot add 1 to "9007199254740991"'],
+    ['9007199254740993', -5, 'Cannot add -5 to "9007199254740993"'],
+    ['1', 0.5, 'increment(): by is 0.5, expected a whole number'],
+  ])('rejects incrementing %j by %d', async (value, delta, message) => {
+    const client = await open();
+    await client.set('odd', value);
+    await expect(client.increment('odd', delta)).rejects.toMatchObject({
+      code: 'bad_request',
+      message: expect.stringContaining(message),
+    });
+    expect(await client.getText('odd')).toBe(value);
+    await client.close();
+  });
+});
 
 describe('transaction()', () => {
   test('preserves the total of concurrent transfers between accounts', async () => {
@@ -188,6 +302,20 @@ describe('transaction()', () => {
     });
     await expect(oversized).rejects.toMatchObject({ code: 'too_large' });
   });
+
+  test('queues transactions of one client that use the same keys, so that they rarely conflict and retry', async () => {
+    const client = cluster.client();
+    await client.set('stock', '400');
+    let runs = 0;
+    const buy = (): Promise<void> =>
+      client.transaction(async (tx) => {
+        runs += 1;
+        tx.set('stock', String(Number(await tx.getText('stock')) - 1));
+      });
+    await Promise.all(Array.from({ length: 400 }, buy));
+    expect(await client.getText('stock')).toBe('0');
+    expect(runs).toBeLessThan(3 * 400);
+  });
 });
 
 /** Resolves once the lock is held, with a function that releases it. */
@@ -241,6 +369,16 @@ describe('lock()', () => {
     const failed = client.lock('job', () => Promise.reject(new Error('no disk')));
     await expect(failed).rejects.toThrow('no disk');
     expect(await client.lock('job', () => 'mine')).toBe('mine');
+  });
+
+  test('writes the lock key only on acquire and release, not on renewal', async () => {
+    const client = cluster.client();
+    const changes = client.watch('held')[Symbol.asyncIterator]();
+    const first = changes.next();
+    await client.lock('held', () => sleep(1500), { ttlMs: 1000 });
+    expect((await first).value).toMatchObject({ value: expect.any(Uint8Array) });
+    expect((await changes.next()).value).toMatchObject({ value: undefined });
+    await changes.return?.();
   });
 });
 
@@ -320,6 +458,42 @@ describe('watch()', () => {
     await client.close();
     await watching;
   });
+
+  test('delivers every change once and in order, even across the crash of a node', async () => {
+    const client = cluster.client();
+    const received: (readonly [string, string | undefined])[] = [];
+    const revisions: number[] = [];
+    await client.set('live/before', '0');
+    const watching = (async () => {
+      for await (const { key, value, revision } of client.watch('live/')) {
+        received.push([Buffer.from(key).toString(), value === undefined ? undefined : Buffer.from(value).toString()]);
+        revisions.push(revision);
+        if (value === undefined) return;
+      }
+    })();
+    // The node has opened the watch when it answers a later write of the same client.
+    await client.set('other', '0');
+    const writer = cluster.client();
+    for (let i = 0; i < 20; i++) {
+      if (i === 10) await cluster.node(1).crash();
+      if (i === 10) await cluster.node(1).restart();
+      await writer.set(`live/${i}`, String(i));
+      await writer.set('other', String(i));
+    }
+    await writer.delete('live/3');
+    await watching;
+    expect(received).toEqual([
+      ...Array.from({ length: 20 }, (_, i) => [`live/${i}`, String(i)]),
+      ['live/3', undefined],
+    ]);
+    expect(revisions).toEqual(revisions.toSorted((a, b) => a - b));
+    const replayedRevisions: number[] = [];
+    for await (const { revision } of client.watch('live/', { after: revisions[4] ?? 1 })) {
+      replayedRevisions.push(revision);
+      if (replayedRevisions.length === 16) break;
+    }
+    expect(replayedRevisions).toEqual(revisions.slice(5));
+  });
 });
 
 async function readKeys(changes: AsyncIterator<KeyChange>, count: number): Promise<readonly string[]> {
@@ -369,4 +543,19 @@ describe.each(TRANSPORTS)('watch() over %s', (_transport, open) => {
     });
     expect(await Promise.all(counts)).toEqual([1102, 1052]);
   });
+});
+
+test('a key that is set repeatedly with ttlMs through etcd’s API leaves only one lease', async () => {
+  const clientAddress = cluster.node(1).client;
+  const [client, store] = [await connect(`etcd://${clientAddress}`), createStoreClient(cluster)];
+  await store.revokeAllLeases();
+  const countLeases = async (): Promise<number> => {
+    const result = await store.query({ kind: 'leases' });
+    return result.kind === 'leases' ? result.ids.length : -1;
+  };
+  for (let i = 0; i < 5; i++) await client.set('session', String(i), { ttlMs: 60_000 });
+  expect(await client.cas('session', 'other', '5', { ttlMs: 60_000 })).toBe(false);
+  await client.lock('renewed', () => client.transaction((tx) => tx.set('other', '1', { ttlMs: 60_000 })));
+  await until('one lease for each key', async () => (await countLeases()) === 2);
+  await client.close();
 });

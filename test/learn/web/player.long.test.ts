@@ -1,16 +1,126 @@
-/**
- * Plays every lesson as a student would on the page: it uses only the buttons, and acts only when the player pauses.
- */
-import { afterEach, expect, test } from 'vitest';
+/** Tests the player, which runs the lessons behind the web page, without a browser. */
+import { afterEach, describe, expect, test } from 'vitest';
 import { parseAction } from '../../../src/learn/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/learn/lessons/level.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { IDLE_MS } from '../../../src/learn/web/play/player.ts';
+import { COMMANDS_MAX, RUN_MS_MAX } from '../../../src/learn/web/play/scene.ts';
 import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
-import { defined } from '../../../src/lib/assert.ts';
+import { at, defined } from '../../../src/lib/assert.ts';
 import { formatAction } from '../../../src/sim/script/action.ts';
+import { type SharedRun, decodeRun, encodeRun } from '../../../src/sim/virtual/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 afterEach(closePlayers);
+
+const FIRST_LEVEL = at(LEVELS, 0);
+
+describe('a level', () => {
+  test('offers to heal only while a link has a fault', async () => {
+    const player = await openPlayer('elected-by-half');
+    expect(listOfferedCommands(player.view)).not.toContain('heal');
+    await player.runCommand('isolate n1');
+    expect(listOfferedCommands(player.view)).toContain('heal');
+  });
+
+  test('is solved by the commands of its solution, and is unsolved again after undo', async () => {
+    const player = await openPlayer(FIRST_LEVEL.name);
+    for (const line of FIRST_LEVEL.solution.filter(actsOnCluster)) await player.runCommand(line);
+    expect(player.view.isSolved).toBe(false);
+    await playUntilPaused(player);
+    expect(player.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
+    await player.undo();
+    expect(player.view).toMatchObject({ isSolved: false, moveCount: 0 });
+  });
+
+  test('plays if Run is pressed while a move is still being simulated', async () => {
+    const player = await openPlayer('installsnapshot');
+    const unsubscribe = player.subscribe(() => {
+      if (player.view.lastOutcome === '') return;
+      unsubscribe();
+      player.setPlaying(true);
+    });
+    await player.runCommand('snapshot n1');
+    expect(player.view).toMatchObject({ isPlaying: true, moveCount: 1 });
+  });
+
+  test('gives feedback on a typical wrong attempt, and rejects commands that the level does not allow', async () => {
+    const player = await openPlayer(FIRST_LEVEL.name);
+    const { actions, text } = at(FIRST_LEVEL.wrongAttempts, 0);
+    for (const line of actions.filter((each) => parseAction(each).kind !== 'runFor')) await player.runCommand(line);
+    await playUntilPaused(player);
+    expect(player.view).toMatchObject({ isSolved: false, notice: expect.stringContaining(text) });
+    player.seek(player.view.nowMs - 1);
+    expect(player.view.notice).toBe('');
+    await player.runCommand('power cut');
+    expect(player.view.notice).toContain('not available in this lesson');
+  });
+});
+
+describe('playback', () => {
+  test('steps back and forth through the same points in time, and a command after a rewind discards the later history', async () => {
+    const player = await openPlayer('free');
+    await player.runCommand('set x 1');
+    const timesMs = [];
+    for (let i = 0; i < 4; i++) {
+      await player.step(1);
+      timesMs.push(player.view.nowMs);
+    }
+    expect(new Set(timesMs).size).toBe(4);
+    await player.step(-1);
+    expect(player.view.nowMs).toBeLessThan(at(timesMs, 3));
+    await player.step(1);
+    expect(player.view.nowMs).toBeCloseTo(at(timesMs, 3));
+    await player.runCommand('crash n1');
+    player.seek(at(timesMs, 0));
+    await player.runCommand('crash n2');
+    expect(player.view.endMs).toBeCloseTo(at(timesMs, 0));
+    const crashedServers = player.view.trace.at(-1)?.servers.filter(({ status }) => status === 'crashed');
+    expect(crashedServers?.map(({ id }) => id)).toEqual([2]);
+  });
+
+  test('stops after a minute without input', async () => {
+    const player = await openPlayer('free');
+    await player.tick(IDLE_MS - 1);
+    player.resetIdleTimer();
+    await player.tick(IDLE_MS - 1);
+    expect(player.view.isPlaying).toBe(true);
+    await player.tick(1);
+    expect(player.view.isPlaying).toBe(false);
+  });
+});
+
+describe('a shared link', () => {
+  test('with hostile content shows an error message, and the player remains usable', async () => {
+    const player = await openPlayer('free');
+    const run = await decodeRun(defined(await player.share(), 'link'));
+    const forgeLink = async (fields: Partial<SharedRun>): Promise<string> =>
+      `free&${await encodeRun({ ...run, ...fields })}`;
+    const command = { atMs: run.endMs, text: 'heal' };
+    const links = [
+      '__proto__',
+      'level=',
+      'level=AAAA',
+      'free&',
+      'free&okv2.a.00000000',
+      await encodeRun(run),
+      await forgeLink({ endMs: RUN_MS_MAX + 1 }),
+      await forgeLink({ commands: Array.from({ length: COMMANDS_MAX + 1 }, () => command) }),
+      await forgeLink({ commands: [{ ...command, text: 'run 20h' }] }),
+      await forgeLink({ commands: [{ ...command, text: 'no such command' }] }),
+    ];
+    for (const link of links) {
+      await player.open(link);
+      expect(player.view, link).toMatchObject({
+        scene: undefined,
+        isBusy: false,
+        notice: expect.stringMatching(/\w/),
+      });
+    }
+    await player.open('free');
+    expect(player.view.scene?.kind).toBe('free');
+  });
+});
 
 /** Removes the word `next` from a message selector, because a button and a solution may differ in it. */
 const removeNextKeyword = (command: string): string => command.replace(' next ', ' ');

@@ -1,22 +1,22 @@
 /** Tests operations and queries on complete nodes, and the commands that a leader proposes without a client request. */
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-import { encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
+import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import {
-  RANGE_QUERY_DEFAULTS,
   type Operation,
   type OperationResult,
   type Query,
   type QueryResult,
+  RANGE_QUERY_DEFAULTS,
   createPut,
 } from '../../../src/kv/operation.ts';
-import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { SessionTable } from '../../../src/kv/sessions.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../../src/storage/open-store.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../../support/node-network.ts';
-import { OPEN_SESSION, createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { SoloNode, createDisk } from '../solo.ts';
 
 const TINY_LSM: StorageChoice = {
@@ -396,3 +396,27 @@ describe('a leader, without any client request,', () => {
     expect(read(network, leader, 'k', 5)).toMatchObject({ kind: 'rejected', reason: 'compacted' });
   });
 });
+
+test.each(['memory', 'lsm'] as const)(
+  'a node keeps few old versions of a large key that is written often (%s)',
+  (kind) => {
+    const network = new NodeNetwork({ nodes: 1, seed: 5, storage: { kind } });
+    network.runUntilElected();
+    const write = (key: string, value: string): unknown =>
+      network.submitAndWait(1, createWriteRequest(createPut(key, value)));
+    let peakMegabytes = 0;
+    // After these small writes, most revisions are tiny. Compacting half of the revisions would then free far less than
+    // half of the bytes.
+    for (let i = 0; i < 2000; i++) write('small', `${i}`);
+    for (let i = 0; i < 110; i++) {
+      expect(write('config', `${i}`.padEnd(1_000_000))).toMatchObject({ kind: 'done' });
+      // Each log entry and each version of the key takes a megabyte. Versions are not counted for the LSM engine, which
+      // keeps most of them on disk.
+      const { raft, engine } = network.host(1).runningNode.status();
+      const loggedEntries = Math.min(i, raft.last.index - raft.first);
+      peakMegabytes = Math.max(peakMegabytes, loggedEntries + (engine.kind === 'memory' ? engine.bytes / 1e6 : 0));
+    }
+    expect(peakMegabytes).toBeGreaterThan(30);
+    expect(peakMegabytes).toBeLessThan(120);
+  },
+);

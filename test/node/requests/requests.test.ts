@@ -2,14 +2,13 @@
  * Checks that every request gets exactly one reply. A write that may have taken effect must never get a definite error,
  * which would tell the client that it had no effect.
  */
-import type { Result } from '../../../src/kv/command.ts';
-import { createLogCommand, createGetRequest, createGetReply } from '../../support/requests.ts';
-import { createPut } from '../../../src/kv/operation.ts';
 import { describe, expect, test } from 'vitest';
+import { encodeCommand } from '../../../src/kv/command-codec.ts';
+import type { Result } from '../../../src/kv/command.ts';
+import { createPut } from '../../../src/kv/operation.ts';
+import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import type { ErrorCode } from '../../../src/lib/errors.ts';
-import { encodeCommand } from '../../../src/kv/command-codec.ts';
-import { StateMachine } from '../../../src/kv/state-machine.ts';
 import {
   LIMITS,
   type LeaderHint,
@@ -18,14 +17,14 @@ import {
   type Reply,
   type WriteRequest,
 } from '../../../src/net/protocol.ts';
+import { OPEN_SESSION, createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { READ_WORK_PER_TURN } from '../../../src/node/requests/read-queue.ts';
 import { PENDING_MAX, type RequestTracker } from '../../../src/node/requests/requests.ts';
 import type { Rejection } from '../../../src/raft/messages.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
-import { RequestFixture, FIRST_ID } from './request-fixture.ts';
-import { OPEN_SESSION, createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { PUT, SELF } from './request-fixture.ts';
+import { createGetReply, createGetRequest, createLogCommand } from '../../support/requests.ts';
 import { LONG } from '../../support/tags.ts';
+import { FIRST_ID, PUT, RequestFixture, SELF } from './request-fixture.ts';
 
 const SESSION_PUT: WriteRequest = createWriteRequest(createPut('k', 'v'), { id: 1, seq: 1, ackedBelow: 1 });
 const GET: ReadRequest = createGetRequest('k');
@@ -117,6 +116,17 @@ describe('RequestTracker on a leader', () => {
     fixture.reportOutcome({ id, ok: true, kind: 'committed', index: 1 }, 0);
     fixture.tracker.onApplied(1, result);
     expect(fixture.outcome).toBe(code);
+  });
+
+  test('handles more than PENDING_MAX committed but unapplied proposals, as during a long replay', LONG, () => {
+    const fixture = new RequestFixture();
+    for (const nowMs of [0, 1000]) {
+      const ids = Array.from({ length: PENDING_MAX }, () => fixture.submit(PUT));
+      fixture.dispatch(nowMs, SELF, true);
+      for (const id of ids) fixture.reportOutcome({ id, ok: true, kind: 'committed', index: id }, nowMs);
+      fixture.tracker.expire(nowMs + 1000);
+    }
+    expect(fixture.replies.flat()).toHaveLength(2 * PENDING_MAX);
   });
 });
 

@@ -7,19 +7,35 @@ import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { type InitialState, compileHistory } from '../../../src/sim/linearizability/compile.ts';
+import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { FailedStateCache } from '../../../src/sim/linearizability/search-state.ts';
 import { checkOperations, search } from '../../../src/sim/linearizability/search.ts';
-import { type CandidateOperation, takeSuffix, takePrefix } from '../../../src/sim/linearizability/shrink.ts';
+import { type CandidateOperation, takePrefix, takeSuffix } from '../../../src/sim/linearizability/shrink.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { expectCheckedWithin } from './check-speed.ts';
+import { LONG } from '../../support/tags.ts';
 import {
-  REALISTIC_HISTORY_PARAMS,
   type HistoryParams,
+  REALISTIC_HISTORY_PARAMS,
   SMALL_HISTORY_PARAMS,
   generateCorrectHistory,
   parseHistoryScript,
 } from './history-script.ts';
-import { LONG } from '../../support/tags.ts';
+
+/**
+ * Checks a correct history of `keys` keys within `stepsMax` search steps. The limits should be about twice what the
+ * search takes.
+ */
+function expectCheckedWithin(params: HistoryParams, keys: number, stepsMax: number): void {
+  const history = Array.from({ length: keys }, (__, i) =>
+    generateCorrectHistory(new Random(`time ${i}`), params).map((operation) => withKey(operation, `key ${i}`)),
+  ).flat();
+  expect(checkHistory(history, { stepsMax })).toEqual({ kind: 'linearizable' });
+}
+
+function withKey(operation: Operation, key: string): Operation {
+  const { action } = operation;
+  return action.kind === 'txn' ? operation : { ...operation, action: { ...action, key } };
+}
 
 describe('checkHistory() within limits', () => {
   /** This history is expensive to check, because all operations are concurrent and the last response is wrong. */
@@ -88,6 +104,10 @@ describe('checkHistory() finishes in time', () => {
     ],
     ['300 operations of 32 clients on a key', { ...REALISTIC_HISTORY_PARAMS, processCount: 32 }, 1, 600],
   ])('%s', (_, params, keys, stepsMax) => expectCheckedWithin(params, keys, stepsMax));
+
+  test('100,000 operations on 500 keys', LONG, () =>
+    expectCheckedWithin({ ...REALISTIC_HISTORY_PARAMS, operationCount: 200 }, 500, 250_000),
+  );
 });
 
 describe('shrinking', () => {

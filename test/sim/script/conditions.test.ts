@@ -1,12 +1,23 @@
 /** Tests the conditions that scripts and lessons can expect of a cluster. */
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import type { ClusterView } from '../../../src/cluster/view.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
-import type { ClusterView } from '../../../src/cluster/view.ts';
+import { parseScript, runScript } from '../../../src/sim/script/script.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { LONG_TEXT, play } from './play-script.ts';
+import { startCluster } from '../../cluster/support.ts';
+import { LONG } from '../../support/tags.ts';
+
+const LONG_TEXT = 'größe'.repeat(30);
+
+/** Runs a script on three nodes, once n1 leads them. Rejects if an expectation fails. */
+async function play(...lines: readonly string[]): Promise<void> {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1] });
+  onTestFinished(() => cluster.stop());
+  await runScript(parseScript(['run until leader n1', 'run 100ms', ...lines].join('\n')), cluster, () => undefined);
+}
 
 function findMismatch(text: string, view: ClusterView, requestStatus?: 'ok' | 'waiting'): string | undefined {
   const condition = parseCondition(text);
@@ -128,5 +139,44 @@ describe('a condition does not depend on what fits on a screen', () => {
     await expect(play('set x 1', 'run 200ms', 'crash n3', 'expect x = 1 on n3')).rejects.toThrow(
       'found no readable store on n3',
     );
+  });
+
+  test('counts the copies of a write that many entries follow, also in a snapshot', LONG, async () => {
+    const write = [
+      'load 500',
+      'run 60ms',
+      'set x 1',
+      'run 300ms',
+      'load off',
+      'expect write committed',
+      'expect copies 3',
+    ];
+    await expect(
+      play(...write, 'snapshot n2', 'run 200ms', 'expect snapshot on n2', 'expect copies 3'),
+    ).resolves.toBeUndefined();
+  });
+
+  test('follows a write that many uncommitted entries follow, until it is lost', LONG, async () => {
+    const write = ['load 500', 'run 60ms', 'isolate n1', 'set x 1 via n1', 'run 100ms', 'load off', 'expect copies 1'];
+    await expect(play(...write, 'run 2s', 'heal', 'run until lost')).resolves.toBeUndefined();
+  });
+
+  test('finds an entry that many terms follow', LONG, async () => {
+    const elections = Array.from({ length: 40 }, (_, i) => [`transfer n${2 - (i % 2)}`, 'run 100ms']).flat();
+    await expect(play(...elections, 'expect term 40', 'expect n1 has entry 1 of term 1')).resolves.toBeUndefined();
+  });
+
+  test('reads the store of a real cluster', LONG, async () => {
+    const executor = new Executor(await startCluster());
+    onTestFinished(() => executor.close());
+    const perform = async (text: string): Promise<ActionResult> => {
+      const parsed = parseCommand(text);
+      if (parsed.kind === 'error') throw new Error(parsed.message);
+      return await executor.perform(parsed.action);
+    };
+    await perform(`set x ${LONG_TEXT}`);
+    for (let i = 0; i < 15; i++) await perform(`set k${i} v`);
+    await expect.poll(() => perform(`expect x = ${LONG_TEXT}`)).toEqual({ text: `Yes: x = ${LONG_TEXT}` });
+    await expect(perform('expect k14 = w')).rejects.toThrow('found k14 = v');
   });
 });

@@ -1,24 +1,103 @@
 /** Tests the faults of the test server as clients of each protocol see them, and that `reset` undoes them. */
 import { connect } from 'node:net';
-import { describe, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
+import { TEST_SERVER_COMMANDS } from '../../../src/sim/script/commands.ts';
+import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { until } from '../../cluster/support.ts';
-import type { Outcome } from '../../server/etcd/grpc-client.ts';
-import {
-  store,
-  client,
-  port,
-  cleanups,
-  useTestServer,
-  run,
-  toBase64,
-  call,
-  put,
-  readRevision,
-  openWatch,
-  expectResetUndoes,
-  COMMON_FAULTS,
-} from './faulty-server.ts';
+import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
+
+let store: TestServer;
+let client: GrpcClient;
+let port: number;
+const cleanups: (() => void)[] = [];
+
+beforeAll(async () => {
+  store = await TestServer.start({
+    nodes: 3,
+    seed: 1,
+    isTimeStopped: true,
+    listen: [{ host: '127.0.0.1', port: 0 }],
+  });
+  port = Number(at(store.addresses, 0).split(':')[1]);
+  reconnect();
+});
+afterEach(async () => {
+  for (const cleanup of cleanups.splice(0)) cleanup();
+  await run('reset');
+});
+afterAll(async () => {
+  client.close();
+  await store.stop();
+});
+
+function reconnect(): void {
+  client = new GrpcClient(port);
+  client.socket.setNoDelay();
+}
+
+async function run(script: string): Promise<void> {
+  const isDown = (): boolean => store.cluster.nodes.every(({ state }) => state === 'crashed');
+  const wasDown = isDown();
+  expect(await store.run(script)).toMatchObject({ kind: 'ok' });
+  if (!wasDown && !isDown()) return;
+  // A server that is down ends all gRPC connections, also new ones.
+  client.close();
+  reconnect();
+}
+
+function toBase64(text: string): string {
+  return Buffer.from(text).toString('base64');
+}
+
+function call(method: string, request: object): Promise<Outcome> {
+  return client.call(`/etcdserverpb.${method}`, request);
+}
+
+function put(key: string): Promise<Outcome> {
+  return call('KV/Put', { key: toBase64(key), value: toBase64('v') });
+}
+
+async function readRevision(): Promise<number> {
+  return Number(Object(at((await call('KV/Range', { key: toBase64('a') })).responses, 0)).header.revision);
+}
+
+async function openWatch(options: object = {}): Promise<Call> {
+  const watch = client.open('/etcdserverpb.Watch/Watch');
+  cleanups.push(() => watch.send({ cancel_request: { watch_id: '0' } }));
+  watch.send({ create_request: { key: toBase64('a'), ...options } });
+  await until('the watch is created', () => watch.responses.length > 0);
+  return watch;
+}
+
+/** Checks that after the script and a reset, the store is empty and healthy. */
+async function expectResetUndoes(script: string): Promise<void> {
+  await call('Lease/LeaseGrant', { TTL: '600', ID: '7' });
+  await put('a');
+  const revision = await readRevision();
+  await run(script);
+  // If the script has left no majority, this write is still pending when the reset begins.
+  const pendingPut = put('/jobs/late');
+  await call('Maintenance/Alarm', {});
+  await run('reset');
+  await pendingPut;
+  expect(store.cluster.time.isRunning).toBe(false);
+  const watch = await openWatch();
+  await run('run 1s');
+  const fullRange = await call('KV/Range', { key: toBase64('\0'), range_end: toBase64('\0') });
+  expect(Object(at(fullRange.responses, 0)).kvs).toBeUndefined();
+  expect(Object(at((await call('Lease/LeaseLeases', {})).responses, 0)).leases).toBeUndefined();
+  expect(await readRevision()).toBeGreaterThan(revision);
+  for (const key of ['/jobs/1', 'a']) expect(await put(key)).toMatchObject({ code: 0 });
+  await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
+  await run('run 100ms');
+  const status = { storage: 'ok', keys: 2, problems: [], members: [{ id: 1 }, { id: 2 }, { id: 3 }] };
+  const hardware = { disk: 'healthy', clock: 'normal' };
+  expect(store.cluster.view()).toMatchObject({
+    links: [],
+    nodes: [1, 2, 3].map((id) => ({ id, state: 'running', memberRole: 'voter', hardware, status })),
+  });
+}
 
 /** The gRPC status code `Unavailable`. */
 const UNAVAILABLE = 14;
@@ -52,8 +131,6 @@ function post(path: string, request: object): () => string {
 function waitForMatch(read: () => string, pattern: RegExp): Promise<unknown> {
   return until(`${pattern} has arrived`, () => pattern.test(read()));
 }
-
-useTestServer();
 
 describe.each([
   {
@@ -230,18 +307,6 @@ test('"help" lists the commands, an unknown command refers to "help", and invali
   await run('compact\ncompact');
 });
 
-describe('reset', () => {
-  test.each(COMMON_FAULTS)('undoes %j', expectResetUndoes);
-
-  test('keeps watches open, unless the revision history was lost, in which case they end with the compaction error', async () => {
-    const watch = await openWatch();
-    await run('crash leader\nreset\nset a 1');
-    await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
-    await run('wipe n1\nwipe n2\nreset');
-    await until('the watch has ended', () => 'compact_revision' in Object(watch.responses.at(-1)));
-  });
-});
-
 async function callAlarm(action: string, memberID = '0'): Promise<unknown> {
   return Object(at((await call('Maintenance/Alarm', { action, memberID, alarm: 'NOSPACE' })).responses, 0)).alarms;
 }
@@ -280,4 +345,44 @@ test('a snapshot still succeeds and contains the keys while one node is down, bu
   expect(file.includes('key in a snapshot')).toBe(true);
   await run('crash n2\ncrash n3');
   await waitForMatch(post('maintenance/snapshot', {}), /^HTTP\/1.1 503/);
+});
+
+/**
+ * Some example commands from the help need a certain state, or more nodes than this cluster has. This maps each of them
+ * to a script that the test runs instead.
+ */
+const SCRIPT_BY_EXAMPLE: Readonly<Record<string, string>> = {
+  'thaw n1': 'freeze n1\nthaw n1',
+  'timeout n1': 'transfer n2\ntimeout n1',
+  'partition n1 n2 | n3 n4 n5': 'partition n1 | n2 | n3',
+  'promote n1': 'add learner\npromote n4',
+  'hold votes from n1': 'hold',
+  'drop next': 'hold\nrun 1s\ndrop next',
+  'deliver next': 'hold\nrun 1s\ndeliver next',
+  'duplicate append n1>n2': 'hold\nrun 1s\nduplicate next',
+  'expire x': 'expire 7',
+  'restart all': 'crash n1\nrestart all',
+};
+const EXAMPLE_SCRIPTS = TEST_SERVER_COMMANDS.map(({ syntax }) => SCRIPT_BY_EXAMPLE[syntax] ?? syntax).filter(
+  (command) => !command.startsWith('expect ') && !['compact 42', 'disconnect watches'].includes(command),
+);
+
+describe('reset', () => {
+  test('keeps watches open, unless the revision history was lost, in which case they end with the compaction error', async () => {
+    const watch = await openWatch();
+    await run('crash leader\nreset\nset a 1');
+    await until('the watch has an event', () => watch.responses.some((response) => 'events' in Object(response)));
+    await run('wipe n1\nwipe n2\nreset');
+    await until('the watch has ended', () => 'compact_revision' in Object(watch.responses.at(-1)));
+  });
+
+  test.each([
+    ...new Set(['crash n1', 'isolate n1', 'hold watches', ...EXAMPLE_SCRIPTS]),
+    'crash n1\ncrash n2\nfreeze n3',
+    'disk n1 full\ndisk n2 full\ndisk n3 failing\nload 100\nrun 1s',
+    'isolate leader\nload 100\nrun 1s',
+    'wipe n1\nwipe n2',
+    'wipe n1\nwipe n2\nwipe n3',
+    'remove n1\nremove n2\ncrash n3',
+  ])('undoes %j', expectResetUndoes);
 });

@@ -2,10 +2,46 @@
  * Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off.
  */
 import { describe, expect, test } from 'vitest';
+import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame, ServerState } from '../../../src/sim/trace/trace.ts';
+import { LONG } from '../../support/tags.ts';
 import { findViolation } from './find-violation.ts';
-import { ELECTION_SCRIPT, expectViolationInMutantOnly } from './mutant-scripts.ts';
 import { runCommands, withExecutor } from './traced-executor.ts';
+
+const ELECTION_SCRIPT = 'run until leader n1; run 20ms';
+
+/**
+ * Checks that the script violates the property with the mutant, but not with correct nodes.
+ *
+ * @param causeMessageName the message whose arrival causes the violation, or undefined if a response to a client
+ *   reveals it
+ */
+async function expectViolationInMutantOnly(
+  mutantName: string,
+  property: string,
+  nodes: number,
+  script: string,
+  causeMessageName: string | undefined,
+): Promise<void> {
+  const setup = { nodes, timeoutOrder: [1, 2], extensions: [] };
+  await withExecutor({ ...setup, mutantName }, async (executor) => {
+    await runCommands(executor, `${script}; run until violated ${property}`);
+    const violation = defined(executor.time.violation(), 'violation');
+    const trace = executor.time.trace();
+    const { received, events } = at(trace, violation.frameIndex);
+    expect(violation.property).toBe(property);
+    if (causeMessageName === undefined) {
+      expect(violation.requests).toContain(events.find((each) => each.kind === 'response')?.id);
+    } else {
+      expect(received).toContainEqual(expect.objectContaining({ name: causeMessageName, to: violation.servers[0] }));
+    }
+    expect(findViolation(trace)).toEqual(causeMessageName === undefined ? undefined : violation);
+  });
+  await withExecutor(setup, async (executor) => {
+    await runCommands(executor, `${script}; run 2s`);
+    expect(executor.time.violation()).toBeUndefined();
+  });
+}
 
 /**
  * Parses a frame whose servers are separated by `|`. In `L2 1a 2b c1 a1`, `L2` is the role and term (L leader, F
@@ -115,3 +151,53 @@ test('script conditions can refer to logs and terms', () =>
     await runCommands(executor, 'run until leader n2; heal; run 200ms; snapshot n3; run 20ms');
     await check(conditionsAfter, conditionsBefore);
   }));
+
+const WRITE_SCRIPT = `${ELECTION_SCRIPT}; set x 1; run 80ms`;
+const DIVERGENCE_SCRIPT = `${ELECTION_SCRIPT}; isolate n1; set x 1 via n1; run until leader n2; run 20ms`;
+
+describe('a mutant with one Raft rule switched off', LONG, () => {
+  test.each([
+    [
+      'commits-without-majority',
+      'Leader Completeness',
+      5,
+      `${ELECTION_SCRIPT}; partition n1 n3 | n2 n4 n5; set x 1 via n1`,
+      'RequestVote reply',
+    ],
+    [
+      'log-without-sync',
+      'Linearizability',
+      3,
+      `${WRITE_SCRIPT}; power cut; restart all; run until leader; get x`,
+      undefined,
+    ],
+    [
+      'ignores-the-previous-term',
+      'Log Matching',
+      3,
+      `${DIVERGENCE_SCRIPT}; crash n2; heal; timeout n3`,
+      'AppendEntries',
+    ],
+    [
+      'ignores-the-previous-term',
+      'State Machine Safety',
+      3,
+      `${DIVERGENCE_SCRIPT}; timeout n3; run until leader n3; heal`,
+      'AppendEntries',
+    ],
+    [
+      'trusts-one-peer',
+      'Linearizability',
+      5,
+      `${WRITE_SCRIPT}; partition n1 n3 | n2 n4 n5; run until two leaders; set x 2 via n2; run 50ms; get x via n1`,
+      undefined,
+    ],
+    [
+      'applies-retries-twice',
+      'Linearizability',
+      3,
+      `${WRITE_SCRIPT}; del y; run 50ms; slow n2>n1 80ms; slow n3>n1 80ms; del x; run 20ms; crash n1`,
+      undefined,
+    ],
+  ])('%s violates %s, and the same script on correct nodes does not', expectViolationInMutantOnly);
+});

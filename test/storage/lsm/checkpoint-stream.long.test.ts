@@ -3,27 +3,28 @@
  * bytes through the object that `openSource()` returns, the checkpoint source.
  */
 import { describe, expect, test } from 'vitest';
-import { CorruptionError } from '../../../src/lib/errors.ts';
+import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
-  readContents,
   deliverChunks,
   getSourceIdentity,
   openSource,
   readChunks,
+  readContents,
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
-import { VersionWriter, finishBackgroundWork } from '../../support/version-model.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
+import { VersionWriter, collectResults, finishBackgroundWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
   TINY_OPTIONS,
-  expectFilesMatchManifest,
+  countTablesPerLevel,
   createFilledStore,
+  expectFilesMatchManifest,
   newDisk,
   openStore,
   writeRandomVersions,
-  countTablesPerLevel,
 } from './lsm-support.ts';
 
 describe('sending and receiving', () => {
@@ -256,5 +257,33 @@ describe('sending and receiving', () => {
     reopened.close();
     expect(fs.list(DIRECTORY).length).toBeLessThan(filesBefore.length);
     expectFilesMatchManifest(fs);
+  });
+
+  test('after a failed installation the old tree is readable, and a restart finds the complete old or new tree', () => {
+    const sender = createFilledStore(TINY_OPTIONS, { rounds: 12 }).store;
+    for (let n = 1; n < 14; n++) {
+      const { fs, store, model, index } = createFilledStore(TINY_OPTIONS, { rounds: 3 });
+      // Versions that are not in a checkpoint would be lost in the restart.
+      saveCheckpoint(store, { index: index + 1, term: 1 });
+      const source = openSource(sender);
+      const incoming = store.receive(getSourceIdentity(sender, source));
+      for (const [offset, bytes] of readChunks(source)) incoming.write(offset, bytes);
+      source.close();
+      expect(verifyIncoming(incoming)).toBe('valid');
+      fs.intercept = failNthCall(fs.callCount + n, { kind: 'error', errno: 'EIO' });
+      let isInstalled = true;
+      try {
+        store.install(incoming);
+      } catch (error) {
+        expect(error).toBeInstanceOf(StorageError);
+        isInstalled = false;
+      }
+      fs.intercept = undefined;
+      expect(collectResults(store.engine)).toEqual(collectResults(isInstalled ? sender.engine : model));
+      store.close();
+      const recovered = collectResults(openStore(fs.crash(new Random(n), 'loseAll')).engine);
+      if (isInstalled) expect(recovered).toEqual(collectResults(sender.engine));
+      else expect([collectResults(model), collectResults(sender.engine)]).toContainEqual(recovered);
+    }
   });
 });

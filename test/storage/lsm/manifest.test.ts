@@ -4,14 +4,77 @@ import { encodeUtf8, formatHex32 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { CURRENT_FILE_NAME } from '../../../src/storage/lsm/manifest.ts';
-import { EMPTY_STATE, createFullEdit, formatEdit, parseEdit } from '../../../src/storage/lsm/tree-state.ts';
+import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
+import { CURRENT_FILE_NAME, Manifest } from '../../../src/storage/lsm/manifest.ts';
+import {
+  EMPTY_STATE,
+  type TreeEdit,
+  type TreeState,
+  applyTreeEdit,
+  createFullEdit,
+  formatEdit,
+  parseEdit,
+} from '../../../src/storage/lsm/tree-state.ts';
 import { RecordEncoder } from '../../../src/storage/wal/record.ts';
-import { scaleIterations, getStride } from '../../support/iterations.ts';
-import { DIRECTORY } from './lsm-support.ts';
-import { STATES, countEdits, createEdit, createEmptyDisk, openManifest, readState } from './manifest-support.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
+import { getStride, scaleIterations } from '../../support/iterations.ts';
 import { LONG } from '../../support/tags.ts';
+import { DIRECTORY, createTableMeta, newDisk } from './lsm-support.ts';
+
+function createEmptyDisk(): CrashFileSystem {
+  const fs = newDisk();
+  fs.makeDirectory(DIRECTORY);
+  fs.syncDirectory('data');
+  return fs;
+}
+
+function openManifest(fs: CrashFileSystem, editBytesMax = 1_000_000): Manifest {
+  return new Manifest({ fs, directory: DIRECTORY, editBytesMax });
+}
+
+/**
+ * Returns the nth edit of the test sequence. Each edit is a flush, and the third also compacts into level 1.
+ */
+function createEdit(n: number): TreeEdit {
+  const level0 = { level: 0, meta: createTableMeta(2 * n, { firstKey: '\0', lastKey: '\xff' }), compactedRevision: 0 };
+  const level1 = {
+    level: 1,
+    meta: createTableMeta(2 * n - 2, { firstKey: '\0', lastKey: '\xff' }),
+    compactedRevision: 3,
+  };
+  return {
+    added: n === 3 ? [level0, { ...level1, meta: { ...level1.meta, fileNumber: 5 } }] : [level0],
+    removed: n === 3 ? [2, 4] : [],
+    checkpoint: { index: 10 * n, term: n, fileNumber: 2 * n + 1, bytes: 100, crc32: 7 },
+    ...(n > 1 && { compactedRevision: n }),
+    nextFileNumber: 2 * n + 2,
+  };
+}
+
+/** Element k of the result is the state after the first k edits. */
+function buildStates(count: number): readonly TreeState[] {
+  const states = [EMPTY_STATE];
+  for (let n = 1; n <= count; n++) {
+    const next = applyTreeEdit(states.at(-1) ?? EMPTY_STATE, createEdit(n));
+    states.push(typeof next === 'string' ? expect.fail(next) : next);
+  }
+  return states;
+}
+
+const STATES = buildStates(6);
+const STATE_JSONS = STATES.map((state) => JSON.stringify(state));
+
+function readState(fs: CrashFileSystem): TreeState {
+  const manifest = openManifest(fs);
+  const { state } = manifest;
+  manifest.close();
+  return state;
+}
+
+/** Returns the number of edits that lead to the state on disk, or -1 if no prefix of the edits does. */
+function countEdits(fs: CrashFileSystem): number {
+  return STATE_JSONS.indexOf(JSON.stringify(readState(fs)));
+}
 
 function writeManifest(editCount: number, editBytesMax?: number): CrashFileSystem {
   const fs = createEmptyDisk();
@@ -216,6 +279,99 @@ describe('Manifest with damaged files', () => {
     for (let length = 0; length < bytes.length; length++) {
       const fs = createDisk(new Map([...files, [CURRENT_FILE_NAME, bytes.slice(0, length)]]));
       expect(() => readState(fs)).toThrow(CorruptionError);
+    }
+  });
+});
+
+/** Appends edits up to the sixth, and stops early if a fault occurs. Returns how many edits are certainly durable. */
+function appendUntilFault(fs: CrashFileSystem, editBytesMax: number, firstEdit = 1): number {
+  let durableCount = firstEdit - 1;
+  try {
+    const manifest = openManifest(fs, editBytesMax);
+    for (let n = firstEdit; n <= 6; n++) {
+      manifest.append(createEdit(n));
+      durableCount = n;
+    }
+    manifest.close();
+  } catch (error) {
+    if (!(error instanceof PowerCut || error instanceof StorageError)) throw error;
+  }
+  return durableCount;
+}
+
+describe('Manifest with power cuts and disk errors', LONG, () => {
+  const FAULTS: readonly Fault[] = [
+    { kind: 'powerCut' },
+    { kind: 'error', errno: 'EIO' },
+    { kind: 'shortWrite', errno: 'ENOSPC', bytes: 30 },
+    { kind: 'dropPages', errno: 'EIO' },
+  ];
+
+  test.each(FAULTS)(
+    'after %o at any call, recovery finds the completed edits and possibly the one in progress, and makes them durable',
+    (fault) => {
+      for (const editBytesMax of [1, 700, 1_000_000]) {
+        for (let n = 1, totalCallCount = Infinity; n <= totalCallCount; n++) {
+          for (let seed = 0; seed < 4; seed++) {
+            const fs = createEmptyDisk();
+            const initialCalls = fs.callCount;
+            const injectFault = failNthCall(initialCalls + n, fault);
+            fs.intercept = (call) => {
+              if (fault.kind === 'shortWrite' && call.kind !== 'write') return undefined;
+              if (fault.kind === 'dropPages' && call.kind !== 'sync') return undefined;
+              return injectFault(call);
+            };
+            const durableCount = appendUntilFault(fs, editBytesMax);
+            if (durableCount === 6) totalCallCount = Math.min(totalCallCount, fs.callCount - initialCalls);
+            fs.intercept = undefined;
+            const random = new Random(`${n}/${seed}`);
+            const isRestartWithoutPowerCut = seed === 2 && fault.kind !== 'powerCut';
+            const mode = seed === 0 ? 'loseAll' : seed === 1 ? 'keepAll' : 'random';
+            const recoveredFs = isRestartWithoutPowerCut ? fs : fs.crash(random, mode);
+            const editCount = countEdits(recoveredFs);
+            if (editCount !== durableCount && editCount !== durableCount + 1) {
+              expect.fail(`call ${n}, seed ${seed}: recovered ${editCount} edits, but ${durableCount} were durable`);
+            }
+            // The recovered state must be durable, and must accept further edits.
+            const secondCrashDisk = recoveredFs.crash(random, 'loseAll');
+            const editCounts = [
+              countEdits(secondCrashDisk),
+              appendUntilFault(secondCrashDisk, editBytesMax, editCount + 1),
+              countEdits(secondCrashDisk.crash(random, 'loseAll')),
+            ];
+            if (editCounts.join(' ') !== `${editCount} 6 6`) {
+              expect.fail(`call ${n}, seed ${seed}: edit counts ${editCounts.join(' ')}, expected ${editCount} 6 6`);
+            }
+          }
+        }
+      }
+    },
+  );
+
+  test('after a failure the next edit goes into a new manifest, whether or not the failed edit reached the disk', () => {
+    for (const fault of FAULTS.slice(1)) {
+      for (let n = 1; n < 12; n++) {
+        const fs = createEmptyDisk();
+        const manifest = openManifest(fs);
+        manifest.append(createEdit(1));
+        fs.intercept = failNthCall(fs.callCount + n, fault);
+        let hasFailed = false;
+        try {
+          manifest.append(createEdit(2));
+        } catch (error) {
+          expect(error).toBeInstanceOf(StorageError);
+          hasFailed = true;
+        }
+        fs.intercept = undefined;
+        if (hasFailed) {
+          expect(manifest.state).toEqual(STATES[1]);
+          manifest.append(createEdit(2));
+        }
+        manifest.append(createEdit(3));
+        expect(fs.list(DIRECTORY)).toEqual([CURRENT_FILE_NAME, manifest.name]);
+        manifest.close();
+        expect(readState(fs.crash(new Random(n), 'loseAll'))).toEqual(STATES[3]);
+      }
     }
   });
 });
