@@ -2,8 +2,7 @@
  * Checks that the built `oxide-kv demo` uses threads as ARCHITECTURE.md describes. A script that is preloaded into
  * every thread (support/thread-probe.cjs) records the observations.
  */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { unpack } from 'msgpackr/unpack';
@@ -11,6 +10,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { at } from '../src/lib/assert.ts';
 import { CliProcess } from './cli/processes.ts';
 import { until } from './cluster/support.ts';
+import { sharedDirectory } from './support/directories.ts';
 
 interface Observation {
   readonly thread: number;
@@ -24,7 +24,7 @@ const MAIN_THREAD = 0;
 const NODES = [1, 2, 3];
 const WRITTEN_VALUE = 'written-before-the-crash';
 
-let directory: string;
+const directory = sharedDirectory();
 let demo: CliProcess;
 /** The thread ids of nodes 1, 2 and 3, before the crashes and after the restarts. */
 let threadsBeforeCrash: readonly number[];
@@ -70,7 +70,6 @@ async function waitForRaftSteps(restartCount: number): Promise<readonly number[]
 }
 
 beforeAll(async () => {
-  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-test-'));
   const options = ['--nodes', '3', '--data', join(directory, 'data'), '--client-port', '0'];
   demo = new CliProcess(['demo', '--screen-reader', ...options], {
     env: { NODE_OPTIONS: `--require ${JSON.stringify(PROBE)}`, THREAD_PROBE_FILE: join(directory, 'probe') },
@@ -96,10 +95,7 @@ beforeAll(async () => {
   expect(await demo.finished).toMatchObject({ exitStatus: 0 });
 });
 
-afterAll(async () => {
-  await demo.stop('SIGKILL');
-  rmSync(directory, { recursive: true, force: true });
-});
+afterAll(() => demo.stop('SIGKILL'));
 
 test('each node has a thread and a directory of its own', () => {
   expect(new Set(threadsBeforeCrash).size).toBe(NODES.length);

@@ -1,9 +1,9 @@
 /** Type-checks every `@example` in the docstrings of the sources, so that examples cannot go stale. */
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
+import { temporaryDirectory } from './support/directories.ts';
 import { ROOT } from './support/readme.ts';
 
 interface Example {
@@ -47,8 +47,7 @@ function findExamples(path: string): readonly Example[] {
 
 /** Compiles the examples with one run of tsc, and returns its errors. */
 function compile(examples: readonly Example[]): string {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-examples-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const folder = temporaryDirectory();
   const compilerOptions = {
     noEmit: true,
     incremental: false,

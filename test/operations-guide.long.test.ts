@@ -11,7 +11,7 @@ import { at } from '../src/lib/assert.ts';
 import { ignoreExpectedError } from '../src/lib/errors.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
-import { temporaryDirectory } from './cluster/support.ts';
+import { temporaryDirectory } from './support/directories.ts';
 import { findFreePorts } from './support/ports.ts';
 import { findCodeBlocks, readPage } from './support/readme.ts';
 import { requireLinux, requirePrograms } from './support/requirements.ts';

@@ -1,11 +1,11 @@
 /** Tests that another project can bundle the packed package, type-check against it, and run its lab and its `etcd`. */
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdtempSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { rolldown } from 'rolldown';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { temporaryDirectory } from './support/directories.ts';
 import { ROOT, manifest, run, folder, packageDirectory, usePackedPackage } from './support/packed-package.ts';
 
 /** Returns a program that uses the public types to set a key to `value`. */
@@ -106,8 +106,7 @@ describe('the published package', () => {
       const dir = join(folder, 'bundle');
       await bundle.write({ dir, format, entryFileNames: `server.${extension}` });
       expect(run(process.execPath, [join(dir, `server.${extension}`)], folder).trim()).toBe('It has started');
-      const otherFolder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
-      onTestFinished(() => rmSync(otherFolder, { recursive: true, force: true }));
+      const otherFolder = temporaryDirectory();
       cpSync(dir, otherFolder, { recursive: true });
       expect(run(process.execPath, [join(otherFolder, `server.${extension}`)], otherFolder)).toContain(
         'install the package',

@@ -3,20 +3,19 @@
  * and sockets. These tests need no program but Node.js. architecture.test.ts crashes and restarts the nodes of the
  * demo.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { at } from '../src/lib/assert.ts';
 import { CliProcess } from './cli/processes.ts';
+import { sharedDirectory } from './support/directories.ts';
 import { findFreePorts } from './support/ports.ts';
 import { README, findCodeBlocks, replaceDocumentedPorts } from './support/readme.ts';
 import { LONG } from './support/tags.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-readme-'));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const folder = sharedDirectory();
 
 /** Starts `oxide-kv` with the arguments in `command`. The process is killed when the test ends. */
 function start(command: string, cwd = folder): CliProcess {

@@ -3,10 +3,10 @@
  */
 import { execSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
+import { temporaryDirectory } from './support/directories.ts';
 import { installNode } from './support/npm-packages.ts';
 import { ROOT } from './support/packed-package.ts';
 
@@ -29,14 +29,12 @@ cp -R src dist
 let clone = '';
 
 beforeEach(() => {
-  clone = mkdtempSync(join(tmpdir(), 'oxide-kv setup-'));
+  clone = temporaryDirectory('oxide-kv setup-');
   cpSync(new URL('../bin', import.meta.url), join(clone, 'bin'), { recursive: true });
   for (const folder of ['src', 'workers', 'tools']) mkdirSync(join(clone, folder));
   writeFileSync(join(clone, 'tools/npm'), FAKE_NPM, { mode: 0o755 });
   writeFileSync(join(clone, 'package.json'), '{ "type": "module" }');
 });
-
-afterEach(() => rmSync(clone, { recursive: true, force: true }));
 
 function launch(name = 'oxide-kv', nodeOptions: readonly string[] = []) {
   const env = { ...process.env, PATH: `${join(clone, 'tools')}:${process.env['PATH']}` };

@@ -1,10 +1,10 @@
 /** Runs `npm run test:watch` and `npm run dev` with the real compiler, in a copy of the clone. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { temporaryDirectory } from './support/directories.ts';
 import { ROOT } from './support/packed-package.ts';
 
 const RULES_PATH = 'src/raft/rules.ts';
@@ -12,7 +12,7 @@ const RULES_SOURCE = readFileSync(join(ROOT, RULES_PATH), 'utf8');
 
 /** Starts an npm script in a new copy. `saveRules` forgets the earlier output. */
 function startScript(...args: readonly string[]) {
-  const clone = mkdtempSync(join(tmpdir(), 'oxide-kv-watch-'));
+  const clone = temporaryDirectory();
   cpSync(ROOT, clone, { recursive: true, filter: (path) => !/^(?:\.|node_modules)/.test(relative(ROOT, path)) });
   mkdirSync(join(clone, 'node_modules'));
   for (const name of readdirSync(join(ROOT, 'node_modules'))) {
@@ -26,7 +26,6 @@ function startScript(...args: readonly string[]) {
   onTestFinished(async () => {
     process.kill(-Number(child.pid), 'SIGKILL');
     await once(child, 'close');
-    rmSync(clone, { recursive: true, force: true });
   });
 
   return {

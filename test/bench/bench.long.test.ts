@@ -1,12 +1,12 @@
 /** Runs the benchmark with few keys. The tests check that it measures and cleans up, and never how fast a store is. */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { type Load, LoadRunner } from './load-runner.ts';
@@ -16,19 +16,13 @@ import { DEEP } from '../support/tags.ts';
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const BUNDLE = join(ROOT, 'dist/test/bench/bundle.js');
 
-function createDirectory(): string {
-  const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-bench-test-'));
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
-  return directory;
-}
-
 function listProcesses(): string {
   return execFileSync('ps', ['-eww', '-o', 'args'], { encoding: 'utf8' });
 }
 
 /** Starts the benchmark, with ports for two stores and no rest between the restarts. */
 async function startBench(options: string, env = process.env) {
-  const data = createDirectory();
+  const data = temporaryDirectory();
   const port = await findFreePorts(2 * PORT_COUNT);
   const args = [BUNDLE, `--data=${data}`, `--port=${port}`, '--rest=0', ...options.split(' ')];
   const child = spawn(process.execPath, args, { cwd: ROOT, env });
@@ -70,7 +64,7 @@ test(
   'a store that fails says so in its cell, and the next one is still measured',
   { ...requireLinux(), ...DEEP },
   async () => {
-    const baseline = createDirectory();
+    const baseline = temporaryDirectory();
     mkdirSync(dirname(findExecutable(baseline)), { recursive: true });
     writeFileSync(findExecutable(baseline), 'process.stderr.write("broken"); process.exitCode = 3;');
     const { output, exitCode } = await startBench(
@@ -99,7 +93,7 @@ test('Ctrl-C leaves neither processes nor files', requireLinux('ps'), async () =
 });
 
 test('without etcd, the benchmark suggests leaving it out', requireLinux(), async () => {
-  const { output, exitCode } = await startBench('--stores etcd', { PATH: createDirectory() });
+  const { output, exitCode } = await startBench('--stores etcd', { PATH: temporaryDirectory() });
   expect(await exitCode).toBe(69);
   expect(output.stderr).toMatch(/^etcd is not on the PATH.* --stores memory,lsm/);
 });
@@ -114,7 +108,7 @@ test('a workload runs alone by its name, and an unknown name is an error', requi
 });
 
 test('rejected requests, missing data and failed swaps do not count as throughput', requireLinux(), async () => {
-  const directory = createDirectory();
+  const directory = temporaryDirectory();
   const store = { kind: 'oxide-kv', engine: 'memory', checkout: ROOT } as const;
   const cluster = new StoreCluster(store, directory, await findFreePorts(PORT_COUNT));
   onTestFinished(async () => {

@@ -3,16 +3,15 @@
  * is still running. Then the node is restored from the outdated copy twice. The second time, its peers have seen it
  * restart since the copy was made, so they reject it.
  */
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
+import { sharedDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess, runCli } from './processes.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-copies-'));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = sharedDirectory();
 
 const processes: CliProcess[] = [];
 afterAll(() => {

@@ -1,14 +1,12 @@
 /** Gives a directory to every command, option and variable that takes a file. */
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { afterAll, expect, test } from 'vitest';
+import { readdirSync } from 'node:fs';
+import { expect, test } from 'vitest';
 import { run as runEtcd } from '../../src/cli/etcd/main.ts';
+import { sharedDirectory } from '../support/directories.ts';
 import { createFakeContext, runInProcess } from './fake-context.ts';
 import { DEFINED_COMMANDS } from './parse.ts';
 
-const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-directory-'));
-afterAll(() => rmSync(directory, { recursive: true }));
+const directory = sharedDirectory();
 
 const MESSAGE = `"${directory}" is a directory, not a file`;
 const OPTION_LINES = DEFINED_COMMANDS.flatMap(([name, { registeredArguments, options }]) => {

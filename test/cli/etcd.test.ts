@@ -3,27 +3,26 @@
  * start etcd.
  */
 import { once } from 'node:events';
-import { existsSync, linkSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, linkSync, mkdtempSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import * as http from 'node:http';
 import * as https from 'node:https';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
-import { afterAll, describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { parseFlags } from '../../src/cli/etcd/flags.ts';
 import { run } from '../../src/cli/etcd/main.ts';
 import { run as runKv } from '../../src/cli/main.ts';
 import { expandAddress } from '../../src/cli/run/test-server.ts';
 import { listenOn } from '../../src/net/listen.ts';
 import { CA_CERT, NODE_CERT, UNTRUSTED_CERT } from '../support/certificates.ts';
+import { sharedDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { type FakeContext, createFakeContext } from './fake-context.ts';
 
 const READY_MESSAGE = 'ready to serve client requests';
-const folder = mkdtempSync(join(tmpdir(), 'oxide-etcd-'));
-afterAll(() => rmSync(folder, { recursive: true, force: true }));
+const folder = sharedDirectory();
 
 /** Starts a server that runs until the end of the test, and waits until it logs that it is ready. */
 async function startServer(commandLine: string, env: Record<string, string> = {}): Promise<FakeContext> {

@@ -1,11 +1,11 @@
 /** Fills the heap and the disk of three real nodes, while clients hold a lock, renew a lease and watch. */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, statfsSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { probeMount, requireKernel } from '../support/requirements.ts';
 import { CliProcess } from './processes.ts';
@@ -25,14 +25,11 @@ let port = 0;
 let servers: CliProcess[] = [];
 
 beforeEach(async () => {
-  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-full-'));
+  directory = temporaryDirectory();
   port = await findFreePorts(6);
 });
 
-afterEach(async () => {
-  await killServers();
-  rmSync(directory, { recursive: true, force: true });
-});
+afterEach(() => killServers());
 
 async function killServers(): Promise<void> {
   await Promise.all(servers.map((server) => server.stop('SIGKILL')));

@@ -3,10 +3,10 @@
  * folders.
  */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess, runCli } from './processes.ts';
 import { requireLinux } from '../support/requirements.ts';
@@ -36,8 +36,7 @@ test(
   'on a file system without Unix sockets or directory fsync, a server starts with a warning, and a second server does not take over its lock',
   requireLinux('cc'),
   async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-weak-'));
-    onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+    const folder = temporaryDirectory();
     writeFileSync(join(folder, 'weak.c'), PRELOAD_LIBRARY_SOURCE);
     execFileSync('cc', ['-shared', '-fPIC', '-o', join(folder, 'weak.so'), join(folder, 'weak.c'), '-ldl']);
     const env = { LD_PRELOAD: join(folder, 'weak.so') };

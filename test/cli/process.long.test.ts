@@ -7,7 +7,6 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -16,14 +15,14 @@ import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../support/client-timeouts.ts';
+import { sharedDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { openPty } from '../support/pty.ts';
 import { runInProcess } from './fake-context.ts';
 import { BIN, CliProcess, runCli } from './processes.ts';
 import { startServe, waitForReadyLine } from './serve-fixture.ts';
 
-const directory = await mkdtemp(join(tmpdir(), 'oxide-kv-cli-'));
-afterAll(() => rm(directory, { recursive: true, force: true }));
+const directory = sharedDirectory();
 
 describe('without a server', () => {
   test('usage errors exit with 64 and one hint', async () => {
@@ -100,9 +99,7 @@ describe('serve', () => {
     ({ server, port, env } = await startServe(dataDir));
   });
 
-  afterAll(async () => {
-    await server.stop('SIGKILL');
-  });
+  afterAll(() => server.stop('SIGKILL'));
 
   test('set, get, cas, scan, del', async () => {
     expect(await runInProcess(['set', 'greeting', 'hello'], { env })).toMatchObject({
@@ -524,9 +521,7 @@ describe('serve', () => {
     ({ server, port, env } = await startServe(join(directory, 'second-serve')));
   });
 
-  afterAll(async () => {
-    await server.stop('SIGKILL');
-  });
+  afterAll(() => server.stop('SIGKILL'));
 
   test('unusual keys round-trip unchanged', async () => {
     const keys = ['__proto__', 'é😀', ' ', '\u001b[2J'];

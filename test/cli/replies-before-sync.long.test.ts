@@ -13,8 +13,9 @@ import { connect as connectTls } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { connectToAll } from '../../src/client/connect.ts';
 import { at, defined } from '../../src/lib/assert.ts';
-import { temporaryDirectory, until } from '../cluster/support.ts';
+import { until } from '../cluster/support.ts';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess } from './processes.ts';
 

@@ -2,12 +2,12 @@
  * Tests real processes under resource exhaustion, with a full disk or with all file descriptors taken by connections.
  */
 import { execFileSync } from 'node:child_process';
-import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import { closeSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { type Socket, connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { getErrorMessage } from '../../src/lib/errors.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess } from './processes.ts';
 import { probeMount, requireKernel, requireLinux } from '../support/requirements.ts';
@@ -21,7 +21,7 @@ let directory = '';
 let server: CliProcess | undefined;
 
 beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'oxide-kv-exhaustion-'));
+  directory = temporaryDirectory();
 });
 
 class JsonLinesClient {
@@ -111,7 +111,6 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
   afterEach(async () => {
     await server?.stop('SIGKILL');
     execFileSync('umount', ['-l', directory]);
-    rmSync(directory, { recursive: true, force: true });
   });
 
   test.each(ENGINES)(
@@ -147,10 +146,7 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
 });
 
 describe.skipIf(process.platform === 'win32')('without a free file descriptor', () => {
-  afterEach(async () => {
-    await server?.stop('SIGKILL');
-    rmSync(directory, { recursive: true, force: true });
-  });
+  afterEach(() => server?.stop('SIGKILL'));
 
   test.each(ENGINES.flatMap((engine) => [['node', engine] as const, ['serve', engine] as const]))(
     '%s postpones a snapshot, completes it once descriptors are free, and loses no keys (%s)',
@@ -183,7 +179,6 @@ test('the tables of all nodes of a process share a quarter of its file descripto
   const module = new URL('../../dist/src/cluster/thread/node-thread.js', import.meta.url).href;
   const code = `import('${module}').then((thread) => console.log([1, 3].map(thread.computeOpenTablesMax).join()))`;
   const child = new CliProcess(['-e', code], { program: process.execPath, openFilesMax: 600 });
-  onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   expect((await child.finished).out).toBe('150,50\n');
 });
 
@@ -196,7 +191,6 @@ test('the log names a node whose sync hangs', async () => {
   const node = new CliProcess(['node', '--data', join(directory, 'data'), ...addresses], { env });
   onTestFinished(async () => {
     await node.stop('SIGKILL');
-    rmSync(directory, { recursive: true, force: true });
   });
   await node.waitForOutput(/leader in term/);
 

@@ -4,7 +4,7 @@ import { chmodSync, lchownSync, mkdirSync, readFileSync, statSync, symlinkSync, 
 import { dirname, join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { openOutput } from '../../src/cli/io/output-file.ts';
-import { temporaryDirectory } from '../cluster/support.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { skipBecause } from '../support/requirements.ts';
 import { createFakeContext } from './fake-context.ts';
 

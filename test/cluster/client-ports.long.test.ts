@@ -7,17 +7,9 @@ import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
-import {
-  DEADLINE_MS,
-  getStatus,
-  listFollowers,
-  sendLine,
-  sharedCluster,
-  startCluster,
-  temporaryDirectory,
-  until,
-} from './support.ts';
+import { DEADLINE_MS, getStatus, listFollowers, sendLine, sharedCluster, startCluster, until } from './support.ts';
 
 describe('Cluster servers', () => {
   const getCluster = sharedCluster({ clientPorts: true });

@@ -20,8 +20,9 @@ import {
   DEFAULT_LSM_OPTIONS,
   type LsmOptions,
 } from '../../src/storage/lsm/table-format.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { awaitConvergence, collectEvents, startCluster, temporaryDirectory, until } from './support.ts';
+import { awaitConvergence, collectEvents, startCluster, until } from './support.ts';
 
 const TINY_OPTIONS: LsmOptions = {
   ...DEFAULT_LSM_OPTIONS,

@@ -24,6 +24,7 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { CliProcess } from '../cli/processes.ts';
 import { copyFixture } from '../fixtures/copy.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import {
   awaitConvergence,
@@ -32,7 +33,6 @@ import {
   runProgram,
   sharedCluster,
   startCluster,
-  temporaryDirectory,
   until,
 } from './support.ts';
 

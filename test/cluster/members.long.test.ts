@@ -6,6 +6,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import {
   awaitConvergence,
   awaitVoters,
@@ -15,7 +16,6 @@ import {
   sendLine,
   sharedCluster,
   startCluster,
-  temporaryDirectory,
   until,
 } from './support.ts';
 

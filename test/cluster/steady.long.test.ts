@@ -14,9 +14,9 @@ import { Random } from '../../src/lib/random.ts';
 import { CliProcess, runCli } from '../cli/processes.ts';
 import { listIsolatingLinks } from '../live/links.ts';
 import { NodeProcesses } from '../live/nodes.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
-import { temporaryDirectory } from './support.ts';
 
 const PRELOAD = fileURLToPath(new URL('../support/slow-syncs.cjs', import.meta.url));
 const WAIT = { timeout: 40_000, interval: 50 };

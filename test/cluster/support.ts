@@ -3,10 +3,7 @@
  * and sending JSON-lines requests.
  */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, expect, onTestFinished } from 'vitest';
 import { StoreClient } from '../../src/client/store-client.ts';
 import type { ClusterOptions, ClusterNode } from '../../src/cluster/api.ts';
@@ -47,13 +44,6 @@ export function sharedCluster(options: ClusterOptions = {}): () => Promise<Clust
     await awaitConvergence(cluster);
     return cluster;
   };
-}
-
-/** Creates a directory that is removed when the test ends. */
-export function temporaryDirectory(): string {
-  const path = mkdtempSync(join(tmpdir(), 'oxide-kv-test-'));
-  onTestFinished(() => rmSync(path, { recursive: true, force: true }));
-  return path;
 }
 
 /** Waits for a condition. Rejects with its description if it does not become true in time. */

@@ -7,6 +7,7 @@ import { SupervisedNode } from '../../src/cluster/supervised-node.ts';
 import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import {
   awaitConvergence,
   awaitVoters,
@@ -17,7 +18,6 @@ import {
   runProgram,
   sharedCluster,
   startCluster,
-  temporaryDirectory,
   until,
 } from './support.ts';
 

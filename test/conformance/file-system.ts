@@ -12,7 +12,7 @@ export interface FileSystemSubject {
   readonly root: string;
   /** A directory whose sync fails with EINVAL. */
   readonly unsyncableDirectory: string;
-  readonly dispose: () => void;
+  readonly dispose?: () => void;
 }
 
 export function describeFileSystem(name: string, createSubject: () => FileSystemSubject): void {
@@ -36,7 +36,7 @@ export function describeFileSystem(name: string, createSubject: () => FileSystem
       subject = createSubject();
       fs = subject.fs;
     });
-    afterEach(() => subject.dispose());
+    afterEach(() => subject.dispose?.());
 
     test('open(create) creates an empty file, and rejects an existing one', () => {
       const file = fs.open(resolvePath('a'), 'create');

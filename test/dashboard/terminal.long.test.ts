@@ -2,11 +2,11 @@
  * Runs the built demo in a real terminal. No matter how the demo ends, it must restore the terminal and leave no data
  * or process behind.
  */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { BIN } from '../cli/processes.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { openPty, type Pty, pollScreen } from '../support/pty.ts';
 
@@ -34,7 +34,7 @@ const PRELOAD_SCRIPT = `
   }`;
 
 beforeEach(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-terminal-'));
+  folder = temporaryDirectory();
   mkdirSync(join(folder, 'data'));
   writeFileSync(join(folder, 'probe.cjs'), PRELOAD_SCRIPT);
   pty = openPty();
@@ -45,7 +45,6 @@ beforeEach(async () => {
 afterEach(() => {
   pty.close();
   if (existsSync(join(folder, 'pid')) && !existsSync(join(folder, 'code'))) signalDemo('SIGKILL');
-  rmSync(folder, { recursive: true, force: true, maxRetries: 5 });
 });
 
 async function waitForScreen(pattern: RegExp): Promise<void> {

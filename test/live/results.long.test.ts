@@ -1,15 +1,13 @@
 /** Tests the results file and the measurement of outages. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, test } from 'vitest';
+import { temporaryDirectory } from '../support/directories.ts';
 import { OutageTracker } from './outages.ts';
 import { appendResult, getCurrentCommit, readResults, computeTotals } from './results.ts';
 
 function createResultsPath(): string {
-  const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-results-'));
-  onTestFinished(() => rmSync(directory, { recursive: true }));
-  return join(directory, 'results.jsonl');
+  return join(temporaryDirectory(), 'results.jsonl');
 }
 
 test('appendResult() adds one line per run, and computeTotals() sums the torture runs of one commit', () => {

@@ -1,13 +1,12 @@
 /** The checks of a torture run must detect a faulty store. Each fake store here has one flaw. */
 import { PagedScan } from '../../src/client/scan.ts';
 import { readFileSync, rmSync } from 'node:fs';
-import { mkdtempSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { FaultCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-run.ts';
 import { parseHistory } from '../support/history.ts';
@@ -163,9 +162,8 @@ async function runTorture(flaw: Flaw, historyPath: string = ''): Promise<{ resul
 }
 
 test('torture() of a correct store finds no violation, checks every operation, and saves the history', async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-history-'));
+  const directory = temporaryDirectory();
   const path = join(directory, 'history.jsonl');
-  onTestFinished(() => rmSync(directory, { recursive: true }));
   const { result } = await runTorture('none', path);
   expect(result.violations).toEqual([]);
   expect(result.keptPaths).toEqual([path]);

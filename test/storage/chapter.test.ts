@@ -1,6 +1,5 @@
 /** Compares the examples of src/storage/README.md with the files of a real node, and with a real LSM tree. */
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
@@ -14,6 +13,7 @@ import { Tree } from '../../src/storage/lsm/tree.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 import { recoverLog } from '../../src/storage/wal/recovery.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
+import { sharedDirectory } from '../support/directories.ts';
 import { findCodeBlocks, readPage } from '../support/readme.ts';
 import { VersionWriter, finishBackgroundWork } from '../support/version-model.ts';
 import { DIRECTORY, newDisk, openStore } from './lsm/lsm-support.ts';
@@ -31,7 +31,7 @@ function readFirstColumn(tag: string): readonly string[] {
 }
 
 describe('the data directory', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-chapter-'));
+  const folder = sharedDirectory();
   const directory = join(folder, 'data', 'node-1');
   const record = Buffer.from(readFirstColumn('record').join('').replaceAll(' ', ''), 'hex');
   const recordEnd = RECORD_OFFSET + record.length;
@@ -44,10 +44,7 @@ describe('the data directory', () => {
     await (await cluster.leader()).compact();
   });
 
-  afterAll(async () => {
-    await cluster.stop();
-    rmSync(folder, { recursive: true, force: true });
-  });
+  afterAll(() => cluster.stop());
 
   const readSegment = (): Buffer => readFileSync(join(directory, 'wal', '000001.wal'));
 

@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-
 import { describe, expect, test } from 'vitest';
 
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
@@ -12,6 +9,7 @@ import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { getStride } from '../support/iterations.ts';
 import { failNthCall } from '../support/disk-faults.ts';
 
@@ -78,13 +76,12 @@ describe('DataDirectory', () => {
   });
 
   test('open() works on the real file system', () => {
-    const root = mkdtempSync(`${tmpdir()}/oxide-kv-directory-`);
+    const root = temporaryDirectory();
     const fs = new NodeFileSystem();
     const path = `${root}/a/b`;
     expect(open(fs, { path }).dataDirectoryId).toBe('first');
     expect(open(fs, { path, createDirectoryId: () => 'second' }).dataDirectoryId).toBe('first');
     expect(fs.list(path)).toEqual(['node.json', 'snapshots', 'wal']);
-    rmSync(root, { recursive: true });
   });
 
   test('open() without a cluster name uses the stored name', () => {

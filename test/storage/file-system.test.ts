@@ -1,19 +1,16 @@
 import nodeFs, {
   closeSync,
-  mkdtempSync,
   openSync,
   readFileSync,
   readdirSync,
   readlinkSync,
   realpathSync,
-  rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { execFileSync } from 'node:child_process';
 import { syncBuiltinESMExports } from 'node:module';
-import { tmpdir } from 'node:os';
 
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 
@@ -25,18 +22,14 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
 import { describeFileSystem } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { requireLinux, requirePrograms } from '../support/requirements.ts';
 import { failNthCall } from '../support/disk-faults.ts';
-
-function createTemporaryDirectory(): { readonly root: string; readonly dispose: () => void } {
-  const root = mkdtempSync(`${tmpdir()}/oxide-kv-fs-`);
-  return { root, dispose: () => rmSync(root, { recursive: true }) };
-}
 
 describeFileSystem('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
   unsyncableDirectory: '/proc/self',
-  ...createTemporaryDirectory(),
+  root: temporaryDirectory(),
 }));
 describeFileSystem('CrashFileSystem', () => {
   const fs = new CrashFileSystem();
@@ -66,8 +59,7 @@ function listOpenPaths(): readonly string[] {
 
 /** Creates a file system that reports `freeBytes` as the free space of its disk. */
 function prepareRemovals(freeBytes: number): { removeFile: (bytes: number) => void; countOpenFiles: () => number } {
-  const { root, dispose } = createTemporaryDirectory();
-  onTestFinished(dispose);
+  const root = temporaryDirectory();
   const fs = new NodeFileSystem();
   vi.spyOn(fs, 'freeBytes').mockReturnValue(freeBytes);
   return {
@@ -101,21 +93,20 @@ function holdCloses(): (() => void)[] {
 
 describe('NodeFileSystem', () => {
   test('creates files and directories that only the owner can access', () => {
-    const { root, dispose } = createTemporaryDirectory();
+    const root = temporaryDirectory();
     const fs = new NodeFileSystem();
     fs.makeDirectory(`${root}/x/y`);
     fs.open(`${root}/x/y/file`, 'create').close();
     expect(statSync(`${root}/x`).mode & 0o777).toBe(0o700);
     expect(statSync(`${root}/x/y`).mode & 0o777).toBe(0o700);
     expect(statSync(`${root}/x/y/file`).mode & 0o777).toBe(0o600);
-    dispose();
   });
 
   test(
     'open() rejects symbolic links, including dangling ones, and does not hang on a pipe',
     requirePrograms('mkfifo'),
     () => {
-      const { root, dispose } = createTemporaryDirectory();
+      const root = temporaryDirectory();
       const fs = new NodeFileSystem();
       writeFileSync(`${root}/target`, 'secret');
       symlinkSync(`${root}/target`, `${root}/link`);
@@ -127,12 +118,11 @@ describe('NodeFileSystem', () => {
       }
       expect(() => fs.open(`${root}/dangling`, 'create')).toThrow(/EEXIST/);
       expect(fs.exists(`${root}/dangling`)).toBe(true);
-      dispose();
     },
   );
 
   test('remove() leaves a file intact for readers that have it open', () => {
-    const { root, dispose } = createTemporaryDirectory();
+    const root = temporaryDirectory();
     const fs = new NodeFileSystem();
     const bytes = new Uint8Array(5 * 2 ** 20).fill(7);
     writeFileSync(`${root}/file`, bytes);
@@ -141,7 +131,6 @@ describe('NodeFileSystem', () => {
     expect(fs.list(root)).toEqual([]);
     expect(readFileSync(reader).equals(bytes)).toBe(true);
     closeSync(reader);
-    dispose();
   });
 
   describe('remove()', requireLinux(), () => {
@@ -190,12 +179,11 @@ describe('NodeFileSystem', () => {
   });
 
   test("errors keep the system's message, and name the action and the path only once", () => {
-    const { root, dispose } = createTemporaryDirectory();
+    const root = temporaryDirectory();
     const path = `${root}/${'n'.repeat(300)}`;
     expect(() => new NodeFileSystem().open(path, 'create')).toThrow(
       new StorageError(`Cannot create "${path}": ENAMETOOLONG: name too long`),
     );
-    dispose();
   });
 });
 

@@ -3,8 +3,7 @@
  * supported one, and tell the user to upgrade.
  */
 import { describe, expect, test } from 'vitest';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ClusterMetadata } from '../../src/cluster/directory/cluster-metadata.ts';
 import { StorageError } from '../../src/lib/errors.ts';
@@ -15,16 +14,13 @@ import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import { encodeSegmentHeader } from '../../src/storage/wal/segment.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 
 /** Opens a cluster whose cluster.json has this format. */
 function openCluster(format: number): void {
-  const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-format-'));
-  try {
-    writeFileSync(join(directory, 'cluster.json'), JSON.stringify({ format }));
-    ClusterMetadata.open(new NodeFileSystem(), directory, undefined);
-  } finally {
-    rmSync(directory, { recursive: true });
-  }
+  const directory = temporaryDirectory();
+  writeFileSync(join(directory, 'cluster.json'), JSON.stringify({ format }));
+  ClusterMetadata.open(new NodeFileSystem(), directory, undefined);
 }
 
 describe('a newer format', () => {

@@ -1,12 +1,12 @@
 /** Drives Debian's Firefox through its Marionette protocol. Playwright needs a patched build of Firefox. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
 import { assert } from '../../src/lib/assert.ts';
+import { temporaryDirectory } from './directories.ts';
 
 /** Firefox chooses a free port. The proxy leads nowhere, so that the browser reaches no other machine. */
 const PREFERENCES = `
@@ -19,7 +19,7 @@ user_pref("network.proxy.failover_direct", false);
 
 /** Starts a browser for the current test. The returned function runs a WebDriver command, and returns its value. */
 export async function openFirefox(): Promise<(command: string, parameters: object) => Promise<unknown>> {
-  const profile = mkdtempSync(join(tmpdir(), 'oxide-kv-firefox-'));
+  const profile = temporaryDirectory();
   writeFileSync(join(profile, 'user.js'), PREFERENCES);
   const flags = ['--headless', '--marionette', '--no-remote', '--profile', profile];
   const child = spawn('firefox-esr', flags, { stdio: 'ignore', env: { ...process.env, HOME: profile } });
@@ -27,7 +27,6 @@ export async function openFirefox(): Promise<(command: string, parameters: objec
   onTestFinished(async () => {
     child.kill('SIGKILL');
     await exited;
-    rmSync(profile, { recursive: true, force: true, maxRetries: 5 });
   });
 
   const readPort = (): number => Number(readFileSync(join(profile, 'MarionetteActivePort'), 'utf8'));

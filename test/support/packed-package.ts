@@ -1,10 +1,10 @@
 /** The manifest of the package, and a project in which the packed package is installed. */
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeAll } from 'vitest';
+import { beforeAll } from 'vitest';
+import { sharedDirectory } from './directories.ts';
 
 export const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 
@@ -65,9 +65,9 @@ export let packedFiles: readonly string[] = [];
 
 /** Installs the packed package in a new project for the tests of a file, and removes the project afterwards. */
 export function usePackedPackage(): void {
+  folder = sharedDirectory();
   // The package is unpacked beside links to the installed dependencies, so no network or npm cache is needed.
   beforeAll(() => {
-    folder = mkdtempSync(join(tmpdir(), 'oxide-kv-package-'));
     packageDirectory = join(folder, 'node_modules', 'oxide-kv');
     const packed = pack(folder);
     packedFiles = packed.names;
@@ -84,6 +84,4 @@ export function usePackedPackage(): void {
     symlinkSync(join(ROOT, types), join(folder, types), 'junction');
     writeFileSync(join(folder, 'package.json'), '{ "name": "consumer", "type": "module" }');
   });
-
-  afterAll(() => rmSync(folder, { recursive: true, force: true }));
 }

@@ -2,26 +2,17 @@
  * Tests the output and exit code of `oxide-kv check` for linearizable, non-linearizable, hard-to-decide and malformed
  * histories.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { parseHistoryScript } from '../../sim/linearizability/history-script.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 import { formatHistory } from '../../support/history.ts';
 
-let folder = '';
-let file = '';
-
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-check-'));
-  file = join(folder, 'history.jsonl');
-});
-
-afterAll(() => {
-  rmSync(folder, { recursive: true, force: true });
-});
+const folder = sharedDirectory();
+const file = join(folder, 'history.jsonl');
 
 async function runCheck(
   history: readonly Operation[] | string,

@@ -8,15 +8,12 @@ import {
   existsSync,
   lstatSync,
   mkdirSync,
-  mkdtempSync,
   readFileSync,
   readdirSync,
-  rmSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { openOutput } from '../../../src/cli/io/output-file.ts';
@@ -24,25 +21,22 @@ import { run } from '../../../src/cli/main.ts';
 import type { ClusterClient } from '../../../src/client/api.ts';
 import { Cluster } from '../../../src/index.ts';
 import { toLatin1 } from '../../../src/lib/bytes.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
 
-let folder = '';
+const folder = sharedDirectory();
 let cluster: Cluster;
 let client: ClusterClient;
 let endpoint = '';
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-export-'));
   cluster = await Cluster.start({ nodes: 1, clientPorts: true });
   await cluster.leader();
   client = cluster.client();
   endpoint = cluster.node(1).client;
 });
 
-afterAll(async () => {
-  await cluster.stop();
-  rmSync(folder, { recursive: true, force: true });
-});
+afterAll(() => cluster.stop());
 
 async function runCommand(argv: readonly string[], stdin = ''): Promise<CommandResult> {
   return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });

@@ -1,23 +1,15 @@
 /** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
-import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryLock } from '../../../src/cluster/directory/directory-lock.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { copyFixture } from '../../fixtures/copy.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { fillDirectory } from '../offline/support.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
-let folder = '';
-
-beforeAll(() => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-inspect-'));
-});
-
-afterAll(() => {
-  rmSync(folder, { recursive: true, force: true });
-});
+const folder = sharedDirectory();
 
 function createDirectory(name: string, kind: 'memory' | 'lsm' = 'memory'): string {
   const path = join(folder, name);

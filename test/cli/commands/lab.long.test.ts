@@ -2,8 +2,7 @@
  * Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is
  * saved.
  */
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
@@ -11,6 +10,7 @@ import { CliOutput } from '../../../src/cli/io/output.ts';
 import { SaveWatcher } from '../../../src/cli/io/save-watcher.ts';
 import { SKELETON } from '../../../src/lab/skeleton.ts';
 import { readSource } from '../../lab/fixtures.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { type FakeContext, createFakeContext, runInProcess } from '../fake-context.ts';
 
 /**
@@ -18,8 +18,7 @@ import { type FakeContext, createFakeContext, runInProcess } from '../fake-conte
  * given.
  */
 function createStudentFile(source?: string): string {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-lab-'));
-  onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
+  const folder = temporaryDirectory();
   const path = join(folder, 'raft.ts');
   if (source !== undefined) writeFileSync(path, source);
   return path;

@@ -1,6 +1,6 @@
 /** Tests what `oxide-kv learn` prints, and when it opens a browser. */
 import { Socket } from 'node:dgram';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import os, { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,6 +8,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { renderUnicodeCompact } from 'uqr';
 import { run } from '../../../src/cli/main.ts';
 import { getOpenCommand } from '../../../src/cli/io/open-browser.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { requireLinux } from '../../support/requirements.ts';
 import { type FakeContextOptions, type MemorySink, createFakeContext, runInProcess } from '../fake-context.ts';
 import { CliProcess } from '../processes.ts';
@@ -102,8 +103,7 @@ test.each(['no-such-browser', `"${process.execPath}" -e process.exit(3)`])(
 
 // Only Linux opens links with xdg-open.
 test('opens a browser only when run in a terminal', requireLinux(), async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-learn-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const folder = temporaryDirectory();
   const env = { DISPLAY: ':0', PATH: folder, OPENED: join(folder, 'opened') };
   writeFileSync(join(folder, 'xdg-open'), '#!/bin/sh\necho "$1" >> "$OPENED"\n', { mode: 0o755 });
   await startLearn([], { isTty: false, env });

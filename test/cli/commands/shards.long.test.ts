@@ -2,33 +2,28 @@
  * Tests commands on a sharded store, in which each cluster is one shard and `+` separates the endpoints of the
  * clusters.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { catchErrorCode, sendLine } from '../../cluster/support.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 let clusters: readonly Cluster[] = [];
-let folder = '';
+const folder = sharedDirectory();
 /** The client endpoints of the three clusters. */
 let [a, b, c] = ['', '', ''];
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-shards-'));
   clusters = await Promise.all([1, 2, 3].map(() => Cluster.start({ nodes: 1, clientPorts: true })));
   [a = '', b = '', c = ''] = clusters.map((cluster) => cluster.node(1).client);
 });
 beforeEach(async () => {
   await Promise.all(clusters.map((cluster) => cluster.reset()));
 });
-afterAll(async () => {
-  await Promise.all(clusters.map((cluster) => cluster.stop()));
-  rmSync(folder, { recursive: true, force: true });
-});
+afterAll(() => Promise.all(clusters.map((cluster) => cluster.stop())));
 
 async function runCommand(argv: readonly string[], endpoint = `${a}+${b}`, stdin = ''): Promise<CommandResult> {
   return await runInProcess(argv, { env: { OXIDE_KV_ENDPOINT: endpoint }, stdin });

@@ -1,56 +1,48 @@
 /**
  * Tests the `sim` command on real worker threads. The threads load compiled code, so the project must be built first.
  */
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { describeTotals } from '../../../src/cli/format/fuzz-report.ts';
 import { run } from '../../../src/cli/main.ts';
 import { LOSS_PATH } from '../../../src/sim/fuzz/outage.ts';
 import { EMPTY_TOTALS } from '../../../src/sim/fuzz/totals.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { createFakeContext } from '../fake-context.ts';
 import { runSim } from './sim-fixture.ts';
 
 describe('sim', () => {
   test('runs every seed on several threads, and appends the totals to the results file', async () => {
-    const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
-    try {
-      const file = join(directory, 'results.jsonl');
-      const { code, out } = await runSim(
-        '--seeds',
-        '16..21',
-        '--rerun-every',
-        '3',
-        '--jobs',
-        '2',
-        '--json',
-        '--results',
-        file,
-      );
-      expect(code, out).toBe(0);
-      const result: unknown = JSON.parse(out);
-      expect(result).toMatchObject({ profile: 'core', seedsRun: 6, seedsRunTwice: 2, failures: [] });
-      expect(result).toMatchObject({ vacuous: expect.toSatisfy((count: number) => count < 3) });
-      expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({
-        kind: 'sim',
-        seedsRun: 6,
-        node: process.version,
-      });
-    } finally {
-      rmSync(directory, { recursive: true });
-    }
+    const directory = temporaryDirectory();
+    const file = join(directory, 'results.jsonl');
+    const { code, out } = await runSim(
+      '--seeds',
+      '16..21',
+      '--rerun-every',
+      '3',
+      '--jobs',
+      '2',
+      '--json',
+      '--results',
+      file,
+    );
+    expect(code, out).toBe(0);
+    const result: unknown = JSON.parse(out);
+    expect(result).toMatchObject({ profile: 'core', seedsRun: 6, seedsRunTwice: 2, failures: [] });
+    expect(result).toMatchObject({ vacuous: expect.toSatisfy((count: number) => count < 3) });
+    expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({
+      kind: 'sim',
+      seedsRun: 6,
+      node: process.version,
+    });
   });
 
   test.each(['--seed', '--seeds'])('appends the totals of a single seed, given by %s, too', async (option) => {
-    const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-sim-'));
-    try {
-      const file = join(directory, 'results.jsonl');
-      await runSim(option, '7', '--jobs', '2', '--results', file);
-      expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ kind: 'sim', seeds: '7', jobs: 1, seedsRun: 1 });
-    } finally {
-      rmSync(directory, { recursive: true });
-    }
+    const directory = temporaryDirectory();
+    const file = join(directory, 'results.jsonl');
+    await runSim(option, '7', '--jobs', '2', '--results', file);
+    expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ kind: 'sim', seeds: '7', jobs: 1, seedsRun: 1 });
   });
 
   test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {

@@ -1,9 +1,8 @@
 /** What the quick and the long tests of `oxide-kv snapshot` have in common. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 export let folder = '';
@@ -15,8 +14,8 @@ export async function runCommand(argv: readonly string[], endpoint = ''): Promis
 
 /** Saves a backup of a few keys for the tests of a file, and removes its folder afterwards. */
 export function useBackup(): void {
+  folder = sharedDirectory();
   beforeAll(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'oxide-kv-snapshots-'));
     backupFile = join(folder, 'backup.db');
     const cluster = await Cluster.start({ nodes: 1, clientPorts: true });
     const client = cluster.client();
@@ -32,10 +31,6 @@ export function useBackup(): void {
     expect({ code, err }).toEqual({ code: 0, err: '' });
     expect(out).toMatch(/^Saved a backup \(.*B\) to .*backup.db\n$/);
     await cluster.stop();
-  });
-
-  afterAll(() => {
-    rmSync(folder, { recursive: true, force: true });
   });
 }
 

@@ -5,8 +5,9 @@ import { at } from '../../../src/lib/assert.ts';
 import { quarantineData } from '../../../src/node/recovery/state-loss.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
-import { startCluster, temporaryDirectory } from '../../cluster/support.ts';
+import { startCluster } from '../../cluster/support.ts';
 import { ENGINES, copyFixture, describeDirectory, readKeyValues } from '../../fixtures/copy.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { sampleRows } from '../../support/tags.ts';
 import { runInProcess } from '../fake-context.ts';
 

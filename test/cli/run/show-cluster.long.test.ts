@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
-import { temporaryDirectory } from '../../cluster/support.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { createFakeContext, type FakeContextOptions } from '../fake-context.ts';
 
 test.each<[boolean, string, FakeContextOptions]>([

@@ -8,8 +8,8 @@ import { type TLSSocket, connect } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../../src/cluster/cluster.ts';
 import type { Certificates } from '../../../src/net/tls/tls.ts';
-import { temporaryDirectory } from '../../cluster/support.ts';
 import { CA_CERT, EXPIRED_CERT, NODE_CERT, UNTRUSTED_CERT } from '../../support/certificates.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { CliProcess } from '../processes.ts';
 

@@ -1,20 +1,20 @@
 /** Tests `oxide-kv node --secret` and `oxide-kv proto`. */
 import protobuf from 'protobufjs';
-import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { chmod, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { beforeAll, describe, expect, test } from 'vitest';
 import { PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
 import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
-import { temporaryDirectory, until } from '../../cluster/support.ts';
+import { until } from '../../cluster/support.ts';
 import { createNumberedEnvelope } from '../../conformance/transport.ts';
+import { sharedDirectory, temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { LONG } from '../../support/tags.ts';
 import { runInProcess } from '../fake-context.ts';
 import { parseNodeWords } from '../parse.ts';
 import { CliProcess } from '../processes.ts';
 
-let directory = '';
+const directory = sharedDirectory();
 const resolvePath = (name: string): string => join(directory, name);
 
 /**
@@ -26,12 +26,9 @@ function parseListenAddresses(...extraArgs: readonly string[]): readonly unknown
 }
 
 beforeAll(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'oxide-kv-secret-'));
   await writeFile(resolvePath('secret'), new Uint8Array(32).fill(1));
   await writeFile(resolvePath('short'), new Uint8Array(31).fill(3), { mode: 0o600 });
 });
-
-afterAll(() => rm(directory, { recursive: true, force: true }));
 
 describe('node --secret', () => {
   test.each([

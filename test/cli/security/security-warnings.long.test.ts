@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { temporaryDirectory } from '../../cluster/support.ts';
 import { callEtcd } from '../../live/port-requests.ts';
 import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { CliProcess } from '../processes.ts';
 

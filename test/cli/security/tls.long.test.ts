@@ -1,17 +1,17 @@
 /** Tests the commands against a store that requires TLS. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { StandaloneNodeOptions } from '../../../src/cluster/standalone-node.ts';
 import { CA_CERT, OTHER_HOST_CERT, EXPIRED_CERT, NODE_CERT } from '../../support/certificates.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { CliProcess, runCli } from '../processes.ts';
 import { parseNodeWords } from '../parse.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
+const folder = sharedDirectory();
 const resolvePath = (name: string): string => join(folder, name);
 const clientEnv = {
   OXIDE_KV_CA: resolvePath('ca.pem'),
@@ -46,10 +46,7 @@ beforeAll(async () => {
   endpoint = printedEndpoint;
 });
 
-afterAll(async () => {
-  await tlsServer.stop();
-  rmSync(folder, { recursive: true, force: true });
-});
+afterAll(() => tlsServer.stop());
 
 test('commands take the certificates from the environment or as options', async () => {
   expect(await runCli(['set', 'a', 'b', '-e', endpoint], { env: clientEnv })).toMatchObject({

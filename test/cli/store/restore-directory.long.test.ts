@@ -5,8 +5,8 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { DirectoryLock, RESTORE_STAGING_NAME } from '../../../src/cluster/directory/directory-lock.ts';
 import { Cluster } from '../../../src/index.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
-import { temporaryDirectory } from '../../cluster/support.ts';
 import { readKeyValues } from '../../fixtures/copy.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { skipBecause } from '../../support/requirements.ts';
 import { backupFile, runCommand, useBackup } from '../commands/snapshot-suite.ts';
 

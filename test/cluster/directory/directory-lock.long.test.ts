@@ -8,10 +8,11 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Cluster } from '../../../src/cluster/cluster.ts';
 import { DirectoryLock, emptyDirectory, findLockHolder } from '../../../src/cluster/directory/directory-lock.ts';
 import { CliProcess } from '../../cli/processes.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { requireKernel, requireLinux } from '../../support/requirements.ts';
 import { Contender, listLocks, tryLock } from '../contender.ts';
-import { collectEvents, startCluster, temporaryDirectory, until } from '../support.ts';
+import { collectEvents, startCluster, until } from '../support.ts';
 
 test('emptyDirectory() keeps the folders of the volume', () => {
   const directory = temporaryDirectory();

@@ -7,7 +7,7 @@ import { EXIT } from '../../../src/cli/failure.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { CliProcess } from '../../cli/processes.ts';
-import { temporaryDirectory } from '../../cluster/support.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { findCodeBlocks, readPage } from '../../support/readme.ts';
 import { requireLinux } from '../../support/requirements.ts';
 

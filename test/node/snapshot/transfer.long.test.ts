@@ -2,9 +2,6 @@
  * Checks that snapshots arrive complete and unchanged, whatever the link does to their parts, and that every transfer
  * ends.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
@@ -17,6 +14,7 @@ import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { type Delivery, ON_TIME, POSITION, type Part, TransferFixture } from './transfer-fixture.ts';
 
@@ -303,35 +301,31 @@ describe('SnapshotReceiver', () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage: unknown = runInNewContext('gc');
     if (typeof collectGarbage !== 'function') throw new Error('A garbage collector was expected');
-    const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-incoming-'));
-    try {
-      const store = new SnapshotStore({ fs: new NodeFileSystem(), directory });
-      const receiver = new SnapshotReceiver({
-        receive: (identity) => store.receive(identity),
-      });
-      const view = { term: 1, needsSnapshot: () => true } as const;
-      const totalBytes = 32 * MIB;
-      const offer = { kind: 'snapshotPart', term: 1, transferId: 1, position: POSITION } as const;
-      const partHeader = { ...offer, totalBytes } as const;
-      const measureBufferBytes = (): number => {
-        collectGarbage();
-        return process.memoryUsage().arrayBuffers;
-      };
-      const baselineBytes = measureBufferBytes();
-      let maxGrowthBytes = 0;
-      for (let offset = 0; offset < totalBytes; offset += PART_BYTES) {
-        const bytes = new Uint8Array(PART_BYTES).fill(offset / PART_BYTES);
-        const partCrc32 = crc32(bytes);
-        const response = receiver.receive(1, { ...partHeader, crc32: 5, offset, partCrc32, bytes }, view);
-        expect(response).toMatchObject({ offset: offset + PART_BYTES });
-        if (offset % (4 * MIB) === 0) maxGrowthBytes = Math.max(maxGrowthBytes, measureBufferBytes() - baselineBytes);
-      }
-      // The garbage collector may not have freed the buffers of the last 4 MiB yet.
-      expect(maxGrowthBytes).toBeLessThan(8 * MIB);
-      receiver.suspend();
-    } finally {
-      rmSync(directory, { recursive: true });
+    const directory = temporaryDirectory();
+    const store = new SnapshotStore({ fs: new NodeFileSystem(), directory });
+    const receiver = new SnapshotReceiver({
+      receive: (identity) => store.receive(identity),
+    });
+    const view = { term: 1, needsSnapshot: () => true } as const;
+    const totalBytes = 32 * MIB;
+    const offer = { kind: 'snapshotPart', term: 1, transferId: 1, position: POSITION } as const;
+    const partHeader = { ...offer, totalBytes } as const;
+    const measureBufferBytes = (): number => {
+      collectGarbage();
+      return process.memoryUsage().arrayBuffers;
+    };
+    const baselineBytes = measureBufferBytes();
+    let maxGrowthBytes = 0;
+    for (let offset = 0; offset < totalBytes; offset += PART_BYTES) {
+      const bytes = new Uint8Array(PART_BYTES).fill(offset / PART_BYTES);
+      const partCrc32 = crc32(bytes);
+      const response = receiver.receive(1, { ...partHeader, crc32: 5, offset, partCrc32, bytes }, view);
+      expect(response).toMatchObject({ offset: offset + PART_BYTES });
+      if (offset % (4 * MIB) === 0) maxGrowthBytes = Math.max(maxGrowthBytes, measureBufferBytes() - baselineBytes);
     }
+    // The garbage collector may not have freed the buffers of the last 4 MiB yet.
+    expect(maxGrowthBytes).toBeLessThan(8 * MIB);
+    receiver.suspend();
   });
 
   test('keeps received parts on disk, and resumes with a new sender that has the same bytes', () => {

@@ -3,15 +3,14 @@
  * a real etcd still gives the responses that the scripts in scripts/calls expect.
  */
 import { Client, credentials } from '@grpc/grpc-js';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { isObject, getValueAtPath } from '../../../src/lib/validate.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { PORT_COUNT, StoreCluster } from '../../bench/store-cluster.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
@@ -93,12 +92,11 @@ test('only one client at a time holds a lock, even if the clients use different 
 });
 
 test('a real etcd gives the responses that the scripts expect', requirePrograms('etcd'), async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-etcd-'));
+  const folder = temporaryDirectory();
   const etcd = new StoreCluster({ kind: 'etcd' }, folder, await findFreePorts(PORT_COUNT));
   onTestFinished(async () => {
     etcd.disconnect();
     await etcd.kill();
-    rmSync(folder, { recursive: true, force: true });
   });
   etcd.start();
   const client = new GrpcClient(etcd.getClientPort(await etcd.findLeader()));

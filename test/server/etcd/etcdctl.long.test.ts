@@ -2,13 +2,13 @@
  * Checks that `etcdctl` prints the same output for every script as with a real etcd, whether it talks to a leader or a
  * follower.
  */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { NodeServer } from '../../../src/server/node-server.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { skipBecause } from '../../support/requirements.ts';
 import { IS_DEEP_RUN } from '../../support/tags.ts';
 import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
@@ -28,7 +28,7 @@ describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_SKIP_REASON
   test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
     const serverOptions = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
     const server = await NodeServer.listen({ ...serverOptions, tls: NODE_CERT });
-    const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-tls-'));
+    const folder = temporaryDirectory();
     const ca = join(folder, 'ca.pem');
     writeFileSync(ca, CA_CERT);
     const etcdctl = async (...args: readonly string[]): Promise<string> => {
@@ -43,7 +43,6 @@ describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_SKIP_REASON
     expect(await etcdctl('--cacert', ca, 'get', 'a')).toBe('a\nb\n');
     expect(await etcdctl('get', 'a')).toContain('This port requires TLS');
     await server.close();
-    rmSync(folder, { recursive: true, force: true });
   });
 });
 

@@ -1,12 +1,11 @@
 /** A snapshot from `etcdctl snapshot save` can be restored into a real etcd, which then gives the same responses. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { CliProcess } from '../../cli/processes.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { callMethod, base64 as b64, asFields } from './placeholders.ts';
@@ -70,7 +69,7 @@ test.each(['memory', 'lsm'] as const)(
   needsEtcd,
   async (engine) => {
     const cluster = await Cluster.start({ nodes: 3, seed: 1, clientPorts: true, engine });
-    const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
+    const folder = temporaryDirectory();
     const [file, etcdDataDir] = [join(folder, 'backup.db'), join(folder, 'etcd')];
     const [firstAddress = '', secondAddress = ''] = cluster.nodes.map(({ client }) => client);
     const client = new GrpcClient(Number(firstAddress.split(':').at(-1)));
@@ -94,12 +93,11 @@ test.each(['memory', 'lsm'] as const)(
     }
     for (const each of [client, restoredClient]) each.close();
     await Promise.all([etcd.stop('SIGKILL'), cluster.stop()]);
-    rmSync(folder, { recursive: true, force: true });
   },
 );
 
 test('a cluster can be restored from the database file of a stopped etcd', needsEtcd, async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'oxide-kv-restore-'));
+  const folder = temporaryDirectory();
   const port = await findFreePorts(2);
   const [url, peerUrl] = [port, port + 1].map((each) => `http://127.0.0.1:${each}`);
   const urls = [`--listen-client-urls=${url}`, `--advertise-client-urls=${url}`, `--listen-peer-urls=${peerUrl}`];
@@ -129,5 +127,4 @@ test('a cluster can be restored from the database file of a stopped etcd', needs
   expect(Number(asFields(response['header'])['revision'])).toBeLessThan(1e14);
   restoredClient.close();
   await cluster.stop();
-  rmSync(folder, { recursive: true, force: true });
 });

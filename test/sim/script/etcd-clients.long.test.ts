@@ -2,11 +2,11 @@
  * Runs real etcd clients against the built `oxide-etcd`: the etcdctl sessions of the guide, and the faulty and correct
  * programs in etcd-clients.go.
  */
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CliProcess } from '../../cli/processes.ts';
+import { sharedDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { ROOT, findCodeBlocks, readPage, runAndReadOutput } from '../../support/readme.ts';
 import { requirePrograms, skipBecause } from '../../support/requirements.ts';
@@ -28,22 +28,18 @@ const requirements = existsSync(join(GOPATH, 'src/go.etcd.io/etcd/clientv3'))
   ? requirePrograms('go')
   : skipBecause('not installed: golang-etcd-server-dev');
 
-let folder: string;
+const folder = sharedDirectory();
 let address: string;
 let server: CliProcess;
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), 'oxide-kv-clients-'));
   address = `127.0.0.1:${await findFreePorts(1)}`;
   const args = [join(ROOT, 'dist/bin/oxide-etcd.js'), `--listen-client-urls=http://${address}`, '--log-outputs=stdout'];
   server = new CliProcess(args, { program: process.execPath });
   await server.waitForOutput(/ready to serve client requests/);
 });
 
-afterAll(async () => {
-  await server.stop();
-  rmSync(folder, { recursive: true, force: true });
-});
+afterAll(() => server.stop());
 
 test('the shell sessions in the guide print the documented output', requirePrograms('etcdctl', 'curl'), async () => {
   const steps = findCodeBlocks('etcd').join('').split(/^\$ /m).slice(1);
