@@ -11,9 +11,9 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { parseLevelFragment } from '../../src/learn/lessons/level-link.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
 import { runProgram, until } from '../cluster/support.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
+import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../support/client-timeouts.ts';
 import { sharedDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
@@ -59,7 +59,7 @@ describe('without a server', () => {
     service.deliver = (send, request) => {
       if (request.kind === 'status' || isOpenSessionRequest(request)) send();
     };
-    const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const server = await startServer(service);
     const address = `127.0.0.1:${server.port}`;
     const command = runInProcess(['set', 'k', 'v', '--json', ...LONG_TIMEOUT_ARGS, '-e', address]);
     await until('the node has the write', () => service.writeCount > 0);
@@ -70,7 +70,6 @@ describe('without a server', () => {
       message: expect.stringContaining('may or may not have happened'),
     });
     expect(result.code).toBe(75);
-    await server.close();
   });
 
   test.each(['20.18.3', '21.7.3', '22.11.0'])('Node.js %s is rejected with a one-line message', async (version) => {

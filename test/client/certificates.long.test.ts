@@ -4,9 +4,10 @@ import { join } from 'node:path';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import type { Certificates } from '../../src/net/tls/tls.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { BIN, CliProcess } from '../cli/processes.ts';
 import { FakeService } from '../server/fake-service.ts';
+import { startServer } from '../server/start-server.ts';
 import { CA_CERT, EXPIRED_CERT, NODE_CERT } from '../support/certificates.ts';
 import { ClientTimeouts, LONG_TIMEOUT } from '../support/client-timeouts.ts';
 import { temporaryDirectory } from '../support/directories.ts';
@@ -28,10 +29,9 @@ async function startNode(): Promise<{ endpoint: string; service: FakeService; re
   service.data.set('color', Buffer.from('red'));
   const port = await findFreePorts(1);
   const listen = (tls: Certificates): Promise<NodeServer> =>
-    NodeServer.listen({ host: '127.0.0.1', port, service, forward: true, tls, limits: { lingerMs: 50 } });
+    startServer(service, { port, tls, limits: { lingerMs: 50 } });
 
   let server = await listen(NODE_CERT);
-  closeLater({ close: () => server.close() });
   const restart = async (): Promise<void> => {
     await server.close();
     server = await listen({ ...NODE_CERT, ca: CA_CERT });

@@ -8,8 +8,8 @@ import type { CommandSession } from '../../src/kv/command.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { LIMITS, type Reply, type Request } from '../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../src/net/request-kinds.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
+import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
 import { NODE_HUNG_AFTER_HANDSHAKE, STATUS, connectClient, server, service, useServer } from './connect-fixture.ts';
 import {
@@ -247,8 +247,7 @@ describe('remote client: finding a node', () => {
     const connecting = connect(endpoint);
     await timeouts.waitForTimer();
     const port = Number(endpoint.split(':')[1]);
-    const lateServer = await NodeServer.listen({ host: '127.0.0.1', port, service, forward: false });
-    closeLater(lateServer);
+    await startServer(service, { port, forward: false });
     const kv = await connecting;
     closeLater(kv);
     expect(await kv.get('a')).toBeUndefined();
@@ -404,13 +403,7 @@ describe('remote client: finding a node', () => {
     await kv.set('a', '1');
     await first.close();
     const pending = kv.set('b', '2');
-    const restartedServer = await NodeServer.listen({
-      host: '127.0.0.1',
-      port: first.port,
-      service,
-      forward: false,
-    });
-    closeLater(restartedServer);
+    await startServer(service, { port: first.port, forward: false });
     await pending;
     expect(service.writeCount).toBe(2);
   });

@@ -6,7 +6,8 @@ import { RemoteCluster, connect } from '../../src/client/connect.ts';
 import { RemoteTransport } from '../../src/client/remote-transport.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
+import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT } from '../support/client-timeouts.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
@@ -47,9 +48,7 @@ function createFakeNode(clusterId: string, status: Partial<NodeStatus> = {}): Fa
 /** Starts a server at an endpoint that is currently unused. */
 async function openServerAt(endpoint: string, service: FakeService): Promise<NodeServer> {
   const port = Number(endpoint.split(':')[1]);
-  const server = await NodeServer.listen({ host: '127.0.0.1', port, service, forward: false });
-  closeLater(server);
-  return server;
+  return await startServer(service, { port, forward: false });
 }
 
 describe('a client of one cluster', () => {

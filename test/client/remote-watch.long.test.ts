@@ -1,6 +1,6 @@
 /** Tests that a watch over TCP resumes at another node when its node stops or hangs. */
 import { expect, test } from 'vitest';
-import { NodeServer } from '../../src/server/node-server.ts';
+import { startServer } from '../server/start-server.ts';
 import { connectWithRetries } from '../support/connect.ts';
 import { FakeService } from '../server/fake-service.ts';
 
@@ -27,9 +27,7 @@ function createNodeWithOneChange(): FakeService {
 test.each(['hangs', 'stops'])('a watch resumes at another node when its own node %s', async (fault) => {
   const services = [createNodeWithOneChange(), createNodeWithOneChange()] as const;
   const [first, second] = await Promise.all(
-    services.map((service) =>
-      NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits: { lingerMs: 50 } }),
-    ),
+    services.map((service) => startServer(service, { limits: { lingerMs: 50 } })),
   );
   if (first === undefined || second === undefined) throw new Error('Expected two servers');
   const client = await connectWithRetries([`127.0.0.1:${first.port}`, `127.0.0.1:${second.port}`], {

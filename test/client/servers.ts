@@ -2,8 +2,9 @@
 import { type AddressInfo, type Socket, createServer } from 'node:net';
 import type { NodeService } from '../../src/net/protocol.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService } from '../server/fake-service.ts';
+import { listenLocally, startServer } from '../server/start-server.ts';
 
 interface Closable {
   readonly close: () => Promise<void>;
@@ -33,10 +34,7 @@ export async function openServer(
   limits: Partial<ServerLimits> = {},
 ): Promise<NodeServer> {
   const service = 'watch' in node ? node : Object.assign(new FakeService(), { submit: node.submit });
-  const options = { host: '127.0.0.1', port: 0, service, forward: false };
-  const server = await NodeServer.listen({ ...options, limits: { lingerMs: 50, ...limits } });
-  closeLater(server);
-  return server;
+  return await startServer(service, { forward: false, limits: { lingerMs: 50, ...limits } });
 }
 
 export const getServerEndpoint = (target: { readonly port: number }): string => `127.0.0.1:${target.port}`;
@@ -67,8 +65,7 @@ export async function openTcpServer(
 
 /** Returns an endpoint at which nothing is listening. */
 export async function findUnusedEndpoint(): Promise<string> {
-  const service = new FakeService();
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: false });
+  const server = await listenLocally(new FakeService());
   await server.close();
   return getServerEndpoint(server);
 }

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { requireLinux } from '../support/requirements.ts';
 import { FakeService } from './fake-service.ts';
 import { AddressCounts } from '../../src/server/node-server.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import { startServer } from './start-server.ts';
 
 const LOCAL_ADDRESS = '10.0.0.1';
 const NOT_FOUND = '{"status":"not_found"}\n';
@@ -56,8 +56,7 @@ describe('a server with remote clients', requireLinux(), () => {
   const service = new FakeService();
 
   test('rejects an address that has reached its limit, and serves other addresses', async () => {
-    const address = { host: '127.0.0.1', port: 0 };
-    const server = await NodeServer.listen({ ...address, service, forward: true, connectionsPerAddress: 2 });
+    const server = await startServer(service, { connectionsPerAddress: 2 });
     const connections = [];
     for (let i = 0; i < 3; i++) connections.push(await openConnection(server.port, '127.0.0.2'));
     expect(connections.map(({ text }) => text)).toEqual([
@@ -72,6 +71,5 @@ describe('a server with remote clients', requireLinux(), () => {
     connections.push(await openConnection(server.port, '127.0.0.2'));
     expect(connections.at(-1)?.text).toBe(NOT_FOUND);
     for (const { close } of connections) close();
-    await server.close();
   });
 });

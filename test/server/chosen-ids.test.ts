@@ -11,7 +11,7 @@ import { NativeHandler } from '../../src/server/native/handler.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { buildHeaders, openTestConnection } from '../support/http2-frames.ts';
 import { FakeService } from './fake-service.ts';
-import { HOST, send, startServer } from './turns-fixture.ts';
+import { HOST, send, startServerWithProbes } from './turns-fixture.ts';
 
 /** These ids also share one slot of an InFlightMap. */
 const IDS = [1, 2, 3, 4].map((i) => 7_000_003 + i * 2 ** 20);
@@ -84,7 +84,7 @@ const USES: Readonly<Record<string, () => unknown>> = {
 
   async "etcd's watches"() {
     const service = new FakeService();
-    const { port } = await startServer({ service });
+    const { port } = await startServerWithProbes({ service });
     const body = IDS.map((id) => JSON.stringify({ create_request: { key: 'YQ==', watch_id: id } })).join('');
     send(connect(port, HOST), `POST /v3/watch HTTP/1.1\r\nHost: a\r\nContent-Length: ${body.length}\r\n\r\n${body}`);
     await expect.poll(() => service.openWatchCount).toBe(IDS.length);

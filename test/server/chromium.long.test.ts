@@ -1,9 +1,10 @@
 /** Tests the client port with a real browser. The server uses TLS, because browsers speak HTTP/2 only over TLS. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { Chromium, NEEDS_CHROMIUM } from '../support/chromium.ts';
 import { BROWSER_CERT } from '../support/certificates.ts';
 import { FakeService } from './fake-service.ts';
+import { listenLocally } from './start-server.ts';
 
 describe('Chromium', NEEDS_CHROMIUM, () => {
   const service = new FakeService();
@@ -11,13 +12,7 @@ describe('Chromium', NEEDS_CHROMIUM, () => {
   let browser: Chromium;
 
   beforeAll(async () => {
-    server = await NodeServer.listen({
-      host: '127.0.0.1',
-      port: 0,
-      service,
-      forward: true,
-      tls: BROWSER_CERT,
-    });
+    server = await listenLocally(service, { tls: BROWSER_CERT });
     browser = await Chromium.open({ width: 800, height: 600 });
   });
 

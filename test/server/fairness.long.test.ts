@@ -22,7 +22,7 @@ import {
   buildHttp2,
   buildHttp2GetRequests,
   send,
-  startServer,
+  startServerWithProbes,
 } from './turns-fixture.ts';
 
 test('all connections share one time limit per event loop turn, which includes the microtasks that their tasks queue', async () => {
@@ -44,7 +44,7 @@ test('all connections share one time limit per event loop turn, which includes t
 });
 
 test('idle connections cannot keep a health probe from connecting', async () => {
-  const port = (await startServer({})).probePort ?? 0;
+  const port = (await startServerWithProbes({})).probePort ?? 0;
   const oldestConnection = await openRawConnection(port);
   // These connections exceed the limit of the probe port, which then closes its oldest connection.
   for (let i = 0; i < 70; i++) await openRawConnection(port);
@@ -53,7 +53,7 @@ test('idle connections cannot keep a health probe from connecting', async () => 
 });
 
 test('error messages do not echo long input', async () => {
-  const { port } = await startServer({});
+  const { port } = await startServerWithProbes({});
   const longText = 'x'.repeat(8000);
   const getReceived = send(connect(port, HOST), buildGrpcCall(encodeRequestHeaders(`/${longText}`), Buffer.alloc(0)));
   const findMessage = (): string | undefined =>
@@ -78,7 +78,7 @@ test('error messages do not echo long input', async () => {
 });
 
 test('open streams take memory from the budget until they close, and leave enough for other clients', async () => {
-  const server = await startServer({ limits: { memoryBudgetBytes: 2_000_000 } });
+  const server = await startServerWithProbes({ limits: { memoryBudgetBytes: 2_000_000 } });
   const watchHeaders = encodeRequestHeaders('/etcdserverpb.Watch/Watch');
   const streams = Array.from({ length: 1000 }, (_, i) =>
     buildFrame(FrameType.headers, Flag.endHeaders, 2 * i + 1, watchHeaders),
@@ -108,7 +108,7 @@ test.each([
   ['a client that sends nothing', ''],
 ])('a TLS port answers plain text with at most one short reply and closes the connection: %s', async (_, input) => {
   const service = new FakeService();
-  const server = await startServer({
+  const server = await startServerWithProbes({
     service,
     tls: { ...NODE_CERT, ca: CA_CERT },
     limits: { partialRequestMs: 100, lingerMs: 100 },
@@ -136,7 +136,7 @@ describe('a request does not time out while the server has received its remainin
   ])('%s', async (_name, input) => {
     const service = new FakeService();
     const submit = vi.spyOn(service, 'submit');
-    const server = await startServer({ service, limits: { partialRequestMs: 40 } });
+    const server = await startServerWithProbes({ service, limits: { partialRequestMs: 40 } });
     const heldTasks: (() => void)[] = [];
     const runSpy = vi.spyOn(TurnScheduler.prototype, 'run');
     onTestFinished(() => runSpy.mockRestore());
@@ -208,7 +208,7 @@ describe.each(['plain text', 'TLS'])(
       ],
     ])('%s', async (_, input, target) => {
       const service = new FakeService();
-      const server = await startServer({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
+      const server = await startServerWithProbes({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
       const counts = countRequestsPerTurn(service);
       const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
       const isSecure = transport === 'TLS' && target === 'clients';

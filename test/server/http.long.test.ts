@@ -5,14 +5,15 @@
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { detectProtocol } from '../../src/server/mux.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from './server-clock.ts';
+import { startServer } from './start-server.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -20,15 +21,13 @@ let server: NodeServer;
 async function openServer(timeouts: Partial<ServerLimits> = {}): Promise<void> {
   await server?.close();
   const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  server = await startServer(service, { limits });
 }
 
 beforeEach(async () => {
   service = new FakeService();
   await openServer();
 });
-
-afterEach(() => server.close());
 
 /** Returns the status code and the body. */
 async function fetchText(path: string, init: RequestInit = {}): Promise<readonly [number, string]> {
@@ -182,13 +181,7 @@ describe('pipelined requests', () => {
   test('are rejected when too many are queued', async () => {
     // The buffer has space for five of the ten requests below.
     const limits = { readBufferBytesMax: 13_900 };
-    const limitedServer = await NodeServer.listen({
-      host: '127.0.0.1',
-      port: 0,
-      service,
-      forward: true,
-      limits,
-    });
+    const limitedServer = await startServer(service, { limits });
     service.deliver = (send) => void setImmediate(send);
     const connection = await openRawConnection(limitedServer.port);
     connection.socket.write(formatPost('kv/put', { key: 'YQ==' }).repeat(10));
@@ -196,7 +189,6 @@ describe('pipelined requests', () => {
     const response = await connection.closed;
     expect(response.match(/too many requests/g)?.length).toBeGreaterThan(4);
     expect(service.requests).toHaveLength(5);
-    await limitedServer.close();
   });
 });
 

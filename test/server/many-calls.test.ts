@@ -4,12 +4,12 @@ import { connect } from 'node:http2';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
 import { CLIENT_STREAM_PATH } from '../../src/net/grpc/client-stream.ts';
-import { HOST, startServer } from './turns-fixture.ts';
+import { HOST, startServerWithProbes } from './turns-fixture.ts';
 
 const STREAM_COUNT = 400;
 
 test('a new client stream does not visit the other calls of its connection', async () => {
-  const server = await startServer({});
+  const server = await startServerWithProbes({});
   const session = connect(`http://${HOST}:${server.port}`);
   onTestFinished(() => session.destroy());
   const openStream = (): NodeJS.EventEmitter =>

@@ -8,10 +8,11 @@ import { runInNewContext } from 'node:vm';
 import { afterEach, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 import { openRawConnection } from './raw-connection.ts';
+import { startServer } from './start-server.ts';
 
 const MIB = 1_048_576;
 const BUDGET_BYTES = 32 * MIB;
@@ -26,14 +27,12 @@ async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   // As in a real node, many requests are in flight before the first one gets its reply.
   service.deliver = (send) => void setImmediate(send);
   const allLimits = { memoryBudgetBytes: BUDGET_BYTES, lingerMs: 100, evictionMs: 50, ...limits };
-  // The client port and the health probe port each listen on a free local port.
   const probes = { host: '127.0.0.1', port: 0 };
-  server = await NodeServer.listen({ ...probes, service, forward: true, limits: allLimits, probes });
+  server = await startServer(service, { limits: allLimits, probes });
 }
 
-afterEach(async () => {
+afterEach(() => {
   for (const socket of sockets.splice(0)) socket.destroy();
-  await server.close();
 });
 
 function measureLiveBytes(): number {

@@ -1,12 +1,13 @@
 /** Tests the Prometheus metrics at `/metrics`. */
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, test } from 'vitest';
 import { Histogram } from '../../src/lib/histogram.ts';
 import type { NodeMetrics } from '../../src/net/protocol.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { FakeService } from './fake-service.ts';
 import { sendAndReadLines, openRawConnection } from './raw-connection.ts';
 import { LONG } from '../support/tags.ts';
+import { startServer } from './start-server.ts';
 
 let service: FakeService;
 let server: NodeServer;
@@ -25,10 +26,8 @@ beforeEach(async () => {
     leaderChangeCount: 4,
   };
   Object.assign(service, { metrics: nodeMetrics });
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+  server = await startServer(service);
 });
-
-afterEach(() => server.close());
 
 /** Fetches the metrics, checks that every line is well-formed, and returns the samples by name and labels. */
 async function fetchSamples(): Promise<ReadonlyMap<string, number>> {

@@ -2,24 +2,23 @@
  * Tests that, in every protocol, each partial request has a deadline, and that all partial requests share one memory
  * limit.
  */
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { type RawConnection, sendAndReadLines, openRawConnection } from './raw-connection.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from './server-clock.ts';
+import { startServer } from './start-server.ts';
 
 let service: StoreService;
 let server: NodeServer;
 
 async function openServer(limits: Partial<ServerLimits>): Promise<void> {
   service = new StoreService();
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  server = await startServer(service, { limits });
 }
-
-afterEach(() => server.close());
 
 const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 const EMPTY_SETTINGS_FRAME = '\0\0\0\u0004\0\0\0\0\0';

@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { FairSocket } from '../../src/server/turns.ts';
 import { FakeService, STATUS } from './fake-service.ts';
-import { HOST, send, startServer } from './turns-fixture.ts';
+import { HOST, send, startServerWithProbes } from './turns-fixture.ts';
 import { LONG } from '../support/tags.ts';
 
 const CONNECTION_COUNT = 8;
@@ -23,7 +23,7 @@ test('the thread rests after each costly scrape, even if the node answers many a
       return 1;
     },
   };
-  const { probePort = 0 } = await startServer({ service });
+  const { probePort = 0 } = await startServerWithProbes({ service });
 
   const request = 'GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n';
   const readers = Array.from({ length: CONNECTION_COUNT }, () => send(connect(probePort, HOST), request));
@@ -38,7 +38,7 @@ test.for([
   ['/other', '', '404'],
   ['/livez', 'Origin: a\r\n', '403'],
 ] as const)('the rejection of %s %j is scheduled like any other response', async ([path, header, status]) => {
-  const { probePort = 0 } = await startServer({});
+  const { probePort = 0 } = await startServerWithProbes({});
   const scheduleTask = vi.spyOn(FairSocket.prototype, 'scheduleTask');
   onTestFinished(() => scheduleTask.mockRestore());
 

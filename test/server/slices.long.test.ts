@@ -13,9 +13,10 @@ import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { TxnResponse } from '../../src/net/grpc/etcd-messages.ts';
 import { ConnectionAdmission } from '../../src/server/admission.ts';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
+import { startServer } from './start-server.ts';
 
 const KEY_COUNT = 10_000;
 const KEYS = Array.from({ length: KEY_COUNT }, (_, i) => `a${String(i).padStart(5, '0')}`);
@@ -52,12 +53,11 @@ describe('a server', () => {
   beforeEach(async () => {
     service = new StoreService();
     for (const key of KEYS) service.apply(createPut(key, 'v'.repeat(64)));
-    server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    server = await startServer(service);
   });
 
-  afterEach(async () => {
+  afterEach(() => {
     vi.restoreAllMocks();
-    await server.close();
   });
 
   const deleteKeys = (): number => {

@@ -9,9 +9,9 @@ import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { Context, type Output } from '../../src/server/etcd/context.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { readRange } from '../../src/server/etcd/ranges.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { openRawConnection } from './raw-connection.ts';
+import { startServer } from './start-server.ts';
 
 let service: StoreService;
 
@@ -23,7 +23,7 @@ test.each([false, true])(
   'JSON replies that overtake a slow read leave room for it (concurrent: %s)',
   async (concurrent) => {
     const limits = { writeBufferBytesMax: 500_000 };
-    const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+    const server = await startServer(service, { limits });
     const keys = Array.from({ length: 20 }, (_, i) => `k${i}`);
     for (const key of keys) service.apply(createPut(key, key.padEnd(100_000)));
     // The first reply takes many turns, as that of a long scan does.
@@ -32,7 +32,6 @@ test.each([false, true])(
       setTimeout(send, 100);
     };
     const { socket, lines } = await openRawConnection(server.port);
-    onTestFinished(() => server.close());
     onTestFinished(() => void socket.destroy());
     const gets = keys.map((key) => ({ Get: { key, concurrent } }));
     const requests = [...gets, { Set: { key: 'k19', value: 'new' } }].slice(0, concurrent ? -1 : undefined);
@@ -43,8 +42,7 @@ test.each([false, true])(
 );
 
 test('a JSON request does not overtake a scan', async () => {
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-  onTestFinished(() => server.close());
+  const server = await startServer(service);
   const replies: (() => void)[] = [];
   service.deliver = (send) => void replies.push(send);
   const { socket, waitForLines } = await openRawConnection(server.port);
@@ -58,8 +56,7 @@ test('a JSON request does not overtake a scan', async () => {
 });
 
 test('the small messages of an HTTP/1.1 stream are written as fast as they are produced', async () => {
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-  onTestFinished(() => server.close());
+  const server = await startServer(service);
   const init = { method: 'POST', body: '{"ID":1}'.repeat(1000) };
   const writeSpy = vi.spyOn(Socket.prototype, 'uncork');
   onTestFinished(() => writeSpy.mockRestore());

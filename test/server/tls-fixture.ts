@@ -3,34 +3,19 @@ import { type ConnectOptions, connect } from '../../src/client/connect.ts';
 import type { Certificates } from '../../src/net/tls/tls.ts';
 import type { NodeService } from '../../src/net/protocol.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService } from './fake-service.ts';
 import { LONG_TIMEOUTS } from './server-clock.ts';
+import { startServer } from './start-server.ts';
 
-/** The servers that the current test has started. */
-export const servers: NodeServer[] = [];
-
-export async function closeServers(): Promise<void> {
-  await Promise.all(servers.splice(0).map((server) => server.close()));
-}
-
-/** Starts a server, and returns its port. */
-export async function startServer(
+/** Starts a server with long timeouts. Without certificates, it accepts plain text. */
+export async function startTlsServer(
   tls: Certificates | undefined,
   service: NodeService = new FakeService(),
   timeouts: Partial<ServerLimits> = {},
-): Promise<number> {
+): Promise<NodeServer> {
   const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
-  const server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits,
-    ...(tls && { tls }),
-  });
-  servers.push(server);
-  return server.port;
+  return await startServer(service, { limits, ...(tls && { tls }) });
 }
 
 /** Sets a key and gets it. The timeout outlasts the test, so a rejection shows that the client did not wait for it. */

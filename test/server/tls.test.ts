@@ -4,12 +4,12 @@ import { connect as connectHttp2 } from 'node:http2';
 import { get } from 'node:https';
 import { createServer } from 'node:net';
 import { type ConnectionOptions, connect as connectSecurely, connect as connectTls } from 'node:tls';
-import { afterEach, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { Random } from '../../src/lib/random.ts';
 import { Context } from '../../src/server/etcd/context.ts';
-import { NodeServer } from '../../src/server/node-server.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import {
   BROWSER_CERT,
   CA_CERT,
@@ -23,9 +23,8 @@ import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { FakeService } from './fake-service.ts';
 import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
-import { closeServers, servers, setAndGet, startServer } from './tls-fixture.ts';
-
-afterEach(closeServers);
+import { startServer } from './start-server.ts';
+import { setAndGet, startTlsServer } from './tls-fixture.ts';
 
 function fetchText(port: number, path: string): Promise<string> {
   return new Promise((resolve, reject) => {
@@ -55,7 +54,7 @@ function fetchTextOverHttp2(port: number, path: string): Promise<string> {
 
 describe('over TLS', () => {
   test('a client can use any protocol', async () => {
-    const port = await startServer(NODE_CERT);
+    const { port } = await startTlsServer(NODE_CERT);
     expect(await setAndGet(port, { ca: CA_CERT })).toBe('1');
     expect(await fetchText(port, '/readyz')).toBe('200 ok\n');
     expect(await fetchTextOverHttp2(port, '/readyz')).toBe('200 ok\n');
@@ -70,7 +69,7 @@ describe('over TLS', () => {
   });
 
   test('a value of a megabyte arrives whole', async () => {
-    const port = await startServer(NODE_CERT);
+    const { port } = await startTlsServer(NODE_CERT);
     const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
     const value = 'x'.repeat(1_000_000);
     await client.set('a', value);
@@ -90,7 +89,8 @@ describe('over TLS', () => {
     };
     service.nextWatchEvent = (_, count) =>
       count === 0 ? { kind: 'changes', revision: 5, changes: [keyValue] } : undefined;
-    const client = await connect(`127.0.0.1:${await startServer(NODE_CERT, service)}`, { ca: CA_CERT });
+    const { port } = await startTlsServer(NODE_CERT, service);
+    const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
     const changes = client.watch('k', { after: 4 })[Symbol.asyncIterator]();
     expect(await changes.next()).toMatchObject({ value: { revision: 5, value: Buffer.from('v') } });
     await changes.return?.();
@@ -104,7 +104,7 @@ describe('plain text at a TLS port', () => {
 
   test('is rejected in the protocol that the client speaks, and never reaches the node', async () => {
     const service = new FakeService();
-    const port = await startServer(NODE_CERT, service);
+    const { port } = await startTlsServer(NODE_CERT, service);
     expect(await sendAndReadAll(port, '{"Set":{"key":"a","value":"1"}}\n')).toMatch(TLS_REQUIRED);
     const response = await fetch(`http://127.0.0.1:${port}/v3/kv/range`, { method: 'POST', body: '{}' });
     expect([response.status, await response.text()]).toEqual([400, expect.stringMatching(TLS_REQUIRED)]);
@@ -131,7 +131,7 @@ describe('a client rejects', () => {
     ],
     ['a node without TLS', undefined, CA_CERT, 'it does not speak TLS'],
   ])('%s, at once and with a clear message', async (_, tls, ca, message) => {
-    const port = await startServer(tls);
+    const { port } = await startTlsServer(tls);
     await expect(setAndGet(port, { ca })).rejects.toThrow(message);
   });
 });
@@ -139,7 +139,7 @@ describe('a client rejects', () => {
 describe('a server that requires client certificates', () => {
   test('serves only clients whose certificate is signed by the configured authority', async () => {
     const service = new FakeService();
-    const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, service);
+    const { port } = await startTlsServer({ ...NODE_CERT, ca: CA_CERT }, service);
     await expect(setAndGet(port, { ca: CA_CERT })).rejects.toThrow('it requires a client certificate');
     await expect(setAndGet(port, { ca: CA_CERT, ...UNTRUSTED_CERT, wait: false })).rejects.toThrow(
       'does it accept the certificate of this client?',
@@ -169,8 +169,9 @@ describe.each(['TLSv1.2', 'TLSv1.3'] as const)(
 
     test.each(['at first', 'after a renewal'])('%s', async (moment) => {
       const tls = { ...NODE_CERT, ca: CA_CERT };
-      const port = await startServer(tls);
-      if (moment === 'after a renewal') servers[0]?.setCertificates(tls);
+      const server = await startTlsServer(tls);
+      const { port } = server;
+      if (moment === 'after a renewal') server.setCertificates(tls);
 
       const { response, session } = await sendRequest({ port, ...OTHER_HOST_CERT });
       expect(response).toContain('200 OK');
@@ -184,8 +185,7 @@ test('the probe port needs no client certificate, and serves only probes', async
   const service = new FakeService();
   const tls = { ...NODE_CERT, ca: CA_CERT };
   const probes = { host: '127.0.0.1', port: 0 };
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, tls, probes });
-  servers.push(server);
+  const server = await startServer(service, { tls, probes });
   const baseUrl = `http://127.0.0.1:${server.probePort}`;
   const fetchProbe = async (path: string, init: RequestInit = {}): Promise<readonly [number, string]> => {
     const response = await fetch(`${baseUrl}${path}`, init);
@@ -206,7 +206,7 @@ test('the probe port needs no client certificate, and serves only probes', async
 });
 
 test('a handshake that does not finish times out after partialRequestMs', async () => {
-  const port = await startServer(NODE_CERT, new FakeService(), { partialRequestMs: 300 });
+  const { port } = await startTlsServer(NODE_CERT, new FakeService(), { partialRequestMs: 300 });
   // These are the first bytes of a TLS ClientHello.
   for (const partialHello of ['\u0016', '\u0016\u0003\u0001\u0002\u0000\u0001']) {
     const startMs = performance.now();
@@ -216,12 +216,13 @@ test('a handshake that does not finish times out after partialRequestMs', async 
 });
 
 test('a server can close during handshakes and with established TLS connections', async () => {
-  const port = await startServer(NODE_CERT);
+  const server = await startTlsServer(NODE_CERT);
+  const { port } = server;
   const handshakingClient = await openRawConnection(port);
   // The client sends only the first bytes of a TLS ClientHello.
   handshakingClient.socket.write(Buffer.from('\u0016\u0003\u0001\u0002\u0000\u0001', 'latin1'));
   const client = await connect(`127.0.0.1:${port}`, { ca: CA_CERT });
-  await servers.pop()?.close();
+  await server.close();
   await handshakingClient.closed;
   await client.close();
 });
@@ -254,39 +255,39 @@ test.each([
     'Cannot use the private key: none found in PEM',
   ],
 ])('%s is rejected before any client connects', async (_, tls, message) => {
-  await expect(startServer(tls)).rejects.toThrow(message);
+  await expect(startTlsServer(tls)).rejects.toThrow(message);
   await expect(connect('127.0.0.1:1', tls)).rejects.toThrow(message);
 });
 
 /**
  * Sends `text` and reads no response. Returns the milliseconds from connecting until the server closes the connection.
  */
-async function measureTimeUntilClose(port: number, text: string): Promise<number> {
+async function measureTimeUntilClose(server: NodeServer, text: string): Promise<number> {
   const startMs = performance.now();
-  const socket = connectSecurely({ host: '127.0.0.1', port, ca: CA_CERT });
+  const socket = connectSecurely({ host: '127.0.0.1', port: server.port, ca: CA_CERT });
   socket.on('error', () => undefined);
   await once(socket, 'secureConnect');
   socket.write(text);
-  await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
+  await expect.poll(() => server.connectionCount).toBe(0);
   socket.destroy();
   return performance.now() - startMs;
 }
 
 describe('the limits of the server apply over TLS', LONG, () => {
   test('the connection of a client that sends nothing is closed after idleMs', async () => {
-    const port = await startServer(NODE_CERT, new FakeService(), { idleMs: 2000, partialRequestMs: 300 });
-    expect(await measureTimeUntilClose(port, '')).toBeGreaterThan(1900);
+    const server = await startTlsServer(NODE_CERT, new FakeService(), { idleMs: 2000, partialRequestMs: 300 });
+    expect(await measureTimeUntilClose(server, '')).toBeGreaterThan(1900);
   });
 
   test('the connection of a client that reads nothing is closed after writeStallMs, for JSON lines and HTTP/1.1', async () => {
     const service = new StoreService();
     service.apply(createPut('k', 'v'.repeat(1_500_000)));
-    const port = await startServer(NODE_CERT, service, { writeStallMs: 500 });
+    const server = await startTlsServer(NODE_CERT, service, { writeStallMs: 500 });
     const line = '{"Get":{"key":"aw==","encoding":"base64"}}\n';
-    expect(await measureTimeUntilClose(port, line.repeat(20))).toBeGreaterThan(450);
+    expect(await measureTimeUntilClose(server, line.repeat(20))).toBeGreaterThan(450);
     const body = '{"key":"aw=="}';
     const head = `POST /v3/kv/range HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`;
-    expect(await measureTimeUntilClose(port, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
+    expect(await measureTimeUntilClose(server, `${head}${body}`.repeat(20))).toBeGreaterThan(450);
   });
 });
 
@@ -308,10 +309,11 @@ async function captureClientHello(): Promise<Buffer> {
 test('corrupted and abandoned handshakes do not affect other clients', LONG, async () => {
   const random = new Random('handshakes');
   const hello = await captureClientHello();
-  const port = await startServer({ ...NODE_CERT, ca: CA_CERT }, new FakeService(), {
+  const server = await startTlsServer({ ...NODE_CERT, ca: CA_CERT }, new FakeService(), {
     idleMs: 2000,
     partialRequestMs: 300,
   });
+  const { port } = server;
   for (let i = 0; i < 400; i++) {
     const bytes = Buffer.from(
       hello.subarray(0, random.int(0, 1) === 0 ? hello.length : random.int(0, hello.length - 1)),
@@ -334,6 +336,6 @@ test('corrupted and abandoned handshakes do not affect other clients', LONG, asy
     socket.write('{"Get"');
     socket.destroy();
   }
-  await expect.poll(() => servers.at(-1)?.connectionCount).toBe(0);
+  await expect.poll(() => server.connectionCount).toBe(0);
   expect(await setAndGet(port, { ca: CA_CERT, ...NODE_CERT })).toBe('1');
 });

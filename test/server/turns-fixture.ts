@@ -2,26 +2,18 @@
 import type { Socket } from 'node:net';
 import { onTestFinished } from 'vitest';
 import { Flag, FrameType } from '../../src/net/http2/frames.ts';
-import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';
+import type { NodeServer, ServerSettings } from '../../src/server/node-server.ts';
 import { PREFACE, buildFrame, buildHeaders, buildSettings } from '../support/http2-frames.ts';
 import { FakeService } from './fake-service.ts';
+import { startServer } from './start-server.ts';
 
 export const HOST = '127.0.0.1';
 export const REQUEST_COUNT = 1500;
 
-export async function startServer(overrides: Partial<ServerSettings>): Promise<NodeServer> {
+export async function startServerWithProbes(overrides: Partial<ServerSettings>): Promise<NodeServer> {
   const probes = { host: HOST, port: 0 };
   const service = new FakeService();
-  const server = await NodeServer.listen({
-    host: HOST,
-    port: 0,
-    service,
-    forward: true,
-    probes,
-    ...overrides,
-  });
-  onTestFinished(() => server.close());
-  return server;
+  return await startServer(service, { probes, ...overrides });
 }
 
 /** Sends `input`, and returns a function that returns everything received so far. */

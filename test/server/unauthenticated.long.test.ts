@@ -3,15 +3,13 @@ import { once } from 'node:events';
 import { type Socket, connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
-import { afterEach, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { FakeService } from './fake-service.ts';
-import { closeServers, startServer } from './tls-fixture.ts';
+import { startTlsServer } from './tls-fixture.ts';
 
 const CERTIFICATES = { ...NODE_CERT, ca: CA_CERT };
-
-afterEach(closeServers);
 
 async function dial(port: number): Promise<Socket> {
   const socket = connect({ host: '127.0.0.1', port, localAddress: '127.0.0.2' }).on('error', () => undefined);
@@ -36,7 +34,7 @@ test.for([
   ['connectionsMax', '\u0016\u0003\u0001'],
   ['connectionsPerAddressMax', ''],
 ] as const)('at %s, a client replaces a connection that has sent only %j', requireLinux(), async ([limit, bytes]) => {
-  const port = await startServer(CERTIFICATES, new FakeService(), { [limit]: 2 });
+  const { port } = await startTlsServer(CERTIFICATES, new FakeService(), { [limit]: 2 });
   const firstClient = await connectClient(port);
   const stranger = await dial(port);
   stranger.resume().write(bytes);
@@ -49,7 +47,7 @@ test.for([
 });
 
 test('only a client that has completed its handshake gets series in the metrics', requireLinux(), async () => {
-  const port = await startServer(CERTIFICATES);
+  const { port } = await startTlsServer(CERTIFICATES);
   const fetchClientSeries = async (): Promise<readonly string[]> => {
     const scraper = connectTls({ ...CERTIFICATES, host: '127.0.0.1', port });
     scraper.write('GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n');

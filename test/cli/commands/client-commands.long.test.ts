@@ -4,38 +4,23 @@
  */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { type OperationResult, createExpiringPut, createCas } from '../../../src/kv/operation.ts';
 import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { type NodeStatus, type Reply, createErrorReply } from '../../../src/net/protocol.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
+import { startServer } from '../../server/start-server.ts';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../../support/client-timeouts.ts';
 
 let service: FakeService;
 let server: NodeServer;
-const servers: NodeServer[] = [];
-
-async function startServer(fakeService: FakeService): Promise<NodeServer> {
-  const nodeServer = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service: fakeService,
-    forward: true,
-  });
-  servers.push(nodeServer);
-  return nodeServer;
-}
 
 beforeEach(async () => {
   service = new FakeService();
   server = await startServer(service);
-});
-
-afterEach(async () => {
-  await Promise.all(servers.splice(0).map((each) => each.close()));
 });
 
 async function runCommand(argv: readonly string[], options: { readonly isTty?: boolean } = {}): Promise<CommandResult> {

@@ -1,7 +1,7 @@
 /** What a node answers must not make `status` dial or print without bound. */
 import { expect, test } from 'vitest';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
-import { HOST, startServer } from '../../server/turns-fixture.ts';
+import { HOST, startServerWithProbes } from '../../server/turns-fixture.ts';
 import { runInProcess } from '../fake-context.ts';
 
 /** Starts a node that names many members, at ports where nothing listens. Returns its endpoint. */
@@ -20,7 +20,7 @@ async function startHostileNode(firstPort: number): Promise<string> {
       client: `${HOST}:${firstPort + i}`,
     })),
   };
-  const { port } = await startServer({ service });
+  const { port } = await startServerWithProbes({ service });
   return `${HOST}:${port}`;
 }
 

@@ -4,8 +4,8 @@
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../../src/cli/main.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
+import { listenLocally } from '../../server/start-server.ts';
 import { type CommandResult, type FakeContext, createFakeContext } from '../fake-context.ts';
 
 interface ServerFixture {
@@ -21,7 +21,7 @@ async function withServer(use: (server: ServerFixture) => Promise<void>): Promis
   const service = new FakeService();
   service.status = { ...STATUS, members: [] };
   service.data.set('k', Buffer.from('v'));
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+  const server = await listenLocally(service);
   const options = {
     env: { OXIDE_KV_ENDPOINT: `127.0.0.1:${server.port}` },
     stdin: '{"key":"a","value":"1"}\n',

@@ -11,9 +11,9 @@ import type { UiState } from '../../../src/dashboard/state/dashboard-state.ts';
 import { measureWidth } from '../../../src/dashboard/terminal/text.ts';
 import type { NodeStatus } from '../../../src/net/protocol.ts';
 import { toStatusDocument } from '../../../src/server/json-lines/replies.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
 import { createFakeContext, runInProcess } from '../../cli/fake-context.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
+import { startServer } from '../../server/start-server.ts';
 import { drawScreen, LARGE_TERMINAL, SMALL_TERMINAL } from '../support.ts';
 
 const IDS = [1, 2, 3];
@@ -265,8 +265,7 @@ test('keys that lag are marked, and a replica that no longer answers is unknown'
 test('without a terminal, the command waits for a member and then prints events', async () => {
   const service = new FakeService();
   service.status = { ...STATUS, members: [] };
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
-  onTestFinished(() => server.close());
+  const server = await startServer(service);
   const endpoint = `127.0.0.1:${server.port}`;
   const context = createFakeContext({});
   const exitCode = run(['top', '-e', endpoint], context);

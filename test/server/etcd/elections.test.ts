@@ -9,7 +9,8 @@ import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } fro
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
+import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { base64 as b64 } from './placeholders.ts';
 import { StoreService } from './store-service.ts';
@@ -28,15 +29,12 @@ let client: GrpcClient;
 beforeEach(async () => {
   service = new StoreService();
   const limits = { lingerMs: 100, partialRequestMs: 50 };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  server = await startServer(service, { limits });
   client = new GrpcClient(server.port);
   for (const id of [7n, 8n, 9n]) service.apply({ kind: 'leaseGrant', id, ttlSeconds: 60 });
 });
 
-afterEach(async () => {
-  client.close();
-  await server.close();
-});
+afterEach(() => client.close());
 
 /** Starts a call that waits for a lock or campaigns in an election, and returns once its key is in the queue. */
 async function startWaiting(lease: number, path = LOCK, headers: Readonly<Record<string, string>> = {}): Promise<Call> {

@@ -5,12 +5,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { NodeServer } from '../../../src/server/node-server.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { skipBecause } from '../../support/requirements.ts';
 import { IS_DEEP_RUN } from '../../support/tags.ts';
+import { startServer } from '../start-server.ts';
 import { ETCDCTL_SKIP_REASON, testEtcdctl } from './etcdctl-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';
 import { StoreService } from './store-service.ts';
@@ -26,8 +26,7 @@ describe('etcdctl', skipBecause(ETCDCTL_SKIP_REASON), () => {
 
 describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_SKIP_REASON), () => {
   test('puts and gets at a TLS-only port, and gets a clear error without TLS', async () => {
-    const serverOptions = { host: '127.0.0.1', port: 0, service: new StoreService(), forward: true };
-    const server = await NodeServer.listen({ ...serverOptions, tls: NODE_CERT });
+    const server = await startServer(new StoreService(), { tls: NODE_CERT });
     const folder = temporaryDirectory();
     const ca = join(folder, 'ca.pem');
     writeFileSync(ca, CA_CERT);
@@ -42,7 +41,6 @@ describe('etcdctl with a certificate authority', skipBecause(ETCDCTL_SKIP_REASON
     expect(await etcdctl('--cacert', ca, 'put', 'a', 'b')).toBe('OK\n');
     expect(await etcdctl('--cacert', ca, 'get', 'a')).toBe('a\nb\n');
     expect(await etcdctl('get', 'a')).toContain('This port requires TLS');
-    await server.close();
   });
 });
 

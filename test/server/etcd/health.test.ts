@@ -1,8 +1,9 @@
 /** Tests gRPC's health checks for readiness and liveness. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { createErrorReply } from '../../../src/net/protocol.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { STATUS } from '../fake-service.ts';
+import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -15,20 +16,13 @@ let client: GrpcClient;
 
 beforeEach(async () => {
   service = new StoreService();
-  server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits: { lingerMs: 100 },
-  });
+  server = await startServer(service, { limits: { lingerMs: 100 } });
   client = new GrpcClient(server.port);
 });
 
-afterEach(async () => {
+afterEach(() => {
   vi.useRealTimers();
   client.close();
-  await server.close();
 });
 
 /** Makes the node live but not ready. */

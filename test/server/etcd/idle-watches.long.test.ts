@@ -4,8 +4,8 @@ import { type Operation, createDelete, createPut } from '../../../src/kv/operati
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import type { TestControls } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../../support/node-network.ts';
+import { startServer } from '../start-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 import { Client, FakeWatchService, MIB } from './watch-fixture.ts';
@@ -223,12 +223,9 @@ test.each([
   [undefined, true, 1],
 ])('the user agent %s with progress_notify %s gets %d reports', async (userAgent, progress_notify, count) => {
   const service = new StoreService();
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+  const server = await startServer(service);
   const client = new GrpcClient(server.port);
-  onTestFinished(() => {
-    client.close();
-    return server.close();
-  });
+  onTestFinished(() => client.close());
   const watch = client.open('/etcdserverpb.Watch/Watch', userAgent === undefined ? {} : { 'user-agent': userAgent });
   watch.send({ create_request: { key: btoa('quiet'), progress_notify } });
   await vi.waitUntil(() => watch.responses.length > 0, { timeout: 60_000 });

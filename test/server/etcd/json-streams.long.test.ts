@@ -5,10 +5,11 @@
 import { request as requestHttp1 } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { NO_LEADER } from '../../../src/net/request-kinds.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { openRawConnection } from '../raw-connection.ts';
+import { startServer } from '../start-server.ts';
 import { StoreService } from './store-service.ts';
 import { waitForServerClock } from '../server-clock.ts';
 
@@ -19,10 +20,8 @@ beforeEach(async () => {
   service = new StoreService();
   service.apply({ kind: 'leaseGrant', id: 5n, ttlSeconds: 60 });
   const limits = { partialRequestMs: 200, lingerMs: 100 };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  server = await startServer(service, { limits });
 });
-
-afterEach(() => server.close());
 
 /** A POST request whose body is still being written. */
 interface StreamingPost {

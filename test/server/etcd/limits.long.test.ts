@@ -13,9 +13,10 @@ import { MessageSplitter } from '../../../src/net/grpc/grpc-frames.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
 import { SERVER_LIMITS, type ServerLimits } from '../../../src/server/connection.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { FairSocket } from '../../../src/server/turns.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
+import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -29,17 +30,13 @@ let client: GrpcClient;
 
 async function openServer(timeouts: Partial<ServerLimits> = {}): Promise<void> {
   const limits = { ...LONG_TIMEOUTS, lingerMs: 100, ...timeouts };
-  server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  server = await startServer(service, { limits });
   client = new GrpcClient(server.port);
 }
 
-async function closeServer(): Promise<void> {
+async function reopenServer(timeouts: Partial<ServerLimits>): Promise<void> {
   client.close();
   await server.close();
-}
-
-async function reopenServer(timeouts: Partial<ServerLimits>): Promise<void> {
-  await closeServer();
   await openServer(timeouts);
 }
 
@@ -48,7 +45,7 @@ beforeEach(async () => {
   await openServer();
 });
 
-afterEach(closeServer);
+afterEach(() => client.close());
 
 describe('admission control', () => {
   const limits = { ...SERVER_LIMITS, inFlightMax: 4, writeBufferBytesMax: 3 * MIB, readBufferBytesMax: 1000 };
@@ -186,7 +183,7 @@ describe('responses', () => {
   });
 
   test('a large range response that is read slowly does not delay other calls on its connection', async () => {
-    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const serverWithDefaultLimits = await startServer(service);
     const reader = new GrpcClient(serverWithDefaultLimits.port);
     for (let i = 0; i < 40; i++) service.apply(createPut(`k${i}`, 'v'.repeat(MIB)));
     const everything = { key: b64('k'), range_end: b64('l') };
@@ -202,7 +199,6 @@ describe('responses', () => {
     rangeCall.stream.resume();
     expect(await rangeCall.outcome).toMatchObject({ code: 0, responses: [{ count: '40' }] });
     reader.close();
-    await serverWithDefaultLimits.close();
   });
 
   test('a client that reads nothing is sent only a few responses, and then its connection is reset', async () => {
@@ -218,7 +214,7 @@ describe('responses', () => {
   });
 
   test('watches that are read slowly delay no other call on their connection', async () => {
-    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const serverWithDefaultLimits = await startServer(service);
     const reader = new GrpcClient(serverWithDefaultLimits.port);
     const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
     for (const call of calls) call.send({ create_request: { key: b64('k') } });
@@ -233,7 +229,6 @@ describe('responses', () => {
     for (const { stream } of calls) stream.resume();
     while (calls.some(isBehind)) await nextEventLoopTurn();
     reader.close();
-    await serverWithDefaultLimits.close();
   });
 });
 
@@ -254,14 +249,13 @@ describe('requests', () => {
     const partialMessage = Buffer.alloc(MIB);
     // The gRPC prefix announces a message of almost 2 MiB, but only 1 MiB is sent.
     partialMessage.writeUInt32BE(2 * MIB - 8, 1);
-    const serverWithDefaultLimits = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true });
+    const serverWithDefaultLimits = await startServer(service);
     const greedyClient = new GrpcClient(serverWithDefaultLimits.port);
     const calls = Array.from({ length: 80 }, () => greedyClient.open('/etcdserverpb.KV/Put'));
     for (const { stream } of calls) stream.write(partialMessage);
     const rejection = await Promise.race(calls.map(({ outcome }) => outcome));
     expect(rejection).toMatchObject({ code: 8, message: 'etcdserver: too many requests' });
     greedyClient.close();
-    await serverWithDefaultLimits.close();
   });
 });
 

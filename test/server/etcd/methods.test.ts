@@ -9,9 +9,10 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { NO_LEADER, TIMED_OUT } from '../../../src/net/request-kinds.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { GATEWAY_METHODS, METHODS } from '../../../src/server/etcd/methods.ts';
 import { STATUS } from '../fake-service.ts';
+import { startServer } from '../start-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 import { callMethod } from './placeholders.ts';
@@ -22,23 +23,14 @@ let client: GrpcClient;
 
 beforeEach(async () => {
   service = new StoreService();
-  server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits: { lingerMs: 100 },
-  });
+  server = await startServer(service, { limits: { lingerMs: 100 } });
   client = new GrpcClient(server.port);
   service.apply(createPut('a', '1'));
   service.apply({ kind: 'leaseGrant', id: 7n, ttlSeconds: 60 });
   service.apply(createPut('b', '2', 7n));
 });
 
-afterEach(async () => {
-  client.close();
-  await server.close();
-});
+afterEach(() => client.close());
 
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
 /** The numeric id that the server derives from the cluster name "test". */

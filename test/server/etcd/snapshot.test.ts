@@ -7,8 +7,9 @@ import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
 import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
 import { STREAM_WINDOW_BYTES } from '../../../src/net/http2/stream.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
 import { LONG } from '../../support/tags.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
+import { startServer } from '../start-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
 
@@ -52,23 +53,14 @@ let service: StoreService & { openBackup?: () => Backup };
 let server: NodeServer;
 let client: GrpcClient;
 
-async function startServer(backup?: Backup): Promise<void> {
+async function openServer(backup?: Backup): Promise<void> {
   service = new StoreService();
   if (backup !== undefined) service.openBackup = () => backup;
-  server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits: { lingerMs: 100 },
-  });
+  server = await startServer(service, { limits: { lingerMs: 100 } });
   client = new GrpcClient(server.port);
 }
 
-afterEach(async () => {
-  client.close();
-  await server.close();
-});
+afterEach(() => client.close());
 
 function extractBlobs(responses: readonly unknown[]): readonly Buffer[] {
   return responses.map((response) => Buffer.from(String(isObject(response) && response['blob']), 'base64'));
@@ -76,7 +68,7 @@ function extractBlobs(responses: readonly unknown[]): readonly Buffer[] {
 
 test('sends each part with the number of remaining bytes, and then the hash of the whole backup', async () => {
   const backup = new FakeBackup(3);
-  await startServer(backup);
+  await openServer(backup);
   const { code, responses } = await client.call(SNAPSHOT_PATH, {});
   expect(code).toBe(0);
   expect(responses).toMatchObject([{ remaining_bytes: '200000' }, { remaining_bytes: '100000' }, {}, {}]);
@@ -88,7 +80,7 @@ test('sends each part with the number of remaining bytes, and then the hash of t
 });
 
 test('sends the same snapshot through the JSON gateway, one line for each part', async () => {
-  await startServer(new FakeBackup(2));
+  await openServer(new FakeBackup(2));
   const response = await fetch(`http://127.0.0.1:${server.port}/v3/maintenance/snapshot`, {
     method: 'POST',
     body: '{}',
@@ -104,7 +96,7 @@ test('sends the same snapshot through the JSON gateway, one line for each part',
 
 test('a backup that fails halfway ends with the error and without a hash', async () => {
   const backup = new FakeBackup(3, true);
-  await startServer(backup);
+  await openServer(backup);
   const outcome = await client.call(SNAPSHOT_PATH, {});
   expect(outcome).toMatchObject({ code: 14, message: 'etcdserver: The backup failed' });
   expect(extractBlobs(outcome.responses).map(({ length }) => length)).toEqual([PART.length, PART.length]);
@@ -113,7 +105,7 @@ test('a backup that fails halfway ends with the error and without a hash', async
 
 test('produces no further parts while the client reads nothing', async () => {
   const backup = new FakeBackup(1000);
-  await startServer(backup);
+  await openServer(backup);
   const call = client.open(SNAPSHOT_PATH);
   call.stream.pause();
   call.send({});
@@ -135,7 +127,7 @@ test('parts that wait for the client stay intact while the backup reuses their m
     sentCount += 1;
     return { kind: 'part', bytes, remainingBytes: (partCount - sentCount) * bytes.length };
   };
-  await startServer({ next, close: () => undefined });
+  await openServer({ next, close: () => undefined });
 
   const call = client.open(SNAPSHOT_PATH);
   call.stream.pause();
@@ -149,7 +141,7 @@ test('parts that wait for the client stay intact while the backup reuses their m
 });
 
 test('a node that cannot make backups responds with an error that suggests `oxide-kv export`', async () => {
-  await startServer();
+  await openServer();
   const { code, message } = await client.call(SNAPSHOT_PATH, {});
   expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);
 });

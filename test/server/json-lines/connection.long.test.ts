@@ -1,35 +1,28 @@
 /** Tests the exact output of the JSON-lines server, over real sockets. */
 import { Socket } from 'node:net';
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { beforeEach, describe, expect, test } from 'vitest';
 import { fromLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { ListenError } from '../../../src/net/address.ts';
 import { LIMITS, type Reply } from '../../../src/net/protocol.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { JsonConnection } from '../../../src/server/json-lines/connection.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { ServerMetrics } from '../../../src/server/counters.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
+import { startServer } from '../start-server.ts';
 
 let service: FakeService;
 let server: NodeServer;
 
 beforeEach(async () => {
   service = new FakeService();
-  server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits: { lingerMs: 100 },
-  });
+  server = await startServer(service, { limits: { lingerMs: 100 } });
 });
-
-afterEach(() => server.close());
 
 const b64 = (text: string): string => Buffer.from(text).toString('base64');
 const toLine = (value: unknown): string => `${JSON.stringify(value)}\n`;
@@ -222,10 +215,9 @@ describe('json lines: errors that the node returns', () => {
   });
 
   test.each([true, false])('the server passes its `forward` option (%s) to the node', async (forward) => {
-    const otherServer = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward });
+    const otherServer = await startServer(service, { forward });
     await sendAndReadLines(otherServer.port, '"Status"\n');
     expect(service.submitOptions).toEqual([{ forward, retryInNodeSession: true }]);
-    await otherServer.close();
   });
 });
 
@@ -474,7 +466,7 @@ describe('json lines: framing and pipelining', () => {
 
 describe('json lines: the server', () => {
   test('listening on a port that is in use fails with EADDRINUSE', async () => {
-    const secondListen = NodeServer.listen({ host: '127.0.0.1', port: server.port, service, forward: true });
+    const secondListen = startServer(service, { port: server.port });
     await expect(secondListen).rejects.toBeInstanceOf(ListenError);
     await expect(secondListen).rejects.toMatchObject({
       code: 'EADDRINUSE',

@@ -11,12 +11,13 @@ import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import type { RawConnection } from '../raw-connection.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
+import { startServer } from '../start-server.ts';
 
 const MIB = 1_048_576;
 /**
@@ -65,13 +66,7 @@ let server: NodeServer;
 
 async function openServer(limits: Partial<ServerLimits> = {}): Promise<void> {
   await server?.close();
-  server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits: { ...LONG_TIMEOUTS, lingerMs: 100, ...limits },
-  });
+  server = await startServer(service, { limits: { ...LONG_TIMEOUTS, lingerMs: 100, ...limits } });
 }
 
 beforeAll(() => {

@@ -1,9 +1,9 @@
 /** Tests transactions, locks and watches in the JSON-lines protocol, against a real store. */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
+import { startServer } from '../start-server.ts';
 
 let cluster: Cluster;
 let port: number;
@@ -182,7 +182,7 @@ test('Watch fetches changes only as fast as its client reads them, and disconnec
     changes: [{ ...keyValue, modRevision: revision }],
   });
   const limits = { writeStallMs: 200, lingerMs: 100 };
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  const server = await startServer(service, { limits });
   const connection = await openRawConnection(server.port);
   connection.socket.pause();
   connection.socket.write('{"Watch":{"prefix":""}}\n');
@@ -192,15 +192,13 @@ test('Watch fetches changes only as fast as its client reads them, and disconnec
   expect(service.watchPollCount).toBeLessThan(32);
   expect(service.openWatchCount).toBe(0);
   connection.socket.destroy();
-  await server.close();
 });
 
 test('Watch ends when its client disconnects, even if no key changes', async () => {
   const service = new FakeService();
   const limits = { writeStallMs: 40 };
-  const server = await NodeServer.listen({ host: '127.0.0.1', port: 0, service, forward: true, limits });
+  const server = await startServer(service, { limits });
   await sendAndReadLines(server.port, '{"Watch":{"prefix":"a"}}\n');
   await expect.poll(() => server.connectionCount).toBe(0);
   expect(service.openWatchCount).toBe(0);
-  await server.close();
 });

@@ -20,10 +20,11 @@ import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connec
 import { type Request, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
-import { NodeServer } from '../../../src/server/node-server.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { createGetRequest } from '../../support/requests.ts';
 import { StoreService } from '../etcd/store-service.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
+import { startServer } from '../start-server.ts';
 
 const MIB = 1_048_576;
 const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
@@ -102,13 +103,7 @@ let connections: TestConnection[] = [];
 
 async function startServerAndConnect(limits: Partial<ServerLimits> = {}): Promise<TestConnection> {
   await server?.close();
-  server = await NodeServer.listen({
-    host: '127.0.0.1',
-    port: 0,
-    service,
-    forward: true,
-    limits: { ...LONG_TIMEOUTS, lingerMs: 50, ...limits },
-  });
+  server = await startServer(service, { limits: { ...LONG_TIMEOUTS, lingerMs: 50, ...limits } });
   return openConnection();
 }
 
@@ -128,7 +123,6 @@ afterEach(async () => {
   expect(honestCall.receivedItems).toEqual([{ kind: 'reply', id: 0, reply: { kind: 'ok', index: expect.anything() } }]);
   for (const { socket } of connections) socket.destroy();
   connections = [];
-  await server.close();
 });
 
 describe('a call is rejected without executing any of its requests', () => {
