@@ -3,8 +3,8 @@
  * between.
  */
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
-import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+import { crashWorstCase } from '../support/disk-faults.ts';
 import { hashImage, captureImage } from './images.ts';
 import { type Scenario, Violation } from './oracle.ts';
 
@@ -42,7 +42,7 @@ export function limitCalls(fs: CrashFileSystem, callsMax: number = CALLS_MAX): v
  */
 export function restartAndVerify(scenario: Scenario, fs: CrashFileSystem): string {
   const contents = recoverOnce(scenario, fs, 'a restart');
-  const crashedFs = fs.crash(new Random(0), 'loseAll');
+  const crashedFs = crashWorstCase(fs);
   const secondContents = recoverOnce(scenario, crashedFs, 'a second restart, after a power cut,');
   if (secondContents !== contents) {
     throw new Violation(`a power cut after a restart changes the contents: ${contents} to ${secondContents}`);

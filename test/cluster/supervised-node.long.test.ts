@@ -1,14 +1,10 @@
 /** Tests the supervisor's calls to the thread of a node. */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
+import { collectGarbage } from '../support/garbage.ts';
 import { startCluster, until } from './support.ts';
 
 test('the supervisor lets the result of a call be garbage-collected while the node’s thread is still running', async () => {
-  setFlagsFromString('--expose-gc');
-  const collectGarbage: unknown = runInNewContext('gc');
-  if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
   const cluster = await startCluster({ nodes: 1 });
   await cluster.client().set('x', '1');
   const query = { revision: defined(cluster.view().nodes[0]?.status, 'a status').revision, keys: ['x'] };

@@ -23,7 +23,7 @@ import {
 } from '../support/checkpoints.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { VersionWriter, collectResults } from '../support/version-model.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 const FAULTS: readonly Fault[] = [
   { kind: 'powerCut' },
@@ -213,11 +213,11 @@ export function describeCheckpointCrashes(name: string, createStore: StoreFactor
         `${options.seed}: recovered an unexpected state (index ${String(contents.newest?.meta.index)}, ${contents.readResults.length} read results)`,
       );
     }
-    const crashedAgainFs = crashedFs.crash(new Random(0), 'loseAll');
+    const crashedAgainFs = crashWorstCase(crashedFs);
     const store = open(crashedAgainFs);
     if (!isEqual(readContents(store), contents)) expect.fail(`${options.seed}: the recovered state was not durable`);
     saveCheckpoint(store, { index: 20, term: 3 }, ['next']);
-    const next = open(crashedAgainFs.crash(new Random(0), 'loseAll'));
+    const next = open(crashWorstCase(crashedAgainFs));
     expect(next.newestCheckpoint).toEqual({ meta: { index: 20, term: 3 }, state: ['next'] });
     if (next.engine.stats.kind === 'memory') expect(collectResults(next.engine)).toEqual(contents.readResults);
   }

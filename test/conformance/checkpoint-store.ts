@@ -30,7 +30,7 @@ import {
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { LATEST_REVISION, VersionWriter, collectResults, finishBackgroundWork } from '../support/version-model.ts';
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 /**
  * A checkpoint stores the serialized state machine as lines of text. These lines could confuse a line-based file
@@ -41,7 +41,7 @@ const STATE_LINES = ['', '{"key":"a","value":"b"}', '{"end":true,"lines":0,"crc3
 export function describeCheckpointStore(name: string, createStore: StoreFactory): void {
   const open = (fs: CrashFileSystem, seed = 'sizes'): CheckpointStore => createStore(fs, DIRECTORY, new Random(seed));
   /** Reopens a store after the worst possible power cut. */
-  const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(fs.crash(new Random(0), 'loseAll'));
+  const reopenAfterCrash = (fs: CrashFileSystem): CheckpointStore => open(crashWorstCase(fs));
   /** Creates a store with some history and a checkpoint at index 5. */
   const createStoreWithCheckpoint = (seed = 'written', fs: CrashFileSystem = newDisk()) => {
     const store = open(fs);

@@ -1,9 +1,9 @@
 /** Checks that InFlightMap behaves like a Map, and leaks no memory. */
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
+import { getHeapSpaceStatistics } from 'node:v8';
 import { describe, expect, test } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
 import { Random } from '../../src/lib/random.ts';
+import { collectGarbage } from '../support/garbage.ts';
 import { LONG } from '../support/tags.ts';
 
 describe('InFlightMap', () => {
@@ -55,9 +55,6 @@ describe('InFlightMap', () => {
   });
 
   test('retains no deleted items, even after V8 has promoted the map to the old generation', LONG, () => {
-    setFlagsFromString('--expose-gc');
-    const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('The garbage collector is not exposed');
     const inFlight = new InFlightMap<number[]>();
     inFlight.set(0, []);
     // These collections promote the map to the old generation. A plain Map there would keep many deleted items alive

@@ -3,12 +3,11 @@
  * Requests and watches that wait for memory are processed exactly once and in order.
  */
 import type { Socket } from 'node:net';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { afterEach, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
+import { collectGarbage } from '../support/garbage.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { GREEDY_CLIENTS, LARGE_KEY_VALUES, expectToBeServed, startGreedyClient } from './greedy-clients.ts';
 import { openRawConnection } from './raw-connection.ts';
@@ -36,9 +35,6 @@ afterEach(() => {
 });
 
 function measureLiveBytes(): number {
-  setFlagsFromString('--expose-gc');
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
-  const collectGarbage = runInNewContext('gc') as () => void;
   // V8 frees dead buffers in the background. The second collection waits for that to finish.
   collectGarbage();
   collectGarbage();

@@ -11,7 +11,7 @@ import { writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { getStride } from '../support/iterations.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 const PATH = '/var/data/node-1';
 
@@ -31,10 +31,6 @@ function formatChecksummedJson(fields: Readonly<Record<string, unknown>>): strin
   const fs = new CrashFileSystem();
   writeChecksummedJson(fs, '.', 'file', fields);
   return toLatin1(fs.peekFile('file'));
-}
-
-function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'loseAll');
 }
 
 describe('DataDirectory', () => {

@@ -24,7 +24,7 @@ import { describeFileSystem } from '../conformance/file-system.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { requireLinux, requirePrograms } from '../support/requirements.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 describeFileSystem('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),
@@ -186,11 +186,6 @@ describe('NodeFileSystem', () => {
     );
   });
 });
-
-/** Returns the disk after a worst-case power cut, which keeps only durable data. */
-function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'loseAll');
-}
 
 /**
  * Creates a disk whose file `f` durably holds "old". This takes one write and one sync, so the next write or sync is

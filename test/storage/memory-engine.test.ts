@@ -1,6 +1,4 @@
 /** Tests the memory engine, also while it is frozen, and that it frees the memory of dropped versions. */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
@@ -9,6 +7,7 @@ import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { type Version, compareRevisions } from '../../src/storage/version-engine.ts';
 import { describeEngineEquivalence } from '../conformance/engine-equivalence.ts';
 import { describeVersionEngine } from '../conformance/version-engine.ts';
+import { collectGarbage } from '../support/garbage.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { LONG } from '../support/tags.ts';
 import {
@@ -103,6 +102,12 @@ describeEngineEquivalence(
   },
   { sequences: scaleIterations(100), steps: 400 },
 );
+
+function measureUsedMb(): number {
+  collectGarbage();
+  const { heapUsed, external } = process.memoryUsage();
+  return (heapUsed + external) / 1e6;
+}
 
 describe('MemoryEngine', () => {
   test('put() rejects a version that is not newer than all earlier ones', () => {
@@ -281,14 +286,6 @@ describe('MemoryEngine', () => {
   );
 
   test('frees the memory of dropped versions', LONG, () => {
-    setFlagsFromString('--expose-gc');
-    const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('gc() is not exposed');
-    const measureUsedMb = (): number => {
-      collectGarbage();
-      const { heapUsed, external } = process.memoryUsage();
-      return (heapUsed + external) / 1e6;
-    };
     const engine = new MemoryEngine();
     for (let revision = 1; revision <= 100; revision++) {
       // `repeat` is avoided, because its strings would share memory.

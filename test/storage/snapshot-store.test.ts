@@ -10,7 +10,7 @@ import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
 import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 const DIRECTORY = 'snapshots';
 
@@ -47,10 +47,6 @@ function readNewest(
 
 function getSnapshotPath(index: number): string {
   return `${DIRECTORY}/snapshot-${String(index).padStart(20, '0')}.jsonl`;
-}
-
-function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'loseAll');
 }
 
 describe('SnapshotStore', () => {

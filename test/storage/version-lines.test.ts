@@ -1,11 +1,10 @@
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 import { textToLatin1 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
 import { formatVersion, measureEscapes, parseVersion } from '../../src/storage/version-lines.ts';
+import { collectGarbage } from '../support/garbage.ts';
 import { LONG } from '../support/tags.ts';
 import { describeVersion } from '../support/version-model.ts';
 
@@ -129,8 +128,7 @@ test('a line with an escape is accepted only if that is how its text is written'
 const TEXT_LENGTH = 4 * 2 ** 20;
 
 function measureHeapBytes(): number {
-  setFlagsFromString('--expose-gc');
-  runInNewContext('gc()');
+  collectGarbage();
   return process.memoryUsage().heapUsed;
 }
 

@@ -8,7 +8,7 @@ import type { LogPosition } from '../../../src/raft/messages.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
 import { deliverSnapshot, buildSnapshotBytes } from '../../support/snapshots.ts';
-import { failNthCall } from '../../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 import {
   CONFIG,
   HARD_STATE,
@@ -25,11 +25,6 @@ import { LONG } from '../../support/tags.ts';
 
 /** The serialized state of a state machine that has applied nothing. */
 const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();
-
-/** Returns the disk after a power cut that loses everything unsynced. */
-function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'loseAll');
-}
 
 /** Formats the entries `from` to `to` of a term as `formatLog()` does. */
 function formatRange(term: number, from: number, to: number): readonly string[] {

@@ -2,7 +2,6 @@
 import { describe, expect, test } from 'vitest';
 import { decodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
-import { Random } from '../../../src/lib/random.ts';
 import type { Envelope, BootId } from '../../../src/net/protocol.ts';
 import { Handshakes } from '../../../src/node/peers/handshakes.ts';
 import {
@@ -15,6 +14,7 @@ import {
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { writeChecksummedJson } from '../../../src/storage/checksummed-json.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { crashWorstCase } from '../../support/disk-faults.ts';
 import { getStride } from '../../support/iterations.ts';
 import { createHello, createDisk } from '../solo.ts';
 
@@ -76,11 +76,6 @@ function createBootIds(...runs: readonly number[]): readonly BootId[] {
 /** Returns the reason why a hello is rejected, or undefined if it is not. */
 function getRejectReason(handshakes: Handshakes, from: number, hello: Hello): string | undefined {
   return handshakes.handleHello(from, hello).rejection?.reason;
-}
-
-/** Returns the disk after a power cut that loses everything unsynced. */
-function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'loseAll');
 }
 
 function createDurableDisk(): CrashFileSystem {

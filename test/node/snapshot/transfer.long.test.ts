@@ -2,8 +2,6 @@
  * Checks that snapshots arrive complete and unchanged, whatever the link does to their parts, and that every transfer
  * ends.
  */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { describe, expect, test } from 'vitest';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError } from '../../../src/lib/errors.ts';
@@ -15,6 +13,7 @@ import { UNSYNCED_BYTES_MAX } from '../../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../../src/storage/snapshot-store.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { collectGarbage } from '../../support/garbage.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { type Delivery, ON_TIME, POSITION, type Part, TransferFixture } from './transfer-fixture.ts';
 
@@ -296,11 +295,13 @@ describe('SnapshotSender', () => {
   });
 });
 
+function measureBufferBytes(): number {
+  collectGarbage();
+  return process.memoryUsage().arrayBuffers;
+}
+
 describe('SnapshotReceiver', () => {
   test('does not buffer parts in memory, so that receiving 32 MiB takes only a few MiB of memory', () => {
-    setFlagsFromString('--expose-gc');
-    const collectGarbage: unknown = runInNewContext('gc');
-    if (typeof collectGarbage !== 'function') throw new Error('A garbage collector was expected');
     const directory = temporaryDirectory();
     const store = new SnapshotStore({ fs: new NodeFileSystem(), directory });
     const receiver = new SnapshotReceiver({
@@ -310,10 +311,6 @@ describe('SnapshotReceiver', () => {
     const totalBytes = 32 * MIB;
     const offer = { kind: 'snapshotPart', term: 1, transferId: 1, position: POSITION } as const;
     const partHeader = { ...offer, totalBytes } as const;
-    const measureBufferBytes = (): number => {
-      collectGarbage();
-      return process.memoryUsage().arrayBuffers;
-    };
     const baselineBytes = measureBufferBytes();
     let maxGrowthBytes = 0;
     for (let offset = 0; offset < totalBytes; offset += PART_BYTES) {

@@ -4,8 +4,6 @@
  * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8)
  * and UNAVAILABLE (14).
  */
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
@@ -15,6 +13,7 @@ import { ConnectionAdmission, Permit } from '../../../src/server/admission.ts';
 import { SERVER_LIMITS, type ServerLimits } from '../../../src/server/connection.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { FairSocket } from '../../../src/server/turns.ts';
+import { collectGarbage } from '../../support/garbage.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
@@ -108,9 +107,6 @@ describe('admission control', () => {
   });
 
   test('counts the memory overhead of tiny chunks', () => {
-    setFlagsFromString('--expose-gc');
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
-    const collectGarbage = runInNewContext('gc') as () => void;
     const count = 50_000;
     const splitter = new MessageSplitter(MIB, () => expect.fail('The message must stay incomplete'));
     // This gRPC prefix announces a message of 65,536 bytes, which is more than the test sends.

@@ -4,8 +4,6 @@
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -13,6 +11,7 @@ import { LIMITS } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
+import { collectGarbage } from '../../support/garbage.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import type { RawConnection } from '../raw-connection.ts';
@@ -24,10 +23,6 @@ const MIB = 1_048_576;
  * The allowed growth in memory. It covers both sides of the connection, because the clients run in this process too.
  */
 const GROWTH_MIB_MAX = 32;
-
-setFlagsFromString('--expose-gc');
-// oxlint-disable-next-line typescript/no-unsafe-type-assertion -- V8 exposes `gc` without a type
-const collectGarbage = runInNewContext('gc') as () => void;
 
 /**
  * Returns the memory in use, including garbage. It excludes the heap's unused capacity, which grows with every test

@@ -8,6 +8,7 @@ import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';
 import { readManifest } from '../../../src/storage/lsm/manifest.ts';
 import { readContents, saveCheckpoint } from '../../support/checkpoints.ts';
+import { crashWorstCase } from '../../support/disk-faults.ts';
 import { getStride } from '../../support/iterations.ts';
 import {
   FullHistoryEngine,
@@ -291,7 +292,7 @@ describe('back-pressure', () => {
     expect(store.newestCheckpoint?.meta.index).toBe(1);
     expect(checkpoint.advance()).toBe(true);
     expect(collectResults(store.engine)).toEqual(collectResults(model));
-    expect(collectResults(openStore(fs.crash(new Random(0), 'loseAll')).engine)).toEqual(resultsAtCheckpoint);
+    expect(collectResults(openStore(crashWorstCase(fs)).engine)).toEqual(resultsAtCheckpoint);
   });
 
   test('if a put forces a flush and that flush fails, the put succeeds and the checkpoint writer throws the error', () => {
@@ -310,7 +311,7 @@ describe('back-pressure', () => {
     expect(collectResults(store.engine)).toEqual(collectResults(model));
     saveCheckpoint(store, { index: 2, term: 1 });
     expect(getLsmStats(store)).toMatchObject({ memtableBytes: 0, flushingBytes: 0 });
-    expect(collectResults(openStore(fs.crash(new Random(0), 'loseAll')).engine)).toEqual(collectResults(model));
+    expect(collectResults(openStore(crashWorstCase(fs)).engine)).toEqual(collectResults(model));
   });
 
   test('puts must come in revision order, even across flushes and restarts', () => {

@@ -10,8 +10,8 @@ import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, CallInterceptor } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
-import { failNthCall } from '../../support/disk-faults.ts';
+import { newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
+import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 /**
  * Runs `scenario` with a power cut at each file system call in turn, several times for each call. `check` receives the

@@ -8,8 +8,8 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
-import { newDisk, openWal, appendText, recoverTexts, decodeTexts, crashWorstCase } from './support.ts';
-import { failNthCall } from '../../support/disk-faults.ts';
+import { newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
+import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 /**
  * Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each

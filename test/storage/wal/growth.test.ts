@@ -1,5 +1,6 @@
 /** Tests the preallocation of segment files. A preallocated file ends with zeros after its last record. */
 import { describe, expect, test } from 'vitest';
+import { crashWorstCase } from '../../support/disk-faults.ts';
 import { LONG } from '../../support/tags.ts';
 
 import { concatBytes } from '../../../src/lib/bytes.ts';
@@ -16,7 +17,6 @@ import {
   buildSegment,
   decodeTexts,
   createThreeSegments,
-  crashWorstCase,
 } from './support.ts';
 
 const FIRST_SEGMENT = 'wal/000001.wal';

@@ -2,7 +2,6 @@
  * Helpers for the WAL tests. They create simulated disks, and write and read records whose payloads are short strings.
  */
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { Random } from '../../../src/lib/random.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { OpenWalResult } from '../../../src/storage/wal/wal.ts';
@@ -34,11 +33,6 @@ export function recoverTexts(fs: FileSystem): readonly string[] {
   const { wal, records } = openWal(fs);
   wal.close();
   return decodeTexts(records);
-}
-
-/** Returns the disk after a worst-case power cut, which keeps only durable data. */
-export function crashWorstCase(fs: CrashFileSystem): CrashFileSystem {
-  return fs.crash(new Random(0), 'loseAll');
 }
 
 /** Creates a disk with a durable segment file for each given name and its bytes. */

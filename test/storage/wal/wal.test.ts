@@ -16,9 +16,8 @@ import {
   buildSegment,
   decodeTexts,
   createThreeSegments,
-  crashWorstCase,
 } from './support.ts';
-import { failNthCall } from '../../support/disk-faults.ts';
+import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 const FIRST_SEGMENT = 'wal/000001.wal';
 
