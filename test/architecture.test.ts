@@ -9,8 +9,8 @@ import { unpack } from 'msgpackr/unpack';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { at } from '../src/lib/assert.ts';
 import { CliProcess } from './cli/processes.ts';
-import { until } from './cluster/support.ts';
 import { sharedDirectory } from './support/directories.ts';
+import { until } from './support/until.ts';
 
 interface Observation {
   readonly thread: number;

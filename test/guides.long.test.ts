@@ -10,7 +10,6 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster } from '../src/index.ts';
 import { runInProcess } from './cli/fake-context.ts';
 import { parseCommandLine } from './cli/parse.ts';
-import { until } from './cluster/support.ts';
 import {
   PAGES,
   maskNumbers,
@@ -19,6 +18,7 @@ import {
   makeProject,
   startServerProgram,
 } from './support/readme.ts';
+import { until } from './support/until.ts';
 
 /** A command of a `console` block, and the output that the documentation shows for it. */
 interface ConsoleStep {

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterAll, expect, onTestFinished, test, describe } from 'vitest';
 import { ERROR_CODES } from '../src/lib/errors.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
-import { startCluster, until } from './cluster/support.ts';
+import { startCluster } from './cluster/support.ts';
 import { installNode, installPackage } from './support/npm-packages.ts';
 import { findFreePorts } from './support/ports.ts';
 import {
@@ -25,6 +25,7 @@ import {
 } from './support/readme.ts';
 import { requirePrograms } from './support/requirements.ts';
 import { DEEP } from './support/tags.ts';
+import { until } from './support/until.ts';
 
 const folder = makeProject();
 afterAll(() => rmSync(folder, { recursive: true, force: true }));

@@ -1,14 +1,16 @@
 /** Tests early elections with real processes and threads. The election timeout is so long that it never fires. */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
-import { awaitConvergence, sleep, until } from '../cluster/support.ts';
+import { awaitConvergence } from '../cluster/support.ts';
 import { LinkProxy, OPEN } from '../live/proxy.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { runInProcess } from './fake-context.ts';
 import { CliProcess } from './processes.ts';
 

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
@@ -55,9 +55,9 @@ async function startNodes(engine: string, smallHeapNodes: readonly number[] = []
     const args = ['--data', join(directory, `n${node}`), '--engine', engine];
     return new CliProcess(['node', ...args, ...addresses], { env: smallHeapNodes.includes(node) ? SMALL_HEAP : {} });
   });
-  await vi.waitFor(async () => {
-    for (const node of [0, 1, 2]) expect(await call('kv/range', { key: btoa('a') }, node)).toContain('"header"');
-  }, WAIT);
+  for (const node of [0, 1, 2]) {
+    await expect.poll(() => call('kv/range', { key: btoa('a') }, node), WAIT).toContain('"header"');
+  }
 }
 
 /** Calls etcd's JSON gateway at the node with this offset, and returns the text of the response. */
@@ -88,28 +88,30 @@ async function fill(valueBytes: number, keysPerTxn: number): Promise<number> {
 
 async function deleteDataAndWrite(): Promise<void> {
   expect(await call('kv/deleterange', { key: btoa('data/'), range_end: btoa('data0') })).toContain('"deleted"');
-  await vi.waitFor(async () => {
+  const writeAtAllNodes = async (): Promise<void> => {
     for (const node of [0, 1, 2]) {
       expect(await call('maintenance/alarm', {}, node)).not.toContain('NOSPACE');
       expect(await call('kv/put', { key: btoa('again') }, node)).toContain('"header"');
     }
-  }, WAIT);
+  };
+  await expect.poll(writeAtAllNodes, WAIT).toBeUndefined();
 }
 
 async function expectAlarm(): Promise<void> {
-  await vi.waitFor(async () => expect(await call('maintenance/alarm', {})).toContain('NOSPACE'), WAIT);
+  await expect.poll(() => call('maintenance/alarm', {}), WAIT).toContain('NOSPACE');
 }
 
 /** Waits until the lease would have expired without renewals, and until the lock has been renewed. */
 async function expectRenewals(): Promise<void> {
   const leaseTimeout = sleep(1.5 * TTL_MS);
   let leastSecondsLeft = Infinity;
-  await vi.waitFor(async () => {
+  const readGainedSeconds = async (): Promise<number> => {
     const ID = /"lease":"(-?\d+)"/.exec(await call('kv/range', { key: btoa('lock') }))?.[1];
     const secondsLeft = Number(/"TTL":"(\d+)"/.exec(await call('lease/timetolive', { ID }))?.[1]);
     if (secondsLeft < leastSecondsLeft) leastSecondsLeft = secondsLeft;
-    expect(secondsLeft).toBeGreaterThan(leastSecondsLeft + 1);
-  }, WAIT);
+    return secondsLeft - leastSecondsLeft;
+  };
+  await expect.poll(readGainedSeconds, WAIT).toBeGreaterThan(1);
   await leaseTimeout;
 }
 
@@ -157,10 +159,9 @@ describe('a full heap', () => {
     await startNodes('memory', [0, 1, 2]);
     const range = { key: btoa('data/'), range_end: btoa('data0'), count_only: true };
     // A read may time out while the nodes replay their logs.
-    await vi.waitFor(
-      async () => expect(Number(JSON.parse(await call('kv/range', range)).count)).toBeGreaterThanOrEqual(keyCount),
-      WAIT,
-    );
+    await expect
+      .poll(async () => Number(JSON.parse(await call('kv/range', range)).count), WAIT)
+      .toBeGreaterThanOrEqual(keyCount);
     await deleteDataAndWrite();
   });
 
@@ -192,11 +193,12 @@ describe.each(['memory', 'lsm'])('a full disk (%s)', requireKernel(['mount', 'um
       // The three nodes share the disk of 48 MiB, and each preallocates up to 1 MiB of its log.
       const revision = /"revision":"(\d+)"/.exec(await call('kv/range', { key: btoa('a') }))?.[1];
       await call('kv/compaction', { revision });
-      await vi.waitFor(async () => {
+      const defragmentAndMeasureBytes = async (): Promise<number> => {
         for (const node of [0, 1, 2]) expect(await call('maintenance/defragment', {}, node)).toBe('{}');
         const { blocks, bavail, bsize } = statfsSync(directory);
-        expect((blocks - bavail) * bsize).toBeLessThan(5 * 2 ** 20);
-      }, WAIT);
+        return (blocks - bavail) * bsize;
+      };
+      await expect.poll(defragmentAndMeasureBytes, WAIT).toBeLessThan(5 * 2 ** 20);
     });
   });
 });

@@ -13,10 +13,10 @@ import { connect as connectTls } from 'node:tls';
 import { expect, onTestFinished, test } from 'vitest';
 import { connectToAll } from '../../src/client/connect.ts';
 import { at, defined } from '../../src/lib/assert.ts';
-import { until } from '../cluster/support.ts';
 import { CA_CERT, NODE_CERT } from '../support/certificates.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { CliProcess } from './processes.ts';
 
 const HOST = '127.0.0.1';

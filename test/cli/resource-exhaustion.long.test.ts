@@ -5,6 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { closeSync, openSync, rmSync, writeFileSync, writeSync } from 'node:fs';
 import { type Socket, connect } from 'node:net';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { getErrorMessage } from '../../src/lib/errors.ts';
 import { temporaryDirectory } from '../support/directories.ts';
@@ -56,31 +57,14 @@ class JsonLinesClient {
   }
 }
 
-/**
- * Retries a write, because a busy machine may elect another leader. Returns `ok`, or the last response after a timeout.
- */
-async function writeWithRetry(client: JsonLinesClient, key: string): Promise<string> {
-  const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
-  for (;;) {
-    const response = await client.set(key);
-    if (response.includes('"ok"')) return 'ok';
-    if (performance.now() > deadlineMs) return response;
-    await new Promise((resolve) => setTimeout(resolve, 100));
-  }
-}
-
-/** Waits until a process has printed a match on either output stream. */
-async function waitForMessage(process: CliProcess, pattern: RegExp): Promise<void> {
-  const deadlineMs = performance.now() + RECOVERY_TIMEOUT_MS;
-  while (!pattern.test(process.out + process.err)) {
-    if (performance.now() > deadlineMs) throw new Error(`No output matches ${pattern}: ${process.out}${process.err}`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
+/** Retries a write, because a busy machine may elect another leader. */
+async function writeWithRetry(client: JsonLinesClient, key: string): Promise<void> {
+  await expect.poll(() => client.set(key), { timeout: RECOVERY_TIMEOUT_MS, interval: 100 }).toContain('"ok"');
 }
 
 async function writeAllKeys(client: JsonLinesClient): Promise<void> {
   for (let i = 0; i < KEY_COUNT; i++) {
-    expect(await writeWithRetry(client, `k${i}`)).toBe('ok');
+    await writeWithRetry(client, `k${i}`);
   }
 }
 
@@ -134,10 +118,10 @@ describe('serve on a disk that is full', requireKernel(['mount', 'umount'], prob
           expect(await client.set('refused')).toContain('storage_full');
           expect(await client.get('k1')).toContain('vvv');
         }
-        await new Promise((resolve) => setTimeout(resolve, 500));
+        await sleep(500);
       }
       rmSync(join(directory, 'other'));
-      expect(await writeWithRetry(firstClient, 'again')).toBe('ok');
+      await writeWithRetry(firstClient, 'again');
       await Promise.all(clients.map(expectAllKeysReadable));
       expect(await firstClient.get('refused')).toContain('not_found');
       expect(server.out, 'no leader steps down because of the full disk').not.toMatch(/able to write|finished a write/);
@@ -165,10 +149,12 @@ describe.skipIf(process.platform === 'win32')('without a free file descriptor', 
       // A process without a free descriptor closes the connections that it cannot accept.
       await expect.poll(() => idleClients.some(({ socket }) => socket.destroyed)).toBe(true);
       const compactResponse = client.send('Compact');
-      await waitForMessage(server, /gives up a snapshot and tries again later: .*EMFILE/);
+      await expect
+        .poll(() => `${server?.out}${server?.err}`, { timeout: RECOVERY_TIMEOUT_MS })
+        .toMatch(/gives up a snapshot and tries again later: .*EMFILE/);
       for (const { socket } of idleClients) socket.destroy();
       expect(await compactResponse).toContain('"ok"');
-      expect(await writeWithRetry(client, 'again')).toBe('ok');
+      await writeWithRetry(client, 'again');
       await expectAllKeysReadable(client);
       expect(server.out).not.toContain('stops voting');
     },

@@ -60,10 +60,12 @@ test('requests and watches name an expired certificate, and continue with a rene
     await expect(timeouts.expireAfterFailures(3, client.get('color'))).rejects.toThrow(EXPIRY_MESSAGE);
   }
   void client.watch('', { after: 1 })[Symbol.asyncIterator]().next();
-  await vi.waitFor(() => {
-    timeouts.skip(500);
-    expect(emitWarning.mock.calls).toEqual([[expect.stringContaining(EXPIRY_MESSAGE)]]);
-  }, 20_000);
+  await expect
+    .poll(() => {
+      timeouts.skip(500);
+      return emitWarning.mock.calls;
+    })
+    .toEqual([[expect.stringContaining(EXPIRY_MESSAGE)]]);
 
   files = NODE_CERT;
   await expect.poll(() => service.openWatchCount).toBe(1);

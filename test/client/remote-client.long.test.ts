@@ -11,6 +11,7 @@ import { decodeWriteOperation } from '../../src/net/request-kinds.ts';
 import { FakeService, isOpenSessionRequest } from '../server/fake-service.ts';
 import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
+import { until } from '../support/until.ts';
 import { NODE_HUNG_AFTER_HANDSHAKE, STATUS, connectClient, server, service, useServer } from './connect-fixture.ts';
 import {
   HUNG_NODE,
@@ -154,7 +155,7 @@ describe('remote client: sessions', () => {
     await kv.set('a', '1');
     const heldWrite = kv.set('b', '2');
     const laterWrite = kv.set('c', '3');
-    while (heldResponses.length === 0 || listWrites().length < 3) await new Promise(setImmediate);
+    await until(() => heldResponses.length > 0 && listWrites().length >= 3);
     heldResponses[0]?.();
     await Promise.all([heldWrite, laterWrite]);
     await kv.set('d', '4');
@@ -522,7 +523,7 @@ describe('remote client: close()', () => {
       kv.get('a'),
       ...Array.from({ length: 200 }, () => kv.get('c')),
     ]);
-    while (service.requests.length < requestCount + 2) await new Promise(setImmediate);
+    await until(() => service.requests.length >= requestCount + 2);
     await kv.close();
     await kv.close();
     const codes = (await pending).map((result) => (result.status === 'rejected' ? result.reason.code : 'fulfilled'));

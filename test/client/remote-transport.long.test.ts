@@ -10,6 +10,7 @@ import type { NodeServer } from '../../src/server/node-server.ts';
 import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT } from '../support/client-timeouts.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
+import { until } from '../support/until.ts';
 import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 
 afterEach(closeAll);
@@ -23,7 +24,7 @@ test('close() stops refreshing the member list, even while a status request is i
     // The node does not respond to the second request.
     node.deliver = (send) => (node.requests.length > 1 ? undefined : send());
     const kv = await connect([getServerEndpoint(await openServer(node))]);
-    while (node.requests.length < 2) await new Promise(setImmediate);
+    await until(() => node.requests.length >= 2);
     await kv.close();
     // The server runs in this process and sets timers too, so the refresh timer is recognized by its callback.
     const lastRefresh = setTimeoutSpy.mock.calls.findLastIndex(([callback]) =>
@@ -191,7 +192,7 @@ describe('a client whose node is cut off from the majority', () => {
     // A hint to the leader has this effect.
     transport.target = at(endpoints, 2);
     cutOff({ leader: undefined });
-    await expect.poll(() => [first.openWatchCount, leader.openWatchCount], { timeout: 20_000 }).toEqual([0, 1]);
+    await expect.poll(() => [first.openWatchCount, leader.openWatchCount]).toEqual([0, 1]);
     await kv.close();
     await next;
   });

@@ -5,7 +5,8 @@
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { type RawConnection, openRawConnection } from '../server/raw-connection.ts';
-import { listFollowers, startCluster, until } from './support.ts';
+import { until } from '../support/until.ts';
+import { listFollowers, startCluster } from './support.ts';
 
 /** Sends JSON lines one after another on a persistent connection. */
 class LineClient {

@@ -2,14 +2,15 @@
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { type StandaloneNode, startStandaloneNode } from '../../src/cluster/standalone-node.ts';
 import { at } from '../../src/lib/assert.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { DEADLINE_MS, getStatus, listFollowers, sendLine, sharedCluster, startCluster, until } from './support.ts';
+import { until } from '../support/until.ts';
+import { getStatus, listFollowers, sendLine, sharedCluster, startCluster } from './support.ts';
 
 describe('Cluster servers', () => {
   const getCluster = sharedCluster({ clientPorts: true });
@@ -49,7 +50,8 @@ describe('Cluster servers', () => {
       clientPorts: { basePort: await findFreePorts(2), forward: false },
     });
     // On a busy machine the leader may step down, so each attempt observes the roles anew.
-    const address = await vi.waitFor(async () => {
+    let address = '';
+    const expectRedirect = async (): Promise<void> => {
       const leader = await cluster.leader();
       const follower = at(listFollowers(cluster), 0);
       expect(await sendLine(leader.client, { Set: { key: 'a', value: '1' } })).toMatchObject({ status: 'ok' });
@@ -60,8 +62,9 @@ describe('Cluster servers', () => {
           leader: { id: leader.id, client: leader.client },
         });
       }
-      return follower.client;
-    }, DEADLINE_MS);
+      address = follower.client;
+    };
+    await expect.poll(expectRedirect).toBeUndefined();
     // A client that knows only a follower finds the leader from that response.
     const client = await connect([address]);
     onTestFinished(() => client.close());

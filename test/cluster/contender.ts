@@ -3,7 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { onTestFinished } from 'vitest';
 import { DirectoryLock } from '../../src/cluster/directory/directory-lock.ts';
-import { until } from './support.ts';
+import { until } from '../support/until.ts';
 
 const MODULE = new URL('../../dist/src/cluster/directory/directory-lock.js', import.meta.url).href;
 const PROGRAM = `

@@ -1,10 +1,11 @@
 /** Crashes nodes repeatedly while clients write. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { Random } from '../../src/lib/random.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
-import { awaitConvergence, sleep } from './support.ts';
+import { awaitConvergence } from './support.ts';
 
 /**
  * Crashes one, two or all three nodes at a time, until there have been at least `crashesMin` crashes. Then checks that

@@ -5,15 +5,8 @@
 import { describe, expect, test } from 'vitest';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
-import {
-  awaitConvergence,
-  collectEvents,
-  getStatus,
-  listFollowers,
-  sharedCluster,
-  startCluster,
-  until,
-} from './support.ts';
+import { until } from '../support/until.ts';
+import { awaitConvergence, collectEvents, getStatus, listFollowers, sharedCluster, startCluster } from './support.ts';
 
 const getCluster = sharedCluster();
 

@@ -4,6 +4,7 @@
  */
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -22,7 +23,8 @@ import {
 } from '../../src/storage/lsm/table-format.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
-import { awaitConvergence, collectEvents, startCluster, until } from './support.ts';
+import { until } from '../support/until.ts';
+import { awaitConvergence, collectEvents, startCluster } from './support.ts';
 
 const TINY_OPTIONS: LsmOptions = {
   ...DEFAULT_LSM_OPTIONS,
@@ -221,7 +223,7 @@ describe('ThreadCompactor', () => {
     await nodeThread.terminate();
     const tablesAfter = listTables();
     expect(tablesAfter.length).toBeLessThan(tablesBefore.length + (job?.lastNumber ?? 0) - (job?.firstNumber ?? 0));
-    await new Promise((resolve) => setTimeout(resolve, 200));
+    await sleep(200);
     expect(listTables()).toEqual(tablesAfter);
     const reopened = new LsmStore({
       fs: new NodeFileSystem(),

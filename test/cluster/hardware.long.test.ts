@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';
+import { until } from '../support/until.ts';
 import {
   awaitConvergence,
   catchErrorCode,
@@ -10,7 +11,6 @@ import {
   listFollowers,
   sharedCluster,
   startCluster,
-  until,
 } from './support.ts';
 
 const HEALTHY = { disk: 'healthy', clock: 'normal' };

@@ -26,15 +26,8 @@ import { copyFixture } from '../fixtures/copy.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../support/client-timeouts.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
-import {
-  awaitConvergence,
-  catchErrorCode,
-  collectEvents,
-  runProgram,
-  sharedCluster,
-  startCluster,
-  until,
-} from './support.ts';
+import { until } from '../support/until.ts';
+import { awaitConvergence, catchErrorCode, collectEvents, runProgram, sharedCluster, startCluster } from './support.ts';
 
 const getCluster = sharedCluster();
 

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { temporaryDirectory } from '../support/directories.ts';
+import { until } from '../support/until.ts';
 import {
   awaitConvergence,
   awaitVoters,
@@ -16,7 +17,6 @@ import {
   sendLine,
   sharedCluster,
   startCluster,
-  until,
 } from './support.ts';
 
 describe('Cluster.addNode()', () => {

@@ -1,4 +1,5 @@
 /** Tests that frozen threads and failing links cause no lost write, no stale read and no unnecessary election. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import { NetworkFaults } from '../../src/cluster/network-faults.ts';
@@ -7,6 +8,7 @@ import { LinkFaultTable } from '../../src/net/faults/faults.ts';
 import { runInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 import { Ledger } from '../live/ledger.ts';
 import { Writers, checkLedger } from '../live/writers.ts';
+import { until } from '../support/until.ts';
 import {
   awaitConvergence,
   catchErrorCode,
@@ -14,10 +16,8 @@ import {
   getStatus,
   getTwoFollowerIds,
   sharedCluster,
-  sleep,
   startCluster,
   startWithImpatientFollower,
-  until,
 } from './support.ts';
 
 const getCluster = sharedCluster();

@@ -5,7 +5,7 @@ import { Cluster, type FencedClient, type Transaction, sharded } from '../../src
 import { at } from '../../src/lib/assert.ts';
 import { captureWarnings } from '../simulate/failure.ts';
 import { type NamedTransport, listTransports } from '../support/transports.ts';
-import { until } from './support.ts';
+import { until } from '../support/until.ts';
 
 let clusters: readonly Cluster[];
 

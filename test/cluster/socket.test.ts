@@ -1,10 +1,10 @@
 /** Tests how the transport between processes reconnects to a peer that comes back online. */
-import { setImmediate } from 'node:timers/promises';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { SocketTransport } from '../../src/net/peers/socket.ts';
 import { HELLO } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 
 const HOST = '127.0.0.1';
 /** This is never called, because no two processes claim the same node id in this test. */
@@ -35,7 +35,7 @@ test('SocketTransport skips its backoff and dials a peer as soon as that peer co
   onTestFinished(() => void vi.useRealTimers());
   await listen(1, () => undefined);
   // The backoff begins when the first attempt has failed.
-  while (vi.getTimerCount() === 0) await setImmediate();
+  await until(() => vi.getTimerCount() > 0);
   // The peer reports two connections: the one that it has dialled, and the one that the first transport dials.
   const connectedPeers: number[] = [];
   await new Promise<void>((resolve, reject) => {

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -80,7 +80,11 @@ test('slow syncs, pauses and reset sockets cause no new term, and writes go on',
    * Writes at every node during an adversity. Returns the terms in which the puts succeeded, with NaN for a failed put.
    */
   const writeDuring = async (adversity: (leader: number) => Promise<void>): Promise<Set<number>> => {
-    const leader = await vi.waitFor(async () => defined(await nodes.findLeader(), 'a leader'), WAIT);
+    let leader = 0;
+    const findLeader = async (): Promise<void> => {
+      leader = defined(await nodes.findLeader(), 'a leader');
+    };
+    await expect.poll(findLeader, WAIT).toBeUndefined();
     const terms = new Set(await putAtAllNodes());
     const progress = { isOver: false };
     const writers = nodes.endpoints.map(async (endpoint) => {
@@ -93,7 +97,7 @@ test('slow syncs, pauses and reset sockets cause no new term, and writes go on',
     return terms;
   };
 
-  await vi.waitFor(async () => expect(await putAtAllNodes()).not.toContain(NaN), WAIT);
+  await expect.poll(() => putAtAllNodes(), WAIT).not.toContain(NaN);
   const stalls = monitorEventLoopDelay();
   stalls.enable();
   onTestFinished(() => void stalls.disable());
@@ -125,8 +129,8 @@ test('Cluster.start() names slow syncs in its errors and its status while they p
       .nodes.flatMap(({ status }) => status?.problems ?? [])
       .join();
   for (const node of cluster.nodes) node.setDisk('slow');
-  await vi.waitFor(() => expect(cluster.client({ timeoutMs: 200 }).set('a', '1')).rejects.toThrow(explanation), WAIT);
-  await vi.waitFor(() => expect(cluster.leader({ timeoutMs: 50 })).rejects.toThrow(explanation), WAIT);
+  await expect.poll(() => cluster.client({ timeoutMs: 200 }).set('a', '1').catch(String), WAIT).toMatch(explanation);
+  await expect.poll(() => cluster.leader({ timeoutMs: 50 }).catch(String), WAIT).toMatch(explanation);
   await expect.poll(listProblems, WAIT).toMatch(explanation);
   for (const node of cluster.nodes) node.setDisk('healthy');
   await expect.poll(listProblems, WAIT).toBe('');

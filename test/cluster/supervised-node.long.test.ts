@@ -2,7 +2,8 @@
 import { expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { collectGarbage } from '../support/garbage.ts';
-import { startCluster, until } from './support.ts';
+import { until } from '../support/until.ts';
+import { startCluster } from './support.ts';
 
 test('the supervisor lets the result of a call be garbage-collected while the node’s thread is still running', async () => {
   const cluster = await startCluster({ nodes: 1 });

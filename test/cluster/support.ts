@@ -1,5 +1,5 @@
 /**
- * Helpers for the tests of real clusters: starting a cluster that stops when the test ends, waiting for a condition,
+ * Helpers for the tests of real clusters: starting a cluster that stops when the test ends, waiting for its nodes,
  * and sending JSON-lines requests.
  */
 import { execFile } from 'node:child_process';
@@ -11,10 +11,7 @@ import { Cluster } from '../../src/cluster/cluster.ts';
 import type { ClusterEvent, NodeMemberRole, NodeStatus } from '../../src/cluster/view.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { SEED } from '../support/seed.ts';
-
-const POLL_MS = 10;
-/** This deadline only catches hangs, so it is far longer than any expected wait. */
-export const DEADLINE_MS = 20_000;
+import { DEADLINE_MS, until } from '../support/until.ts';
 
 /** Starts a cluster and waits for its leader. The cluster stops when the test ends. */
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
@@ -44,22 +41,6 @@ export function sharedCluster(options: ClusterOptions = {}): () => Promise<Clust
     await awaitConvergence(cluster);
     return cluster;
   };
-}
-
-/** Waits for a condition. Rejects with its description if it does not become true in time. */
-export async function until(description: string, isTrue: () => boolean | Promise<boolean>): Promise<void> {
-  const deadlineMs = performance.now() + DEADLINE_MS;
-  while (!(await isTrue())) {
-    if (performance.now() > deadlineMs) {
-      throw new Error(`Timed out after ${DEADLINE_MS} ms waiting until ${description}`);
-    }
-    await sleep(POLL_MS);
-  }
-}
-
-/** Waits in real time, for faults that must last for a while. */
-export function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
 /** Returns an array that holds the cluster's recent events, and to which all future events are appended. */

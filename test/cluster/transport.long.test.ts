@@ -8,6 +8,7 @@ import { defined } from '../../src/lib/assert.ts';
 import type { Address } from '../../src/net/address.ts';
 import { listenOn } from '../../src/net/listen.ts';
 import { temporaryDirectory } from '../support/directories.ts';
+import { until } from '../support/until.ts';
 import {
   awaitConvergence,
   awaitVoters,
@@ -18,7 +19,6 @@ import {
   runProgram,
   sharedCluster,
   startCluster,
-  until,
 } from './support.ts';
 
 function getPeerAddress(cluster: Cluster, id: number): Address {

@@ -3,7 +3,7 @@
  * connected nodes with the ids 1 and 2.
  */
 import { createPut } from '../../src/kv/operation.ts';
-import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Envelope, Transport } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -39,11 +39,6 @@ export const HELLO: Envelope = {
   isReceiverAdded: false,
 };
 
-/** Resolves as soon as `check` no longer throws. */
-export async function eventually(check: () => void): Promise<void> {
-  await vi.waitFor(check, { timeout: 20_000, interval: 5 });
-}
-
 /** Creates an envelope that carries the number `id` and a payload of the given size. */
 export function createNumberedEnvelope(id: number, payloadBytes = 1): Envelope {
   return {
@@ -75,7 +70,7 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
         fixture.transport(1).send(2, [createNumberedEnvelope(i)]);
         fixture.transport(2).send(1, [createNumberedEnvelope(1000 + i)]);
       }
-      await eventually(() => expect([receivedNumbers(1).length, receivedNumbers(2).length]).toEqual([500, 500]));
+      await expect.poll(() => [receivedNumbers(1).length, receivedNumbers(2).length]).toEqual([500, 500]);
       expect(receivedNumbers(2)).toEqual(Array.from({ length: 500 }, (_, i) => i));
       expect(receivedNumbers(1)).toEqual(Array.from({ length: 500 }, (_, i) => 1000 + i));
       expect(new Set(fixture.received(2).map(({ from }) => from))).toEqual(new Set([1]));
@@ -84,7 +79,7 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
     test('delivers the envelopes of consecutive send() calls in order', async () => {
       fixture.transport(1).send(2, [createNumberedEnvelope(1), createNumberedEnvelope(2), createNumberedEnvelope(3)]);
       fixture.transport(1).send(2, [createNumberedEnvelope(4)]);
-      await eventually(() => expect(receivedNumbers(2)).toEqual([1, 2, 3, 4]));
+      await expect.poll(() => receivedNumbers(2)).toEqual([1, 2, 3, 4]);
     });
 
     test('carries frames of many megabytes unchanged', async () => {
@@ -92,7 +87,7 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
       for (const [i, size] of sizes.entries()) fixture.transport(1).send(2, [createNumberedEnvelope(i, size)]);
       const largeEnvelopes = Array.from({ length: 9 }, (_, i) => createNumberedEnvelope(10 + i, 1_048_576));
       fixture.transport(1).send(2, largeEnvelopes);
-      await eventually(() => expect(receivedNumbers(2)).toHaveLength(sizes.length + largeEnvelopes.length));
+      await expect.poll(() => receivedNumbers(2)).toHaveLength(sizes.length + largeEnvelopes.length);
       const sentEnvelopes = [...sizes.entries()]
         .map(([i, size]) => createNumberedEnvelope(i, size))
         .concat(largeEnvelopes);
@@ -114,7 +109,7 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
       const failedCount = (): number => fixture.transport(1).traffic?.get(2)?.failedSendCount ?? 0;
       const failedCountBefore = failedCount();
       for (let i = 0; i < 3; i++) fixture.transport(1).send(2, [createNumberedEnvelope(i, bytes)]);
-      await eventually(() => expect(receivedNumbers(2)).toHaveLength(3));
+      await expect.poll(() => receivedNumbers(2)).toHaveLength(3);
       const senderTraffic = fixture.transport(1).traffic?.get(2);
       const receiverTraffic = fixture.transport(2).traffic?.get(1);
       for (const count of [senderTraffic?.sentBytes, receiverTraffic?.receivedBytes]) {
@@ -123,10 +118,12 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
       }
       expect(failedCount()).toBe(failedCountBefore);
       await fixture.stop(2);
-      await eventually(() => {
-        fixture.transport(1).send(2, [createNumberedEnvelope(4)]);
-        expect(failedCount()).toBeGreaterThan(failedCountBefore);
-      });
+      await expect
+        .poll(() => {
+          fixture.transport(1).send(2, [createNumberedEnvelope(4)]);
+          return failedCount();
+        })
+        .toBeGreaterThan(failedCountBefore);
     });
 
     test('is not affected by changes to its arguments after send() returns', async () => {
@@ -135,7 +132,7 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
       fixture.transport(1).send(2, envelopes);
       command.set(encodeUtf8('after!'));
       envelopes.push(createNumberedEnvelope(2));
-      await eventually(() => expect(receivedNumbers(2)).toHaveLength(1));
+      await expect.poll(() => receivedNumbers(2)).toHaveLength(1);
       expect(fixture.received(2)[0]?.envelope).toMatchObject({ request: { command: encodeUtf8('before') } });
     });
 
@@ -150,14 +147,12 @@ export function describeTransport(name: string, createFixture: () => Promise<Tra
 
     test('reconnects to a restarted peer, and delivers nothing from before the restart', async () => {
       fixture.transport(1).send(2, [createNumberedEnvelope(1)]);
-      await eventually(() => expect(receivedNumbers(2)).toEqual([1]));
+      await expect.poll(() => receivedNumbers(2)).toEqual([1]);
       for (const startNumber of [2, 3]) {
         await fixture.restart(2);
         fixture.transport(1).send(2, [createNumberedEnvelope(startNumber)]);
         fixture.transport(2).send(1, [createNumberedEnvelope(startNumber)]);
-        await eventually(() =>
-          expect([receivedNumbers(1).at(-1), receivedNumbers(2)]).toEqual([startNumber, [startNumber]]),
-        );
+        await expect.poll(() => [receivedNumbers(1).at(-1), receivedNumbers(2)]).toEqual([startNumber, [startNumber]]);
       }
     });
 

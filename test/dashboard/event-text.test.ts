@@ -2,8 +2,9 @@
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
-import { collectEvents, startCluster, until } from '../cluster/support.ts';
+import { collectEvents, startCluster } from '../cluster/support.ts';
 import { LONG } from '../support/tags.ts';
+import { until } from '../support/until.ts';
 import { formatLines } from './support.ts';
 
 test('describes a partition, an election and the repair of a log', async () => {

@@ -7,6 +7,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { createKeyDecoder, editInput } from '../../src/dashboard/input/keys.ts';
 import { createInkInput } from '../../src/dashboard/terminal/terminal-input.ts';
 import { LONG } from '../support/tags.ts';
+import { until } from '../support/until.ts';
 import { ESC, SEQUENCES } from './terminal-sequences.ts';
 
 /** Starts the real Ink. The returned function sends it chunks of bytes, and returns the keys that they press. */
@@ -21,7 +22,7 @@ async function openKeyboard(): Promise<(...chunks: string[]) => Promise<string[]
   const streams = { stdin: createInkInput(stdin), stdout: createTerminalStream() };
   const app = render(createElement(Keyboard), { ...streams, exitOnCtrlC: false, patchConsole: false });
   onTestFinished(() => app.unmount());
-  await vi.waitUntil(() => stdin.listenerCount('readable') > 0, { interval: 1, timeout: 10_000 });
+  await until(() => stdin.listenerCount('readable') > 0);
 
   return async (...chunks) => {
     for (const chunk of chunks) {

@@ -4,7 +4,8 @@ import { type KeyspaceView, type KeyspaceWindow, KeyspaceWindowReader } from '..
 import type { InteractiveCluster } from '../../src/sim/virtual/api.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { yieldToEventLoop } from '../../src/sim/virtual/virtual-time.ts';
-import { awaitConvergence, startCluster, until } from '../cluster/support.ts';
+import { awaitConvergence, startCluster } from '../cluster/support.ts';
+import { until } from '../support/until.ts';
 
 const FIRST_WINDOW: KeyspaceWindow = { filter: '', offset: 0, count: 10 };
 

@@ -1,4 +1,5 @@
 /** Clients that run random operations on shared keys, and record them in a history. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';
@@ -186,8 +187,4 @@ function decodeText(bytes: Uint8Array): string {
 function classifyError(error: unknown): 'unknown' | 'fail' {
   if (!(error instanceof OxideError)) throw error;
   return error.code === 'unknown' || error.code === 'closed' ? 'unknown' : 'fail';
-}
-
-function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -1,4 +1,5 @@
 /** Repeatedly crashes the leader under load, and measures the time until a client's next acknowledged write. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
@@ -115,8 +116,4 @@ function trackRecentEvents(cluster: ClusterHandle): () => readonly string[] {
     if (level <= 1) lines = [...lines, `${Math.round(atMs)} ms n${node} ${text}`].slice(-EVENTS_MAX);
   });
   return () => lines;
-}
-
-function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -2,6 +2,7 @@
  * Grows a cluster under load, shrinks it again, replaces every node including the leader, and transfers leadership. It
  * measures the longest time without an acknowledged write around each change, and checks for lost writes at the end.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { Ledger } from './ledger.ts';
@@ -166,8 +167,4 @@ class GapTimer {
   #updateLongest(): void {
     this.#longestMs = Math.max(this.#longestMs, performance.now() - this.#lastWriteMs);
   }
-}
-
-function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -1,9 +1,11 @@
 /** Tests that the proxy between two nodes reproduces the failure modes of a network. */
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { defined } from '../../src/lib/assert.ts';
+import { until } from '../support/until.ts';
 import { LinkProxy, OPEN } from './proxy.ts';
 
 const HOST = '127.0.0.1';
@@ -62,17 +64,13 @@ async function setUpLink(
   return { peer, link, dial };
 }
 
-async function waitUntil(condition: () => boolean): Promise<void> {
-  await expect.poll(condition).toBe(true);
-}
-
 function countOpenSockets(): number {
   return process.getActiveResourcesInfo().filter((name) => name === 'TCPSocketWrap').length;
 }
 
 /** Waits long enough for unexpected data to arrive. */
 function waitBriefly(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, 60));
+  return sleep(60);
 }
 
 test('LinkProxy forwards bytes in order, followed by the end of the stream', async () => {
@@ -80,9 +78,9 @@ test('LinkProxy forwards bytes in order, followed by the end of the stream', asy
   const caller = await dial();
   caller.write('one ');
   caller.end('two');
-  await waitUntil(() => peer.connections[0]?.isClosed === true);
+  await until(() => peer.connections[0]?.isClosed === true);
   expect(peer.texts).toEqual(['one two']);
-  await waitUntil(() => link.connectionCount === 0);
+  await until(() => link.connectionCount === 0);
 });
 
 test('LinkProxy forwards each response of the peer once, and none while the link is cut', async () => {
@@ -90,22 +88,22 @@ test('LinkProxy forwards each response of the peer once, and none while the link
   const caller = await dial();
   let responses = '';
   caller.on('data', (chunk: Buffer) => (responses += chunk.toString()));
-  await waitUntil(() => peer.connections.length === 1);
+  await until(() => peer.connections.length === 1);
   const respond = (text: string): unknown => peer.connections[0]?.socket.write(text);
   link.setState(OPEN);
   respond('one ');
-  await waitUntil(() => responses === 'one ');
+  await until(() => responses === 'one ');
   link.setState({ kind: 'stalled' });
   respond('two ');
   await waitBriefly();
   expect(responses).toBe('one ');
   link.setState(OPEN);
-  await waitUntil(() => responses === 'one two ');
+  await until(() => responses === 'one two ');
   link.setState({ kind: 'dropping' });
   respond('three');
   await waitBriefly();
   link.setState(OPEN);
-  await waitUntil(() => caller.destroyed);
+  await until(() => caller.destroyed);
   expect(responses).toBe('one two ');
 });
 
@@ -121,16 +119,16 @@ test('LinkProxy leaks no socket when a connection is reset just after the caller
     link.setState({ kind: 'dropping' });
     link.setState(OPEN);
   }
-  await waitUntil(() => link.connectionCount === 0 && peer.connections.every(({ isClosed }) => isClosed));
+  await until(() => link.connectionCount === 0 && peer.connections.every(({ isClosed }) => isClosed));
   // A socket of an earlier test may have closed meanwhile.
-  await waitUntil(() => countOpenSockets() <= socketCountBefore);
+  await until(() => countOpenSockets() <= socketCountBefore);
 });
 
 test('LinkProxy delivers nothing in the state `stalled`, and delivers everything when the link reopens', async () => {
   const { peer, link, dial } = await setUpLink();
   const caller = await dial();
   caller.write('before ');
-  await waitUntil(() => peer.texts[0] === 'before ');
+  await until(() => peer.texts[0] === 'before ');
   link.setState({ kind: 'stalled' });
   caller.write('during ');
   caller.end();
@@ -138,7 +136,7 @@ test('LinkProxy delivers nothing in the state `stalled`, and delivers everything
   expect(peer.texts).toEqual(['before ']);
   expect(peer.connections[0]?.isClosed).toBe(false);
   link.setState(OPEN);
-  await waitUntil(() => peer.connections[0]?.isClosed === true);
+  await until(() => peer.connections[0]?.isClosed === true);
   expect(peer.texts).toEqual(['before during ']);
 });
 
@@ -146,11 +144,11 @@ test('LinkProxy silently drops data in the state `dropping`, and resets old and 
   const { peer, link, dial } = await setUpLink();
   const oldCaller = await dial();
   oldCaller.write('before');
-  await waitUntil(() => peer.texts[0] === 'before');
+  await until(() => peer.texts[0] === 'before');
   link.setState({ kind: 'dropping' });
   oldCaller.write('during');
   const newCaller = await dial();
-  await waitUntil(() => link.connectionCount === 2);
+  await until(() => link.connectionCount === 2);
   newCaller.write('dropped');
   // The peer closes its socket, and the caller is not notified.
   peer.connections[0]?.socket.destroy();
@@ -158,11 +156,11 @@ test('LinkProxy silently drops data in the state `dropping`, and resets old and 
   expect(oldCaller.destroyed).toBe(false);
   expect(newCaller.destroyed).toBe(false);
   link.setState(OPEN);
-  await waitUntil(() => oldCaller.destroyed && newCaller.destroyed);
+  await until(() => oldCaller.destroyed && newCaller.destroyed);
   expect(peer.texts).toEqual(['before']);
   const laterCaller = await dial();
   laterCaller.write('after');
-  await waitUntil(() => peer.texts[1] === 'after');
+  await until(() => peer.texts[1] === 'after');
 });
 
 test('LinkProxy delays the data and keeps its order when the link has a delay', async () => {
@@ -172,7 +170,7 @@ test('LinkProxy delays the data and keeps its order when the link has a delay', 
   const startedMs = performance.now();
   for (let i = 0; i < 20; i++) caller.write(`message ${i};`);
   const expected = Array.from({ length: 20 }, (_, i) => `message ${i};`).join('');
-  await waitUntil(() => peer.texts[0] === expected);
+  await until(() => peer.texts[0] === expected);
   // Each chunk takes at least half of the delay, which is 40 ms. The bound allows for imprecise timers.
   expect(performance.now() - startedMs).toBeGreaterThan(35);
 });
@@ -181,10 +179,10 @@ test('LinkProxy.resetMidFrame() forwards at most half of the next chunk, and res
   const { peer, link, dial } = await setUpLink();
   const caller = await dial();
   caller.write('whole.');
-  await waitUntil(() => peer.texts[0] === 'whole.');
+  await until(() => peer.texts[0] === 'whole.');
   link.resetMidFrame();
   caller.write('12345678');
-  await waitUntil(() => caller.destroyed && peer.connections[0]?.isClosed === true);
+  await until(() => caller.destroyed && peer.connections[0]?.isClosed === true);
   expect('whole.1234'.startsWith(peer.texts[0] ?? 'nothing')).toBe(true);
 });
 
@@ -196,7 +194,7 @@ test('LinkProxy disconnects the caller if no peer listens', async () => {
   const socket = connect({ host: HOST, port: linkWithoutPeer.port });
   socket.on('error', () => undefined);
   socket.resume();
-  await waitUntil(() => socket.destroyed);
-  await waitUntil(() => linkWithoutPeer.connectionCount === 0);
+  await until(() => socket.destroyed);
+  await until(() => linkWithoutPeer.connectionCount === 0);
   await expect(dial()).rejects.toThrow('ECONNREFUSED');
 });

@@ -1,4 +1,5 @@
 /** Implements `npm run tool -- shards`, which the help text below describes. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { ShardedClient, checkStoreClients } from '../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../src/client/store-client.ts';
@@ -25,7 +26,6 @@ const clusters = await Promise.all(Array.from({ length: args.number('shards') },
 const counts = new Map<string, number>();
 const countEvent = (event: string): void => void counts.set(event, (counts.get(event) ?? 0) + 1);
 const randomInt = (n: number): number => Math.floor(Math.random() * n);
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => void setTimeout(resolve, ms));
 
 function createClients(): readonly StoreClient[] {
   return checkStoreClients(clusters.map((cluster) => cluster.client({ timeoutMs: TIMEOUT_MS })));

@@ -4,6 +4,7 @@
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { defined } from '../../src/lib/assert.ts';
@@ -179,8 +180,4 @@ async function measureDiskSyncs(): Promise<() => Promise<number>> {
     await rm(dir, { recursive: true });
     return Math.round(longestMs);
   };
-}
-
-function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

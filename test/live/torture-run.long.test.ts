@@ -1,4 +1,5 @@
 /** The checks of a torture run must detect a faulty store. Each fake store here has one flaw. */
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { PagedScan } from '../../src/client/scan.ts';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -95,10 +96,6 @@ function toOptionalText(data: string | Uint8Array | undefined): string | undefin
 
 function toText(data: string | Uint8Array): string {
   return toOptionalText(data) ?? '';
-}
-
-async function yieldToEventLoop(): Promise<void> {
-  await new Promise((resolve) => setImmediate(resolve));
 }
 
 function createFakeClient(store: {

@@ -2,6 +2,7 @@
  * Writers that keep a store busy and record their outcomes in a ledger, and a reader that checks the store against that
  * ledger.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
@@ -88,7 +89,7 @@ export class Writers {
       } else if (!this.#isStopping) {
         // A write with an unknown outcome may still be applied later, so the writer moves on to new keys.
         if (outcome === 'unknown') generation += 1;
-        await new Promise((resolve) => setTimeout(resolve, ERROR_BACKOFF_MS));
+        await sleep(ERROR_BACKOFF_MS);
       }
     }
   }

@@ -6,14 +6,9 @@ import { Socket } from 'node:net';
 import { expect, vi } from 'vitest';
 import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/peers/socket.ts';
-import {
-  HELLO,
-  type TransportFixture,
-  eventually,
-  readEnvelopeNumber,
-  createNumberedEnvelope,
-} from '../conformance/transport.ts';
+import { HELLO, type TransportFixture, readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 
 export const HOST = '127.0.0.1';
 
@@ -136,11 +131,13 @@ export async function createTransportFixture(secret?: Uint8Array): Promise<Trans
   const nodes = { 1: await open(1), 2: await open(2) };
   /** Waits until a probe gets through in each direction, and then removes the probes from the received messages. */
   const waitUntilConnected = async (): Promise<void> => {
-    await eventually(() => {
-      nodes[1].transport.send(2, [HELLO]);
-      nodes[2].transport.send(1, [HELLO]);
-      expect([nodes[1].received.some(isProbe), nodes[2].received.some(isProbe)]).toEqual([true, true]);
-    });
+    await expect
+      .poll(() => {
+        nodes[1].transport.send(2, [HELLO]);
+        nodes[2].transport.send(1, [HELLO]);
+        return [nodes[1].received.some(isProbe), nodes[2].received.some(isProbe)];
+      })
+      .toEqual([true, true]);
     // Envelope 0 marks the end of the probes. Once it has arrived, no probe is still in flight.
     for (const [from, to] of [
       [1, 2],
@@ -148,11 +145,9 @@ export async function createTransportFixture(secret?: Uint8Array): Promise<Trans
     ] as const) {
       nodes[from].transport.send(to, [createNumberedEnvelope(0)]);
     }
-    await eventually(() => {
-      for (const node of [nodes[1], nodes[2]]) {
-        expect(node.received.some(({ envelope }) => readEnvelopeNumber(envelope) === 0)).toBe(true);
-      }
-    });
+    for (const node of [nodes[1], nodes[2]]) {
+      await until(() => node.received.some(({ envelope }) => readEnvelopeNumber(envelope) === 0));
+    }
     for (const node of [nodes[1], nodes[2]]) node.received.length = 0;
   };
   await waitUntilConnected();
@@ -176,7 +171,7 @@ export async function waitForRefusedDial(port: number): Promise<void> {
   const destroySpy = vi.spyOn(Socket.prototype, 'destroy');
   const refusal = expect.objectContaining({ code: 'ECONNREFUSED', port });
   try {
-    await eventually(() => expect(destroySpy).toHaveBeenCalledWith(refusal));
+    await expect.poll(() => destroySpy).toHaveBeenCalledWith(refusal);
   } finally {
     destroySpy.mockRestore();
   }

@@ -2,6 +2,7 @@
 import { connect } from 'node:net';
 import { describe, expect, test } from 'vitest';
 import { requireLinux } from '../support/requirements.ts';
+import { until } from '../support/until.ts';
 import { FakeService } from './fake-service.ts';
 import { AddressCounts } from '../../src/server/node-server.ts';
 import { startServer } from './start-server.ts';
@@ -67,7 +68,7 @@ describe('a server with remote clients', requireLinux(), () => {
     connections.push(await openConnection(server.port, '127.0.0.1'), await openConnection(server.port, '127.0.0.3'));
     expect(server.connectionCount).toBe(4);
     connections[0]?.close();
-    while (server.connectionCount === 4) await new Promise((resolve) => setImmediate(resolve));
+    await until(() => server.connectionCount !== 4);
     connections.push(await openConnection(server.port, '127.0.0.2'));
     expect(connections.at(-1)?.text).toBe(NOT_FOUND);
     for (const { close } of connections) close();

@@ -1,5 +1,6 @@
 /** Runs random greedy clients of every protocol against a real cluster. The seed determines their sequence. */
 import type { Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -61,7 +62,7 @@ test('greedy clients cost bounded memory, cause no election, and starve neither 
   const repeatUntilEnd = async (expectSuccess: (port: number) => Promise<void>): Promise<void> => {
     while (performance.now() < endMs) {
       await expectSuccess(port);
-      await new Promise((resolve) => void setTimeout(resolve, 100));
+      await sleep(100);
     }
   };
   try {

@@ -10,6 +10,7 @@ import type { ServerLimits } from '../../src/server/connection.ts';
 import { detectProtocol } from '../../src/server/mux.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import type { Reply } from '../../src/net/protocol.ts';
+import { until } from '../support/until.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { openRawConnection, sendAndReadAll } from './raw-connection.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from './server-clock.ts';
@@ -162,7 +163,7 @@ describe('pipelined requests', () => {
     await connection.waitForLines(7);
     expect(service.openWatchCount).toBe(1);
     connection.socket.destroy();
-    while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
+    await until(() => server.connectionCount === 0);
     expect(service.openWatchCount).toBe(0);
   });
 
@@ -174,7 +175,7 @@ describe('pipelined requests', () => {
     // Seven lines mean that the response to the watch has begun.
     await connection.waitForLines(7);
     connection.socket.destroy();
-    while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
+    await until(() => server.connectionCount === 0);
     expect(service.openWatchCount).toBe(0);
   });
 
@@ -242,7 +243,7 @@ describe('timeouts', () => {
     await openServer({ idleMs: 400 });
     const socket = connect(server.port, '127.0.0.1');
     await new Promise((resolve) => void socket.once('close', resolve).resume());
-    while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
+    await until(() => server.connectionCount === 0);
   });
 });
 

@@ -3,6 +3,7 @@
  * Requests and watches that wait for memory are processed exactly once and in order.
  */
 import type { Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
@@ -46,7 +47,7 @@ function measureLiveBytes(): number {
 async function waitUntilIdle(): Promise<void> {
   for (let isBusy = true; isBusy;) {
     const before = performance.eventLoopUtilization();
-    await new Promise((resolve) => void setTimeout(resolve, 30));
+    await sleep(30);
     isBusy = performance.eventLoopUtilization(before).utilization > 0.5;
   }
 }

@@ -1,6 +1,7 @@
 /** Lets tests wait on a server's own clock, which falls behind real time when the machine is busy. */
 import { vi } from 'vitest';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
+import { until } from '../support/until.ts';
 
 /**
  * Timeouts that outlast every test. A test shortens only the one that it is about, so that no other can expire on a
@@ -16,7 +17,7 @@ export async function waitForServerClock(ms: number): Promise<void> {
   const checkSpy = vi.spyOn(MemoryBudget.prototype, 'check');
   const measureElapsedMs = (): number => (checkSpy.mock.lastCall?.[0] ?? 0) - (checkSpy.mock.calls[0]?.[0] ?? 0);
   try {
-    await vi.waitUntil(() => measureElapsedMs() >= ms, { interval: 10, timeout: 20_000 });
+    await until(() => measureElapsedMs() >= ms);
   } finally {
     checkSpy.mockRestore();
   }

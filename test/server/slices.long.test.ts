@@ -3,6 +3,7 @@
  */
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { connect as connectNative } from '../../src/index.ts';
 import { createPut } from '../../src/kv/operation.ts';
@@ -22,7 +23,6 @@ const KEY_COUNT = 10_000;
 const KEYS = Array.from({ length: KEY_COUNT }, (_, i) => `a${String(i).padStart(5, '0')}`);
 const RANGE = { key: btoa('a'), range_end: btoa('b') };
 const STRINGS_PER_TURN_MAX = 8000;
-const nextTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 /**
  * Runs `work`, and checks how often `spy` is called in each turn. The server must call it for every key that it
@@ -33,7 +33,7 @@ async function expectSlices<T>(spy: { mock: { calls: unknown[] } }, work: () => 
   const result = work().finally(() => (state.isDone = true));
   let [total, mostPerTurn] = [0, 0];
   while (!state.isDone) {
-    await nextTurn();
+    await yieldToEventLoop();
     mostPerTurn = Math.max(mostPerTurn, spy.mock.calls.length - total);
     total = spy.mock.calls.length;
   }
@@ -91,9 +91,9 @@ describe('a server', () => {
     const spy = vi.spyOn(ProtobufWriter.prototype, 'latin1');
     await expectSlices(spy, async () => {
       call.send({ create_request: { ...RANGE, start_revision: revision, prev_kv: true } });
-      while (spy.mock.calls.length < 100) await nextTurn();
+      while (spy.mock.calls.length < 100) await yieldToEventLoop();
       call.send({ cancel_request: {} });
-      while (call.responses.length < 3) await nextTurn();
+      while (call.responses.length < 3) await yieldToEventLoop();
     });
     client.close();
     expect(findKeys(JSON.stringify(call.responses[1]))).toEqual(KEYS.flatMap((key) => [key, key]));
@@ -107,7 +107,7 @@ describe('a server', () => {
     createInterface(socket).on('line', (line) => lines.push(line));
     await expectSlices(vi.spyOn(JSON, 'stringify'), async () => {
       socket.write(`{"Watch":{"prefix":"${RANGE.key}","after":${after},"previous":true,"encoding":"base64"}}\n`);
-      while (lines.length <= KEY_COUNT) await nextTurn();
+      while (lines.length <= KEY_COUNT) await yieldToEventLoop();
     });
     expect(findKeys(lines.join(''))).toEqual(KEYS);
     service.apply(createPut('after', 'v'));
@@ -136,10 +136,10 @@ describe('a response that is being encoded', () => {
   test('keeps its memory until its call ends, and is then dropped', async () => {
     const [admission, output, write] = [createAdmission(), { isEnded: false }, vi.fn<() => void>()];
     beginEncoding(admission, output, write);
-    for (let turn = 0; turn < 5; turn++) await nextTurn();
+    for (let turn = 0; turn < 5; turn++) await yieldToEventLoop();
     expect(admission.budget.usedBytes).toBeGreaterThanOrEqual(4_000_000);
     output.isEnded = true;
-    for (let turn = 0; turn < 3; turn++) await nextTurn();
+    for (let turn = 0; turn < 3; turn++) await yieldToEventLoop();
     expect(admission.budget.usedBytes).toBe(0);
     expect(write).not.toHaveBeenCalled();
   });

@@ -3,6 +3,7 @@
  * script(1) and a terminal emulator.
  */
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
 import headless from '@xterm/headless';
 
 export const PROMPT = 'ready$';
@@ -53,7 +54,7 @@ export async function pollScreen(pty: Pty, description: string, matches: (screen
     if (Date.now() > deadline) {
       throw new Error(`Timed out after ${TIMEOUT_MS} ms waiting for: ${description}\n${screen}`);
     }
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await sleep(POLL_MS);
   }
 }
 

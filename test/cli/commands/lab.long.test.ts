@@ -91,7 +91,7 @@ test('saving a file cancels the running check, and imported files are watched ev
   const path = createStudentFile('Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);');
   const lab = startLab([path]);
   const waitFor = (text: string): Promise<void> =>
-    expect.poll(() => lab.outSink.text + lab.errSink.text, { timeout: 20_000 }).toContain(text);
+    expect.poll(() => lab.outSink.text + lab.errSink.text).toContain(text);
   await waitFor('Loading');
   writeFileSync(path, "import './state.ts';");
   await waitFor('Ctrl-C');

@@ -4,9 +4,9 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { EXIT } from '../../../src/cli/failure.ts';
 import { run } from '../../../src/cli/main.ts';
 import { Cluster } from '../../../src/cluster/cluster.ts';
-import { until } from '../../cluster/support.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { LONG } from '../../support/tags.ts';
+import { until } from '../../support/until.ts';
 import { createFakeContext } from '../fake-context.ts';
 
 test.each([

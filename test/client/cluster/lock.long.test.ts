@@ -1,16 +1,17 @@
 /** Tests the guarantees of locks against a real cluster. Tests that need long waits use virtual time. */
 import { AsyncResource } from 'node:async_hooks';
 import { once } from 'node:events';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { sleepFor } from '../../../src/client/clock.ts';
 import { LOCK_QUEUE_PREFIX } from '../../../src/client/sharding/reserved-keys.ts';
 import { Cluster, type ClusterClient, type FencedClient, sharded } from '../../../src/index.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { catchErrorCode, sendLine, until } from '../../cluster/support.ts';
+import { catchErrorCode, sendLine } from '../../cluster/support.ts';
 import { captureWarnings } from '../../simulate/failure.ts';
 import { listTransportsWithProxy } from '../../support/transports.ts';
+import { until } from '../../support/until.ts';
 
 /**
  * Checks that waiters get a lock in the order in which they arrived, that a cancelled waiter leaves the queue, and that
@@ -23,11 +24,9 @@ async function expectOrderOfArrival(
   clusters: readonly ClusterClient[],
 ): Promise<void> {
   const expectWaiters = (count: number): Promise<void> =>
-    vi.waitFor(
-      async () =>
-        expect((await Promise.all(clusters.map((each) => each.scan(LOCK_QUEUE_PREFIX)))).flat()).toHaveLength(count),
-      { timeout: 20_000, interval: 5 },
-    );
+    expect
+      .poll(async () => (await Promise.all(clusters.map((each) => each.scan(LOCK_QUEUE_PREFIX)))).flat())
+      .toHaveLength(count);
   const order: (number | string)[] = [];
   const calls: Promise<unknown>[] = [];
   const controller = new AbortController();

@@ -5,7 +5,8 @@ import { sharded } from '../../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../../src/client/store-client.ts';
 import type { QueryResult } from '../../../src/kv/operation.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
-import { createStoreClient, sharedCluster, until } from '../../cluster/support.ts';
+import { createStoreClient, sharedCluster } from '../../cluster/support.ts';
+import { until } from '../../support/until.ts';
 
 /**
  * Shares two clusters among the tests of a file. The returned function empties them, and returns one sharded client for

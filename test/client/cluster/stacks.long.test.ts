@@ -1,8 +1,8 @@
 /** Tests that the stack trace of every client error includes the application function that awaits the call. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../../src/index.ts';
-import { until } from '../../cluster/support.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../../support/client-timeouts.ts';
+import { until } from '../../support/until.ts';
 
 type Call = (client: ClusterClient) => Promise<unknown>;
 

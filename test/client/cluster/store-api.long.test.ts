@@ -8,8 +8,9 @@ import { Cluster, type ClusterClient, type KeyChange, connect } from '../../../s
 import { createRangeQuery } from '../../../src/kv/operation.ts';
 import { createSingleKeyRange } from '../../../src/lib/key-range.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
-import { createStoreClient, until } from '../../cluster/support.ts';
+import { createStoreClient } from '../../cluster/support.ts';
 import { listTransports, listTransportsWithProxy } from '../../support/transports.ts';
+import { until } from '../../support/until.ts';
 import { runInVirtualTime } from './virtual-fixture.ts';
 
 /** Returns the id of the lease with which a key will expire. Throws if there is none. */
@@ -43,7 +44,7 @@ describe.each(DIRECT_TRANSPORTS)('set() with ttlMs, over %s', (_transport, open)
     // This key is set last, so the first time to live of the others has passed when it expires.
     const beginMs = performance.now();
     await client.set('brief', '1', { ttlMs: 400 });
-    while ((await client.get('brief')) !== undefined) await sleep(5);
+    await until(async () => (await client.get('brief')) === undefined);
     expect(performance.now() - beginMs).toBeGreaterThan(400);
     expect([await client.getText('renewed'), await client.getText('kept')]).toEqual(['2', '2']);
     await client.close();
@@ -58,7 +59,7 @@ describe.each(DIRECT_TRANSPORTS)('set() with ttlMs, over %s', (_transport, open)
     expect(await client.cas('swapped', Uint8Array.of(0xff), '3')).toBe(true);
     expect(await readLease(client, 'swapped')).toBe(lease);
     expect(await client.cas('swapped', '3', '4', { ttlMs: 100 })).toBe(true);
-    while ((await client.get('swapped')) !== undefined) await sleep(5);
+    await until(async () => (await client.get('swapped')) === undefined);
     await expect(client.cas('k', null, 'v', { ttlMs: 0 })).rejects.toThrow('cas(): ttlMs is 0');
     await client.close();
   });

@@ -3,7 +3,6 @@
  * client tests also run against etcd, through `test/support/transports.ts`.
  */
 import { Socket } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { EtcdCalls } from '../../../src/client/etcd/calls.ts';
@@ -16,6 +15,7 @@ import { MembersResponse, StatusResponse } from '../../../src/net/grpc/etcd-mess
 import { Http2Connection } from '../../../src/net/http2/connection.ts';
 import { LIMITS, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
+import { until } from '../../support/until.ts';
 import { closeAll, closeLater } from '../servers.ts';
 import { FakeEtcd } from './fake-etcd.ts';
 
@@ -255,7 +255,7 @@ describe('a watch on etcd', () => {
     const changes = (await connectClient(etcd)).watch('', { after: 4 })[Symbol.asyncIterator]();
     const nextRevision = async (): Promise<number> => (await changes.next()).value?.revision ?? 0;
     expect(await nextRevision()).toBe(5);
-    while (getValueAtPath(etcd.calls.at(-1)?.request, 'cancel_request') === undefined) await sleep(1);
+    await until(() => getValueAtPath(etcd.calls.at(-1)?.request, 'cancel_request') !== undefined);
     expect(listStartRevisions(etcd)).toEqual([5]);
     expect([await nextRevision(), await nextRevision(), await nextRevision()]).toEqual([6, 7, 8]);
     expect(listStartRevisions(etcd)).toEqual([5, 8]);

@@ -11,8 +11,9 @@ import { CliProcess } from '../../cli/processes.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { requireKernel, requireLinux } from '../../support/requirements.ts';
+import { until } from '../../support/until.ts';
 import { Contender, listLocks, tryLock } from '../contender.ts';
-import { collectEvents, startCluster, until } from '../support.ts';
+import { collectEvents, startCluster } from '../support.ts';
 
 test('emptyDirectory() keeps the folders of the volume', () => {
   const directory = temporaryDirectory();

@@ -1,13 +1,14 @@
 /** Tests how the driver schedules a node's turns (iterations of the node's main loop) on a real thread. */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { Driver, type WorkerReport } from '../../../src/cluster/thread/driver.ts';
 import { SharedHardwareFaults } from '../../../src/cluster/hardware.ts';
 import { NodeClock } from '../../../src/lib/node-clock.ts';
 import { type EventLevel, NOTICE, type NodeEvent } from '../../../src/node/events.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { LONG } from '../../support/tags.ts';
+import { until } from '../../support/until.ts';
 
 test('a node that always has work gets one turn per event loop iteration, even after its election timer expires', async () => {
   let turnCount = 0;
@@ -86,7 +87,7 @@ test(
     /** Waits for the driver's next look at the events, and returns the kinds of events in each report until then. */
     const awaitReports = async (): Promise<readonly (readonly string[])[]> => {
       const countBefore = checkCount;
-      await vi.waitUntil(() => checkCount > countBefore, { interval: 1, timeout: 10_000 });
+      await until(() => checkCount > countBefore);
       return reports.splice(0).map((report) => report.events.map(({ kind }) => kind));
     };
     // The first turn reports the leader.

@@ -271,12 +271,10 @@ test('without a terminal, the command waits for a member and then prints events'
   const exitCode = run(['top', '-e', endpoint], context);
 
   await expect
-    .poll(() => context.errSink.text, { timeout: 20_000 })
+    .poll(() => context.errSink.text)
     .toContain(`Waiting for ${endpoint}: it is no member of a cluster yet\n`);
   service.status = createStatus(1, 1, 3, { members: [{ id: 1, role: 'voter', address: '', client: endpoint }] });
-  await expect
-    .poll(() => context.outSink.text, { timeout: 20_000 })
-    .toMatch(/^[\d.]+ - members: n1\n[\d.]+ n1 leads in term 3\n$/);
+  await expect.poll(() => context.outSink.text).toMatch(/^[\d.]+ - members: n1\n[\d.]+ n1 leads in term 3\n$/);
   context.outSink.breakPipe();
   expect(await exitCode).toBe(0);
 });

@@ -1,5 +1,6 @@
 /** The interface and helpers for third-party programs that use the cluster in place of etcd. */
 import { spawnSync } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '../../../src/lib/assert.ts';
 import type { NodeProcesses } from '../nodes.ts';
 
@@ -45,6 +46,6 @@ export async function waitUntil(
     if (performance.now() > deadlineMs) {
       throw new Error(`Timed out after ${timeoutMs} ms while waiting until ${description}`);
     }
-    await new Promise((resolve) => void setTimeout(resolve, 100));
+    await sleep(100);
   }
 }

@@ -8,16 +8,11 @@ import { type Handshake, PeerCall } from '../../../src/net/peers/peer-stream.ts'
 import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';
 import { PROTOCOL_VERSION } from '../../../src/net/peers/socket.ts';
-import {
-  HELLO,
-  describeTransport,
-  eventually,
-  readEnvelopeNumber,
-  createNumberedEnvelope,
-} from '../../conformance/transport.ts';
+import { HELLO, describeTransport, readEnvelopeNumber, createNumberedEnvelope } from '../../conformance/transport.ts';
 import { LinkProxy } from '../../live/proxy.ts';
 import { PREFACE, buildFrame, buildSettings } from '../../support/http2-frames.ts';
 import { findFreePorts } from '../../support/ports.ts';
+import { until } from '../../support/until.ts';
 import {
   createCallHeaders,
   encodeCallStart,
@@ -159,7 +154,7 @@ describe('SocketTransport with untrusted connections', () => {
     // Other connections still work.
     const peerSocket = await openSocket(port);
     peerSocket.write(concatBytes([HANDSHAKE, VALID_MESSAGE]));
-    await eventually(() => expect(node.received.length).toBe(acceptedNumbers.length + 1));
+    await expect.poll(() => node.received.length).toBe(acceptedNumbers.length + 1);
     expect(node.received.at(-1)?.from).toBe(2);
   });
 
@@ -175,12 +170,12 @@ describe('SocketTransport with untrusted connections', () => {
     const closed = [once(silentSocket, 'close'), once(slowSocket, 'close')];
     slowSocket.write(HANDSHAKE.subarray(0, 10));
     validSocket.write(HANDSHAKE);
-    while (node.connectedPeers.length === 0) await new Promise((resolve) => setImmediate(resolve));
+    await until(() => node.connectedPeers.length > 0);
     vi.advanceTimersByTime(50);
     vi.useRealTimers();
     await Promise.all(closed);
     validSocket.write(VALID_MESSAGE);
-    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
+    await expect.poll(() => node.received.map(({ from }) => from)).toEqual([2]);
   });
 
   test('admits a peer, however many connections are silent', async () => {
@@ -188,22 +183,22 @@ describe('SocketTransport with untrusted connections', () => {
     const silentSockets = await Promise.all(Array.from({ length: 200 }, async () => await openSocket(port)));
     const peerSocket = await openSocket(port);
     peerSocket.write(concatBytes([HANDSHAKE, VALID_MESSAGE]));
-    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
+    await expect.poll(() => node.received.map(({ from }) => from)).toEqual([2]);
     // The newest connections can still send their handshake.
     silentSockets.at(-1)?.write(concatBytes([encodeHandshake(7), VALID_MESSAGE]));
-    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2, 7]));
+    await expect.poll(() => node.received.map(({ from }) => from)).toEqual([2, 7]);
     // At most 32 connections without a handshake stay open.
-    await eventually(() => expect(silentSockets.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160));
+    await expect.poll(() => silentSockets.filter(({ destroyed }) => destroyed).length).toBeGreaterThan(160);
   });
 
   test('accepts a connection from a node that is not a configured peer, and responds on that connection', async () => {
     const { node, port } = await startLoneNode();
     const dialingNode = await connectAsNode(port, 7);
     dialingNode.call.send([createNumberedEnvelope(7)]);
-    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([7]));
+    await expect.poll(() => node.received.map(({ from }) => from)).toEqual([7]);
     expect(node.connectedPeers).toEqual([7]);
     node.transport.send(7, [createNumberedEnvelope(5)]);
-    await eventually(() => expect(dialingNode.received).toHaveLength(2));
+    await expect.poll(() => dialingNode.received).toHaveLength(2);
     const nodeHandshake = {
       protocolVersion: PROTOCOL_VERSION,
       id: 1,
@@ -223,7 +218,7 @@ describe('SocketTransport with untrusted connections', () => {
     const { node, port } = await startLoneNode();
     // The first process sends no messages, but responds to pings.
     const first = await connectAsNode(port, 2);
-    await eventually(() => expect(first.received).toHaveLength(1));
+    await expect.poll(() => first.received).toHaveLength(1);
     // The second process has the same node id, but another run id.
     const second = await connectAsNode(port, 2, 6);
     const closed = once(second.call.socket, 'close');
@@ -246,11 +241,11 @@ describe('SocketTransport with untrusted connections', () => {
     const { node, port } = await startLoneNode();
     const first = await connectAsNode(port, UNKNOWN_NODE_ID);
     const closed = once(first.call.socket, 'close');
-    await eventually(() => expect(node.connectedPeers).toEqual([UNKNOWN_NODE_ID]));
+    await expect.poll(() => node.connectedPeers).toEqual([UNKNOWN_NODE_ID]);
     const second = await openSocket(port);
     second.write(encodeHandshake(UNKNOWN_NODE_ID, 6));
     await closed;
-    await eventually(() => expect(node.connectedPeers).toEqual([UNKNOWN_NODE_ID, UNKNOWN_NODE_ID]));
+    await expect.poll(() => node.connectedPeers).toEqual([UNKNOWN_NODE_ID, UNKNOWN_NODE_ID]);
     expect(second.destroyed).toBe(false);
   });
 
@@ -258,14 +253,14 @@ describe('SocketTransport with untrusted connections', () => {
     const { node, port } = await startLoneNode();
     const first = await openSocket(port);
     first.write(HANDSHAKE);
-    await eventually(() => expect(node.connectedPeers).toEqual([2]));
+    await expect.poll(() => node.connectedPeers).toEqual([2]);
     const second = await openSocket(port);
     // The ping timeout never fires, so the node cannot rely on it.
     vi.useFakeTimers({ toFake: ['setTimeout'] });
     onTestFinished(() => void vi.useRealTimers());
     second.write(encodeHandshake(2, 6));
     first.destroy();
-    while (node.connectedPeers.length < 2 && !second.closed) await new Promise((resolve) => setImmediate(resolve));
+    await until(() => node.connectedPeers.length >= 2 || second.closed);
     expect(node.connectedPeers).toEqual([2, 2]);
   });
 
@@ -274,19 +269,19 @@ describe('SocketTransport with untrusted connections', () => {
     const first = await openSocket(port);
     const closed = once(first, 'close');
     first.write(HANDSHAKE);
-    await eventually(() => expect(node.connectedPeers).toEqual([2]));
+    await expect.poll(() => node.connectedPeers).toEqual([2]);
     const second = await openSocket(port);
     second.write(encodeHandshake(2, 6));
     await closed;
     second.write(VALID_MESSAGE);
-    await eventually(() => expect(node.received).toHaveLength(1));
+    await expect.poll(() => node.received).toHaveLength(1);
   });
 
   test('keeps the connections of all peers, and at most 16 connections of other nodes', async () => {
     const { node, port } = await startLoneNode();
     const peerSocket = await openSocket(port);
     peerSocket.write(HANDSHAKE);
-    await eventually(() => expect(node.connectedPeers).toEqual([2]));
+    await expect.poll(() => node.connectedPeers).toEqual([2]);
     const first = await openSocket(port);
     const closed = once(first, 'close');
     first.write(encodeHandshake(100));
@@ -296,7 +291,7 @@ describe('SocketTransport with untrusted connections', () => {
     }
     await closed;
     peerSocket.write(VALID_MESSAGE);
-    await eventually(() => expect(node.received.map(({ from }) => from)).toEqual([2]));
+    await expect.poll(() => node.received.map(({ from }) => from)).toEqual([2]);
   });
 
   test('delivers nothing from a peer that disconnects in the middle of a frame', async () => {
@@ -310,7 +305,7 @@ describe('SocketTransport with untrusted connections', () => {
     }
     const peerSocket = await openSocket(port);
     peerSocket.write(stream);
-    await eventually(() => expect(node.received).toHaveLength(1));
+    await expect.poll(() => node.received).toHaveLength(1);
   });
 });
 
@@ -320,10 +315,12 @@ describe('SocketTransport', () => {
     node.transport.send(2, [createNumberedEnvelope(1)]);
     const peer = await TestNode.open(2, peerPort, { id: 1, port });
     cleanups.push(() => peer.transport.close());
-    await eventually(() => {
-      node.transport.send(2, [createNumberedEnvelope(2)]);
-      expect(peer.received.length).toBeGreaterThan(0);
-    });
+    await expect
+      .poll(() => {
+        node.transport.send(2, [createNumberedEnvelope(2)]);
+        return peer.received.length;
+      })
+      .toBeGreaterThan(0);
     expect(peer.received.every(({ envelope }) => readEnvelopeNumber(envelope) === 2)).toBe(true);
     expect(node.connectedPeers).toContain(2);
     expect(peer.connectedPeers).toContain(1);
@@ -332,14 +329,16 @@ describe('SocketTransport', () => {
   test('reports a disconnected peer once, and reports no disconnection when the transport itself is closed', async () => {
     const { node, port, peerPort } = await startLoneNode();
     const peer = await TestNode.open(2, peerPort, { id: 1, port });
-    await eventually(() => expect(peer.connectedPeers).toContain(1));
-    await eventually(() => {
-      node.transport.send(2, [createNumberedEnvelope(1)]);
-      expect(peer.received.length).toBeGreaterThan(0);
-    });
+    await expect.poll(() => peer.connectedPeers).toContain(1);
+    await expect
+      .poll(() => {
+        node.transport.send(2, [createNumberedEnvelope(1)]);
+        return peer.received.length;
+      })
+      .toBeGreaterThan(0);
     expect(node.disconnectedPeers).toEqual([]);
     await peer.transport.close();
-    await eventually(() => expect(node.disconnectedPeers).toEqual([2]));
+    await expect.poll(() => node.disconnectedPeers).toEqual([2]);
     expect(peer.disconnectedPeers).toEqual([]);
     // The node keeps redialing the peer. The failed attempts must not count as disconnections.
     await waitForRefusedDial(peerPort);
@@ -352,10 +351,10 @@ describe('SocketTransport', () => {
   ])('reports the end of a process that it %s', async (_, id) => {
     const { node, port, peerPort } = await startLoneNode();
     const peer = await TestNode.open(id, id === 2 ? peerPort : 0, { id: 1, port }, { shouldSendHello: true });
-    await eventually(() => expect(node.received).not.toEqual([]));
+    await expect.poll(() => node.received).not.toEqual([]);
     node.gonePeers.length = 0;
     await peer.transport.close();
-    await eventually(() => expect(node.gonePeers).toContain(id));
+    await expect.poll(() => node.gonePeers).toContain(id);
   });
 
   test('dials a node that becomes a peer, and stops dialling a former peer', async () => {
@@ -365,16 +364,16 @@ describe('SocketTransport', () => {
     const third = await TestNode.open(3, ports[2], undefined);
     for (const { transport } of [first, second, third]) cleanups.push(() => transport.close());
     first.transport.setPeers([createLocalPeer(2, ports[1]), { id: 9, address: undefined }]);
-    await eventually(() => expect(second.connectedPeers).toEqual([1]));
+    await expect.poll(() => second.connectedPeers).toEqual([1]);
     first.transport.send(2, [createNumberedEnvelope(1)]);
     // The last messages on a closing connection still arrive.
     first.transport.setPeers([createLocalPeer(3, ports[2])]);
-    await eventually(() => expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]));
-    await eventually(() => expect(third.connectedPeers).toEqual([1]));
+    await expect.poll(() => second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]);
+    await expect.poll(() => third.connectedPeers).toEqual([1]);
     first.transport.setPeers([{ id: 3, address: undefined }]);
     first.transport.send(3, [createNumberedEnvelope(2)]);
     first.transport.send(2, [createNumberedEnvelope(3)]);
-    await eventually(() => expect(third.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2]));
+    await expect.poll(() => third.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2]);
     expect(second.received).toHaveLength(1);
     expect(third.connectedPeers).toEqual([1]);
   });
@@ -385,7 +384,7 @@ describe('SocketTransport', () => {
     const second = await TestNode.open(2, ports[2], undefined);
     for (const { transport } of [first, second]) cleanups.push(() => transport.close());
     first.transport.setPeers([createLocalPeer(2, ports[2])]);
-    await eventually(() => expect(second.connectedPeers).toEqual([1]));
+    await expect.poll(() => second.connectedPeers).toEqual([1]);
   });
 
   test('tries a peer’s fallback address until the peer is found at its main address', async () => {
@@ -394,25 +393,23 @@ describe('SocketTransport', () => {
     cleanups.push(() => first.transport.close());
     const peerAtFallback = await TestNode.open(2, ports[2], undefined);
     first.transport.setPeers([{ ...createLocalPeer(2, ports[1]), fallbackAddress: { host: HOST, port: ports[2] } }]);
-    await eventually(() => expect(peerAtFallback.connectedPeers).toEqual([1]));
+    await expect.poll(() => peerAtFallback.connectedPeers).toEqual([1]);
     await peerAtFallback.transport.close();
     const peerAtMain = await TestNode.open(2, ports[1], undefined);
     cleanups.push(() => peerAtMain.transport.close());
-    await eventually(() => expect(peerAtMain.connectedPeers).toEqual([1]));
+    await expect.poll(() => peerAtMain.connectedPeers).toEqual([1]);
   });
 
   test('if a peer has moved to an unknown address, sends to it on the incoming connection from that peer', async () => {
     const ports = [await findFreePorts(1), await findFreePorts(1), await findFreePorts(1)] as const;
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     cleanups.push(() => first.transport.close());
-    await eventually(() =>
-      expect(first.transport.reachability).toMatchObject([{ failureReason: 'connection refused' }]),
-    );
+    await expect.poll(() => first.transport.reachability).toMatchObject([{ failureReason: 'connection refused' }]);
     const movedPeer = await TestNode.open(2, ports[2], { id: 1, port: ports[0] });
     cleanups.push(() => movedPeer.transport.close());
-    await eventually(() => expect(first.connectedPeers).toEqual([2]));
+    await expect.poll(() => first.connectedPeers).toEqual([2]);
     first.transport.send(2, [createNumberedEnvelope(1)]);
-    await eventually(() => expect(movedPeer.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]));
+    await expect.poll(() => movedPeer.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]);
     expect(first.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
@@ -422,13 +419,15 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], { id: 2, port: linkProxy.port }, { shouldSendHello: true });
     const second = await TestNode.open(2, ports[1], { id: 1, port: ports[0] }, { shouldSendHello: true });
     for (const { transport } of [first, second]) cleanups.push(() => transport.close());
-    await eventually(() => expect([first.connectedPeers.length, second.connectedPeers.length]).toEqual([2, 2]));
+    await expect.poll(() => [first.connectedPeers.length, second.connectedPeers.length]).toEqual([2, 2]);
     await linkProxy.close();
-    await eventually(() => expect(first.disconnectedPeers).toEqual([2]));
-    await eventually(() => {
-      first.transport.send(2, [createNumberedEnvelope(7, 1_048_576)]);
-      expect(second.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
-    });
+    await expect.poll(() => first.disconnectedPeers).toEqual([2]);
+    await expect
+      .poll(() => {
+        first.transport.send(2, [createNumberedEnvelope(7, 1_048_576)]);
+        return second.received.map(({ envelope }) => readEnvelopeNumber(envelope));
+      })
+      .toContain(7);
     expect(first.gonePeers).toEqual([]);
   });
 
@@ -441,12 +440,10 @@ describe('SocketTransport', () => {
     // This socket connects as node 2, but does not respond to pings.
     const second = await openSocket(ports[0]);
     second.write(HANDSHAKE);
-    await eventually(() =>
-      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['', '']),
-    );
-    await eventually(() =>
-      expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['no answer', '']),
-    );
+    await expect.poll(() => first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['', '']);
+    await expect
+      .poll(() => first.transport.reachability.map(({ failureReason }) => failureReason))
+      .toEqual(['no answer', '']);
     expect(third.transport.reachability).toMatchObject([{ failureReason: '' }]);
   });
 
@@ -464,7 +461,7 @@ describe('SocketTransport', () => {
       async () => silentServer.close(),
     );
     first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
-    await eventually(() => expect(acceptedSockets.length).toBeGreaterThan(2));
+    await expect.poll(() => acceptedSockets.length).toBeGreaterThan(2);
     expect(first.transport.reachability).toMatchObject([{ failureReason: 'no answer' }, { failureReason: '' }]);
     expect(first.gonePeers, 'a silent process may only be paused').not.toContain(2);
     expect(first.disconnectedPeers).not.toContain(3);
@@ -492,7 +489,7 @@ describe('SocketTransport', () => {
     });
     server.listen(peerPort, HOST);
     cleanups.push(async () => server.close());
-    await eventually(() => expect(node.transport.reachability[0]?.failureReason).toMatch(expectedReason));
+    await expect.poll(() => node.transport.reachability[0]?.failureReason).toMatch(expectedReason);
   });
 
   test('sends its own version to a node with an incompatible protocol before it closes that node’s connection', async () => {
@@ -510,13 +507,15 @@ describe('SocketTransport', () => {
     const first = await TestNode.open(1, ports[0], { id: 2, port: ports[1] });
     const third = await TestNode.open(3, ports[1], undefined);
     for (const { transport } of [first, third]) cleanups.push(() => transport.close());
-    await eventually(() => expect(third.connectedPeers).toEqual([1]));
+    await expect.poll(() => third.connectedPeers).toEqual([1]);
     third.transport.send(1, [createNumberedEnvelope(1)]);
-    await eventually(() => {
-      // Node 1 expects node 2 at this address, so it closes the connection and dials again.
-      third.transport.send(1, [createNumberedEnvelope(1)]);
-      expect(third.connectedPeers.length).toBeGreaterThan(1);
-    });
+    await expect
+      .poll(() => {
+        // Node 1 expects node 2 at this address, so it closes the connection and dials again.
+        third.transport.send(1, [createNumberedEnvelope(1)]);
+        return third.connectedPeers.length;
+      })
+      .toBeGreaterThan(1);
     expect(first.received).toEqual([]);
   });
 
@@ -529,15 +528,17 @@ describe('SocketTransport', () => {
     const { node, peerPort } = await startLoneNode();
     const peer = await TestNode.open(2, peerPort, undefined);
     cleanups.push(() => peer.transport.close());
-    await eventually(() => {
-      node.transport.send(2, [HELLO]);
-      expect(peer.received.length).toBeGreaterThan(0);
-    });
+    await expect
+      .poll(() => {
+        node.transport.send(2, [HELLO]);
+        return peer.received.length;
+      })
+      .toBeGreaterThan(0);
     const batch = Array.from({ length: 70 }, (_, i) => createNumberedEnvelope(i + 1, 1_000_000));
     node.transport.send(2, batch);
     const getReceivedNumbers = (): readonly number[] =>
       peer.received.map(({ envelope }) => readEnvelopeNumber(envelope)).filter((number) => number > 0);
-    await eventually(() => expect(getReceivedNumbers().length).toBe(70));
+    await expect.poll(() => getReceivedNumbers().length).toBe(70);
     expect(getReceivedNumbers()).toEqual(batch.map(readEnvelopeNumber));
   });
 
@@ -549,7 +550,7 @@ describe('SocketTransport', () => {
       () => listeningNode.transport.close(),
       () => dialingNode.transport.close(),
     );
-    await eventually(() => expect(dialingNode.connectedPeers).toEqual([2]));
+    await expect.poll(() => dialingNode.connectedPeers).toEqual([2]);
     const largeBytes = 1_048_576;
     dialingNode.transport.send(2, [createNumberedEnvelope(1, largeBytes), createNumberedEnvelope(2)]);
     dialingNode.transport.send(2, [
@@ -558,7 +559,7 @@ describe('SocketTransport', () => {
       createNumberedEnvelope(4, largeBytes),
       createNumberedEnvelope(5, largeBytes),
     ]);
-    await eventually(() => expect(listeningNode.received).toHaveLength(5));
+    await expect.poll(() => listeningNode.received).toHaveLength(5);
     expect(listeningNode.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([2, 3, -1, 4, 5]);
     expect(listeningNode.connectedPeers).toEqual([1]);
   });
@@ -583,7 +584,7 @@ describe('SocketTransport', () => {
       for (const { socket } of calls) socket.destroy();
       server.close();
     });
-    await eventually(() => expect([node.connectedPeers, calls.length]).toEqual([[2], 1]));
+    await expect.poll(() => [node.connectedPeers, calls.length]).toEqual([[2], 1]);
     const batch = [
       HELLO,
       createNumberedEnvelope(1, 1_048_576),
@@ -593,13 +594,15 @@ describe('SocketTransport', () => {
     for (let i = 0; i < 60; i++) node.transport.send(2, batch); // 180 MiB
     for (const { socket } of calls) socket.resume();
     // The transport queues at most 64 MiB for a peer, and drops the rest.
-    await eventually(() => expect(receivedBytes).toBeGreaterThan(60 * 1_048_576));
+    await expect.poll(() => receivedBytes).toBeGreaterThan(60 * 1_048_576);
     let previousBytes = -1;
-    await eventually(() => {
-      const isUnchanged = receivedBytes === previousBytes;
-      previousBytes = receivedBytes;
-      expect(isUnchanged).toBe(true);
-    });
+    await expect
+      .poll(() => {
+        const isUnchanged = receivedBytes === previousBytes;
+        previousBytes = receivedBytes;
+        return isUnchanged;
+      })
+      .toBe(true);
     expect(receivedBytes).toBeLessThan(80 * 1_048_576);
   });
 });

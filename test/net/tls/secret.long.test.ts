@@ -6,12 +6,7 @@ import { connect as connectSecurely } from 'node:tls';
 import { afterEach, describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { Secret } from '../../../src/net/tls/secret.ts';
-import {
-  describeTransport,
-  eventually,
-  readEnvelopeNumber,
-  createNumberedEnvelope,
-} from '../../conformance/transport.ts';
+import { describeTransport, readEnvelopeNumber, createNumberedEnvelope } from '../../conformance/transport.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { HOST, TestNode, createTransportFixture } from '../test-node.ts';
@@ -52,10 +47,12 @@ async function recordTraffic(listeningNode: TestNode, port: number): Promise<Buf
   proxy.listen(proxyPort, HOST);
   await once(proxy, 'listening');
   const dialingNode = await TestNode.open(2, await findFreePorts(1), { id: 1, port: proxyPort }, { secret: SECRET });
-  await eventually(() => {
-    dialingNode.transport.send(1, [createNumberedEnvelope(7)]);
-    expect(listeningNode.received.length).toBeGreaterThan(0);
-  });
+  await expect
+    .poll(() => {
+      dialingNode.transport.send(1, [createNumberedEnvelope(7)]);
+      return listeningNode.received.length;
+    })
+    .toBeGreaterThan(0);
   await dialingNode.transport.close();
   await new Promise((resolve) => void proxy.close(resolve));
   return Buffer.concat(parts);
@@ -84,11 +81,10 @@ describe('a secret', () => {
     'rejects a node with %s, and both nodes report why',
     async (_name, secret, firstReason, secondReason, rejectionReason) => {
       const [first, second] = await startPair(SECRET, secret);
-      await eventually(() => {
-        expect(first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([firstReason]);
-        expect(second.transport.reachability.map(({ failureReason }) => failureReason)).toEqual([secondReason]);
-        expect(first.authFailures).toContain(rejectionReason);
-      });
+      await expect
+        .poll(() => [first, second].map(({ transport }) => transport.reachability))
+        .toMatchObject([[{ failureReason: firstReason }], [{ failureReason: secondReason }]]);
+      await expect.poll(() => first.authFailures).toContain(rejectionReason);
       first.transport.send(2, [createNumberedEnvelope(1)]);
       second.transport.send(1, [createNumberedEnvelope(1)]);
       expect([first.connectedPeers, first.received, second.received]).toEqual([[], [], []]);
@@ -121,10 +117,12 @@ describe('a secret', () => {
     cleanups.push(async () => silentSockets.forEach((socket) => socket.destroy()));
     const dialingNode = await TestNode.open(2, await findFreePorts(1), { id: 1, port }, { secret: SECRET });
     cleanups.push(() => dialingNode.transport.close());
-    await eventually(() => {
-      dialingNode.transport.send(1, [createNumberedEnvelope(7)]);
-      expect(listeningNode.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toContain(7);
-    });
+    await expect
+      .poll(() => {
+        dialingNode.transport.send(1, [createNumberedEnvelope(7)]);
+        return listeningNode.received.map(({ envelope }) => readEnvelopeNumber(envelope));
+      })
+      .toContain(7);
   });
 
   test('limits the effect of a corrupted TLS handshake to its own connection', async () => {

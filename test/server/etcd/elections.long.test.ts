@@ -2,6 +2,7 @@
  * Tests the lock service with a third-party gRPC client, through every node and across a leader crash. Also checks that
  * a real etcd still gives the responses that the scripts in scripts/calls expect.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials } from '@grpc/grpc-js';
 import { readFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
@@ -52,7 +53,7 @@ class FailoverClient {
       // Only the gRPC status code 14 (UNAVAILABLE) causes a failover.
       if (getValueAtPath(error, 'code') !== 14 || performance.now() > endMs) throw error;
       this.#nodeIndex += 1;
-      await new Promise((resolve) => void setTimeout(resolve, 20));
+      await sleep(20);
     }
   }
 
@@ -76,7 +77,7 @@ test('only one client at a time holds a lock, even if the clients use different 
       holder = id;
       holderHistory.push(id);
       if (holderHistory.length === CLIENT_COUNT) await (await cluster.leader()).crash();
-      await new Promise((resolve) => void setTimeout(resolve, 1));
+      await sleep(1);
       expect(holder).toBe(id);
       holder = undefined;
       await client.call('/v3lockpb.Lock/Unlock', { key: getValueAtPath(lock, 'key') });

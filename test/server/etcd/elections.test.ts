@@ -5,11 +5,13 @@
  * The gRPC status codes in this file are OK (0), UNKNOWN (2), DEADLINE_EXCEEDED (4) and UNAVAILABLE (14).
  */
 import { connect } from 'node:net';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
+import { until } from '../../support/until.ts';
 import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { base64 as b64 } from './placeholders.ts';
@@ -20,7 +22,6 @@ const LOCK = '/v3lockpb.Lock/Lock';
 const UNLOCK = '/v3lockpb.Lock/Unlock';
 const CAMPAIGN = '/v3electionpb.Election/Campaign';
 const OBSERVE = '/v3electionpb.Election/Observe';
-const nextEventLoopTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
 let server: NodeServer;
@@ -41,12 +42,8 @@ async function startWaiting(lease: number, path = LOCK, headers: Readonly<Record
   const call = client.open(path, headers);
   call.send({ name: b64('l'), lease });
   call.stream.end();
-  await waitUntil(() => service.machine.get(`l/${lease}`) !== undefined);
+  await until(() => service.machine.get(`l/${lease}`) !== undefined);
   return call;
-}
-
-async function waitUntil(condition: () => boolean): Promise<void> {
-  while (!condition()) await nextEventLoopTurn();
 }
 
 describe('a client that waits for a lock', () => {
@@ -59,24 +56,24 @@ describe('a client that waits for a lock', () => {
     const clockSpy = vi.spyOn(performance, 'now').mockImplementation(() => now() + 3_600_000);
     onTestFinished(() => clockSpy.mockRestore());
     expect(await call.outcome).toMatchObject({ code: 4 });
-    await waitUntil(() => service.machine.get('l/8') === undefined);
+    await until(() => service.machine.get('l/8') === undefined);
   });
 
   test('leaves the queue when its connection ends', async () => {
     const otherClient = new GrpcClient(server.port);
     otherClient.open(LOCK).send({ name: b64('l'), lease: 8 });
-    await waitUntil(() => service.machine.get('l/8') !== undefined);
+    await until(() => service.machine.get('l/8') !== undefined);
     otherClient.close();
-    await waitUntil(() => service.machine.get('l/8') === undefined);
+    await until(() => service.machine.get('l/8') === undefined);
   });
 
   test('leaves the queue when it half-closes its HTTP/1.1 connection', async () => {
     const socket = connect(server.port, '127.0.0.1');
     const body = JSON.stringify({ name: b64('l'), lease: 8 });
     socket.write(`POST /v3/lock/lock HTTP/1.1\r\ncontent-length: ${body.length}\r\n\r\n${body}`);
-    await waitUntil(() => service.machine.get('l/8') !== undefined);
+    await until(() => service.machine.get('l/8') !== undefined);
     socket.end();
-    await waitUntil(() => service.machine.get('l/8') === undefined);
+    await until(() => service.machine.get('l/8') === undefined);
   });
 
   test('leaves the queue even if it disconnects before the write that enqueues it is acknowledged', async () => {
@@ -84,23 +81,23 @@ describe('a client that waits for a lock', () => {
     service.deliver = (reply) => void heldReplies.push(reply);
     const call = client.open(LOCK);
     call.send({ name: b64('l'), lease: 8 });
-    await waitUntil(() => service.machine.get('l/8') !== undefined);
+    await until(() => service.machine.get('l/8') !== undefined);
     client.close();
-    await waitUntil(() => server.connectionCount === 0);
+    await until(() => server.connectionCount === 0);
     service.deliver = (reply) => reply();
     for (const reply of heldReplies) reply();
-    await waitUntil(() => service.machine.get('l/8') === undefined);
+    await until(() => service.machine.get('l/8') === undefined);
   });
 
   test('keeps its position in the queue if it sends a second request with the same lease and then cancels the first', async () => {
     const firstCall = await startWaiting(8);
     const secondCall = client.open(LOCK);
     secondCall.send({ name: b64('l'), lease: 8 });
-    await waitUntil(() => service.machine.store.revision === 4);
+    await until(() => service.machine.store.revision === 4);
     // The HTTP/2 error code 8 is CANCEL.
     firstCall.stream.reset(8);
     await client.call(UNLOCK, { key: b64('l/7') });
-    await waitUntil(() => secondCall.responses.length > 0);
+    await until(() => secondCall.responses.length > 0);
     expect(secondCall.responses).toMatchObject([{ key: b64('l/8') }]);
     expect(service.machine.get('l/8')).toBe('');
   });
@@ -110,9 +107,9 @@ describe('a client that waits for a lock', () => {
     service.deliver = (reply) => void heldReplies.push(reply);
     const otherClient = new GrpcClient(server.port);
     otherClient.open(LOCK).send({ name: b64('l'), lease: 7 });
-    await waitUntil(() => heldReplies.length > 0);
+    await until(() => heldReplies.length > 0);
     otherClient.close();
-    await waitUntil(() => server.connectionCount === 1);
+    await until(() => server.connectionCount === 1);
     service.deliver = (reply) => reply();
     for (const reply of heldReplies) reply();
     await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
@@ -165,7 +162,7 @@ describe('a client that waits for a lock', () => {
         return call;
       });
       // The first client gets the lock with one request. Each other client also looks up its predecessor once.
-      await waitUntil(() => service.requests.length === 1 + 2 * count);
+      await until(() => service.requests.length === 1 + 2 * count);
       await client.call('/etcdserverpb.KV/Put', { key: b64('a') });
       expect(service.requests).toHaveLength(2 + 2 * count);
       await client.call(UNLOCK, { key: b64('l/7') });
@@ -185,15 +182,15 @@ describe('an observer of an election', () => {
   test('receives each value that the leader proclaims, and then the value of the next leader', async () => {
     const call = client.open(OBSERVE);
     call.send({ name: b64('l') });
-    await waitUntil(() => service.requests.length === 1);
+    await until(() => service.requests.length === 1);
     for (const value of ['one', 'two', 'three']) service.apply(createPut('l/7', value, 7n));
-    await waitUntil(() => listValues(call).at(-1) === 'three');
+    await until(() => listValues(call).at(-1) === 'three');
     service.apply(createPut('l/8', 'next', 8n));
     service.apply(createPut('l/7', 'four', 7n));
     service.apply(createPut('l/7', 'five', 7n));
-    await waitUntil(() => listValues(call).at(-1) === 'five');
+    await until(() => listValues(call).at(-1) === 'five');
     service.apply({ kind: 'leaseRevoke', id: 7n });
-    await waitUntil(() => listValues(call).at(-1) === 'next');
+    await until(() => listValues(call).at(-1) === 'next');
     expect(listValues(call).slice(-4)).toEqual(['three', 'four', 'five', 'next']);
   });
 
@@ -201,14 +198,14 @@ describe('an observer of an election', () => {
     service.apply(createPut('l/7', 'x', 7n));
     const call = client.open(OBSERVE);
     call.send({ name: b64('l') });
-    await waitUntil(() => call.responses.length === 1);
+    await until(() => call.responses.length === 1);
     call.stream.pause();
     for (let i = 0; i < 40; i++) {
       service.apply(createPut('l/7', `${i}`.padEnd(1_000_000), 7n));
-      await nextEventLoopTurn();
+      await yieldToEventLoop();
     }
     call.stream.resume();
-    await waitUntil(() => listValues(call).at(-1)?.startsWith('39') === true);
+    await until(() => listValues(call).at(-1)?.startsWith('39') === true);
     expect(call.responses.length).toBeLessThan(10);
   });
 });

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
+import { until } from '../../support/until.ts';
 import { STATUS } from '../fake-service.ts';
 import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
@@ -35,7 +36,7 @@ function makeNodeFail(): void {
 }
 
 async function waitForStatuses(call: Call, count: number): Promise<readonly unknown[]> {
-  while (call.responses.length < count) await new Promise((resolve) => void setImmediate(resolve));
+  await until(() => call.responses.length >= count);
   return call.responses;
 }
 
@@ -76,7 +77,7 @@ test('health watchers receive each status change once, and the server polls the 
     expect(await waitForStatuses(call, 2)).toEqual([{ status: 'SERVING' }, { status: 'NOT_SERVING' }]);
   }
   client.close();
-  while (server.connectionCount > 0) await new Promise((resolve) => void setImmediate(resolve));
+  await until(() => server.connectionCount === 0);
   const countAfter = service.requests.length;
   vi.advanceTimersByTime(2000);
   expect(service.requests).toHaveLength(countAfter);

@@ -1,5 +1,5 @@
 /** An idle watch stays ahead of the store's own compaction, and nothing else sends it an empty response. */
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { type Operation, createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import type { TestControls } from '../../../src/net/protocol.ts';
@@ -228,10 +228,10 @@ test.each([
   onTestFinished(() => client.close());
   const watch = client.open('/etcdserverpb.Watch/Watch', userAgent === undefined ? {} : { 'user-agent': userAgent });
   watch.send({ create_request: { key: btoa('quiet'), progress_notify } });
-  await vi.waitUntil(() => watch.responses.length > 0, { timeout: 60_000 });
+  await expect.poll(() => watch.responses.length, { timeout: 60_000 }).toBeGreaterThan(0);
 
   for (let i = 0; i < 260; i++) await client.call('/etcdserverpb.KV/Put', { key: btoa('other') });
   await client.call('/etcdserverpb.KV/Put', { key: btoa('quiet') });
-  await vi.waitFor(() => expect(watch.responses.at(-1)).toHaveProperty('events'), { timeout: 60_000 });
+  await expect.poll(() => watch.responses.at(-1), { timeout: 60_000 }).toHaveProperty('events');
   expect(watch.responses.slice(1, -1)).toHaveLength(count);
 });

@@ -5,6 +5,7 @@
 import { request as requestHttp1 } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { NO_LEADER } from '../../../src/net/request-kinds.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
@@ -84,7 +85,7 @@ describe.each([
     const { body, lines, hasEnded } = post('/v3/lease/keepalive');
     for (const chunk of [' {"I', 'D":5}', '{"ID":5}{"ID":"5"} {"x":"}\\"{[","ID"', ':5}']) {
       body.write(chunk);
-      await new Promise((resolve) => void setTimeout(resolve, 20));
+      await sleep(20);
     }
     await expect.poll(lines).toHaveLength(4);
     body.end();
@@ -146,7 +147,7 @@ describe.each([
       await expect.poll(lines).toHaveLength(1);
     }
     service.leader = 0;
-    await expect.poll(strict.hasEnded, { timeout: 20_000 }).toBe(true);
+    await expect.poll(strict.hasEnded).toBe(true);
     expect(strict.lines()[1]).toContain('etcdserver: no leader');
     expect(plain.hasEnded()).toBe(false);
   });

@@ -4,6 +4,7 @@
  * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8)
  * and UNAVAILABLE (14).
  */
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
@@ -14,6 +15,7 @@ import { SERVER_LIMITS, type ServerLimits } from '../../../src/server/connection
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { FairSocket } from '../../../src/server/turns.ts';
 import { collectGarbage } from '../../support/garbage.ts';
+import { until } from '../../support/until.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
@@ -21,7 +23,6 @@ import { StoreService } from './store-service.ts';
 
 const MIB = 1_048_576;
 const b64 = (text: string): string => Buffer.from(text, 'latin1').toString('base64');
-const nextEventLoopTurn = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
 
 let service: StoreService;
 let server: NodeServer;
@@ -169,7 +170,7 @@ describe('responses', () => {
     call.stream.pause();
     call.send({ key: b64('k'), range_end: b64('l') });
     call.stream.end();
-    while (service.requests.length === 0) await nextEventLoopTurn();
+    await until(() => service.requests.length > 0);
     // Wait until the server closes an idle client. By then, its stall timeout and idle timeout have passed.
     const idleClient = new GrpcClient(server.port);
     await new Promise((resolve) => void idleClient.socket.once('close', resolve));
@@ -203,9 +204,9 @@ describe('responses', () => {
     // The client's flow-control windows are wide open, so the socket fills up first.
     const get = { key: b64('k') };
     for (let i = 0; i < 500; i++) void client.call('/etcdserverpb.KV/Range', get);
-    while (service.requests.length === 0) await nextEventLoopTurn();
+    await until(() => service.requests.length > 0);
     client.socket.pause();
-    while (server.connectionCount > 0) await nextEventLoopTurn();
+    await until(() => server.connectionCount === 0);
     expect(service.requests.length).toBeLessThan(40);
   });
 
@@ -214,16 +215,16 @@ describe('responses', () => {
     const reader = new GrpcClient(serverWithDefaultLimits.port);
     const calls = Array.from({ length: 12 }, () => reader.open('/etcdserverpb.Watch/Watch'));
     for (const call of calls) call.send({ create_request: { key: b64('k') } });
-    while (calls.some(({ responses }) => responses.length === 0)) await nextEventLoopTurn();
+    await until(() => calls.every(({ responses }) => responses.length > 0));
     for (const { stream } of calls) stream.pause();
     for (let i = 0; i < 3; i++) {
       service.apply(createPut('k', 'v'.repeat(MIB)));
-      await nextEventLoopTurn();
+      await yieldToEventLoop();
     }
     expect(await reader.call('/etcdserverpb.KV/Put', { key: b64('a') })).toMatchObject({ code: 0 });
     expect(await reader.call('/etcdserverpb.KV/Range', { key: b64('k') })).toMatchObject({ code: 0 });
     for (const { stream } of calls) stream.resume();
-    while (calls.some(isBehind)) await nextEventLoopTurn();
+    await until(() => !calls.some(isBehind));
     reader.close();
   });
 });
@@ -283,7 +284,7 @@ describe('timeouts', () => {
   test('a node that stops ends its streams at once, so that their clients fail over', async () => {
     const call = client.open('/etcdserverpb.Watch/Watch');
     call.send({ create_request: { key: b64('k') } });
-    while (call.responses.length === 0) await nextEventLoopTurn();
+    await until(() => call.responses.length > 0);
     const closed = server.close();
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: server stopped' });
     await closed;
@@ -292,7 +293,7 @@ describe('timeouts', () => {
   test('a stream that requires a leader fails some time after the leader is lost', async () => {
     const call = client.open('/etcdserverpb.Lease/LeaseKeepAlive', { hasleader: 'true' });
     call.send({ ID: 1 });
-    while (call.responses.length === 0) await nextEventLoopTurn();
+    await until(() => call.responses.length > 0);
     service.leader = 0;
     // The gRPC status code 14 is UNAVAILABLE.
     expect(await call.outcome).toMatchObject({ code: 14, message: 'etcdserver: no leader' });

@@ -3,6 +3,7 @@
  * backup is complete.
  */
 import { createHash } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
 import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
@@ -112,7 +113,7 @@ test('produces no further parts while the client reads nothing', async () => {
   // The parts fill the flow-control window of the stream, and the server buffers 1 MiB more.
   const expectedCount = Math.ceil((STREAM_WINDOW_BYTES + 1_048_576) / PART.length);
   await expect.poll(() => backup.sentCount).toBe(expectedCount);
-  await new Promise((resolve) => void setTimeout(resolve, 50));
+  await sleep(50);
   expect(backup.sentCount).toBe(expectedCount);
   client.close();
   await expect.poll(() => backup.isClosed).toBe(true);

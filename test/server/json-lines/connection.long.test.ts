@@ -11,6 +11,7 @@ import type { NodeServer } from '../../../src/server/node-server.ts';
 import { ServerMetrics } from '../../../src/server/counters.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
+import { until } from '../../support/until.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
@@ -371,7 +372,7 @@ describe('json lines: framing and pipelining', () => {
     service.deliver = (send) => heldReplies.push(send);
     const connection = await openRawConnection(server.port);
     connection.socket.end(toLine({ Get: { key: 'a' } }) + toLine({ Get: { key: 'b' } }));
-    while (heldReplies.length < 2) await new Promise(setImmediate);
+    await until(() => heldReplies.length >= 2);
     expect(connection.text()).toBe('');
     for (const send of heldReplies.toReversed()) send();
     expect(await connection.closed).toBe('{"status":"not_found"}\n'.repeat(2));
@@ -385,7 +386,7 @@ describe('json lines: framing and pipelining', () => {
     connection.socket.end([set, set, get, get, del, get].map((request) => toLine(request)).join(''));
     const batchSizes: number[] = [];
     while (batchSizes.length < 4) {
-      while (heldReplies.length === 0) await new Promise(setImmediate);
+      await until(() => heldReplies.length > 0);
       batchSizes.push(heldReplies.length);
       for (const send of heldReplies.splice(0)) send();
     }
@@ -405,10 +406,10 @@ describe('json lines: framing and pipelining', () => {
     const connection = await openRawConnection(server.port);
     const [set, get] = [{ Set: { key: 'a', value: '1' } }, { Get: { key: 'a' } }];
     connection.socket.end([set, get, 'Status', { Get: { key: 'a', concurrent: true } }].map(toLine).join(''));
-    while (heldReplies.length < 3) await new Promise(setImmediate);
+    await until(() => heldReplies.length >= 3);
     expect(service.requests.map(({ kind }) => kind)).toEqual(['write', 'status', 'query']);
     for (const send of heldReplies.splice(0)) send();
-    while (heldReplies.length < 1) await new Promise(setImmediate);
+    await until(() => heldReplies.length > 0);
     for (const send of heldReplies) send();
     expect((await connection.closed).split('\n')).toHaveLength(5);
   });
@@ -429,7 +430,7 @@ describe('json lines: framing and pipelining', () => {
     for (let i = 0; i < 50; i++) service.data.set(`k${i}`, encodeUtf8(String(i)));
     const connection = await openRawConnection(server.port);
     connection.socket.write(Array.from({ length: 50 }, (_, i) => toLine({ Get: { key: `k${i}` } })).join(''));
-    while (heldReplies.length < 50) await new Promise(setImmediate);
+    await until(() => heldReplies.length >= 50);
     for (const send of heldReplies.toReversed()) send();
     const replies = await connection.waitForLines(50);
     expect(replies).toEqual(Array.from({ length: 50 }, (_, i) => `{"status":"ok","data":"${i}"}`));
@@ -443,7 +444,7 @@ describe('json lines: framing and pipelining', () => {
     let chunkCount = 0;
     connection.socket.on('data', () => (chunkCount += 1));
     connection.socket.write(toLine({ Get: { key: 'a' } }).repeat(100));
-    while (heldReplies.length < 100) await new Promise(setImmediate);
+    await until(() => heldReplies.length >= 100);
     for (const send of heldReplies) send();
     await connection.waitForLines(100);
     expect(chunkCount).toBe(1);
@@ -479,7 +480,7 @@ describe('json lines: the server', () => {
     service.deliver = (send) => heldReplies.push(send);
     const connection = await openRawConnection(server.port);
     connection.socket.write(toLine({ Set: { key: 'a', value: '1' } }));
-    while (heldReplies.length < 1) await new Promise(setImmediate);
+    await until(() => heldReplies.length > 0);
     expect(server.connectionCount).toBe(1);
     const closed = server.close();
     heldReplies[0]?.();
@@ -493,7 +494,7 @@ describe('json lines: the server', () => {
     service.deliver = () => undefined;
     const connection = await openRawConnection(server.port);
     connection.socket.write(toLine({ Get: { key: 'a' } }));
-    while (service.requests.length < 1) await new Promise(setImmediate);
+    await until(() => service.requests.length > 0);
     await server.close();
     expect(await connection.closed).toBe('');
   });

@@ -4,6 +4,7 @@
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
@@ -12,6 +13,7 @@ import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import { collectGarbage } from '../../support/garbage.ts';
+import { until } from '../../support/until.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
 import type { RawConnection } from '../raw-connection.ts';
@@ -88,8 +90,6 @@ afterAll(() => {
     `memory after each hostile client, compared with before the first:\n${reportLines.join('\n')}\n`,
   );
 });
-
-const yieldToEventLoop = (): Promise<void> => new Promise(setImmediate);
 
 /**
  * Writes `chunk` repeatedly until the server closes the connection or `bytesMax` is reached. Returns the bytes written.
@@ -323,7 +323,7 @@ describe('hostile clients: timeouts', () => {
     connection.socket.write('{bad}\n');
     await connection.ended;
     await flood(connection, Buffer.from(SMUGGLED_SET.repeat(1_000)), 1_024 * MIB);
-    while (server.connectionCount > 0) await yieldToEventLoop();
+    await until(() => server.connectionCount === 0);
     connection.socket.destroy();
   });
 });
@@ -363,7 +363,7 @@ describe('hostile clients: connections', () => {
     expect(server.connectionCount).toBe(1_024);
     expect(overloadedCount).toBeGreaterThanOrEqual(64);
     for (const socket of sockets) socket.destroy();
-    while (server.connectionCount > 0) await yieldToEventLoop();
+    await until(() => server.connectionCount === 0);
   });
 
   test('a client over the connection limit gets an error, and its requests are not executed', async () => {
@@ -371,7 +371,7 @@ describe('hostile clients: connections', () => {
     const firstWire = await openRawConnection(server.port);
     expect(await sendAndReadAll(server.port, SMUGGLED_SET)).toContain('"code":"overloaded"');
     firstWire.socket.destroy();
-    while (server.connectionCount > 0) await yieldToEventLoop();
+    await until(() => server.connectionCount === 0);
   });
 
   test('the server survives 200 connection resets in the middle of a request or before its response', async () => {
@@ -382,7 +382,7 @@ describe('hostile clients: connections', () => {
       if (i % 4 > 1) await yieldToEventLoop();
       connection.socket.resetAndDestroy();
     }
-    while (server.connectionCount > 0) await yieldToEventLoop();
+    await until(() => server.connectionCount === 0);
     service.deliver = (send) => send();
   });
 });
@@ -442,14 +442,14 @@ describe('hostile clients: pipelining', () => {
     const connection = await openRawConnection(server.port);
     connection.socket.pause();
     const flooding = flood(connection, Buffer.from('{"Get":{"key":"big"}}\n'.repeat(1_000)), 64 * MIB);
-    while (service.requests.length === 0) await yieldToEventLoop();
+    await until(() => service.requests.length > 0);
     await waitForServerClock(50);
     const requestCount = service.requests.length;
     // Each reply has 1 MiB, so the server reaches its limit on unsent bytes and stops reading long before 256 requests
     // are in flight.
     expect(requestCount).toBeLessThan(64);
     expect(measureLiveMemoryMib() - beforeMib).toBeLessThan(48);
-    while (server.connectionCount > 0) await yieldToEventLoop();
+    await until(() => server.connectionCount === 0);
     expect(service.requests.length).toBeLessThan(64);
     connection.socket.destroy();
     await flooding;

@@ -3,6 +3,7 @@
  * malicious.
  */
 import { type Socket, connect } from 'node:net';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import type { HeaderField } from '../../../src/net/http2/frames.ts';
@@ -22,16 +23,12 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { createGetRequest } from '../../support/requests.ts';
+import { until } from '../../support/until.ts';
 import { StoreService } from '../etcd/store-service.ts';
 import { LONG_TIMEOUTS, waitForServerClock } from '../server-clock.ts';
 import { startServer } from '../start-server.ts';
 
 const MIB = 1_048_576;
-const yieldToEventLoop = (): Promise<void> => new Promise((resolve) => void setImmediate(resolve));
-
-async function waitUntil(condition: () => boolean): Promise<void> {
-  while (!condition()) await yieldToEventLoop();
-}
 
 /** The client's end of an HTTP/2 connection, on which a test starts gRPC calls. */
 class TestConnection {
@@ -87,7 +84,7 @@ class NativeTestCall {
 
   /** Waits for the call to end, and returns its status. */
   async waitForEnd(): Promise<{ readonly code: number; readonly message: string } | undefined> {
-    await waitUntil(() => this.stream.isClosed);
+    await until(() => this.stream.isClosed);
     return parseGrpcStatus(this.headerFields);
   }
 }
@@ -119,7 +116,7 @@ beforeEach(() => {
 
 afterEach(async () => {
   const honestCall = openConnection().startCall('test').sendRequest({ kind: 'ready' });
-  await waitUntil(() => honestCall.receivedItems.length > 0);
+  await until(() => honestCall.receivedItems.length > 0);
   expect(honestCall.receivedItems).toEqual([{ kind: 'reply', id: 0, reply: { kind: 'ok', index: expect.anything() } }]);
   for (const { socket } of connections) socket.destroy();
   connections = [];
@@ -181,10 +178,10 @@ describe('the server ends a call and ignores its further input', () => {
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
     call.sendRequest(PUT);
-    await waitUntil(() => heldResponses.length === 1);
+    await until(() => heldResponses.length === 1);
     const closed = server.close();
     call.send({ kind: 'request', id: 7, request: PUT });
-    await waitUntil(() => call.receivedItems.some(({ kind }) => kind === 'reply'));
+    await until(() => call.receivedItems.some(({ kind }) => kind === 'reply'));
     heldResponses[0]?.();
     expect(await call.waitForEnd()).toMatchObject({ code: 0 });
     expect(call.receivedItems.filter(({ kind }) => kind === 'reply')).toMatchObject([
@@ -204,12 +201,12 @@ describe('the server bounds the memory that it uses for a client', () => {
     const heldResponses: (() => void)[] = [];
     service.deliver = (send) => heldResponses.push(send);
     for (let i = 0; i < 50; i++) call.sendRequest({ kind: 'ready' }, 10);
-    await waitUntil(() => heldResponses.length === 20);
+    await until(() => heldResponses.length === 20);
     for (let i = 0; i < 5; i++) await yieldToEventLoop();
     expect(service.requests).toHaveLength(20);
     service.deliver = (send) => send();
     for (const send of heldResponses) send();
-    await waitUntil(() => call.receivedItems.length === 500);
+    await until(() => call.receivedItems.length === 500);
   });
 
   test('whose large messages must wait for earlier requests, and does not time them out', async () => {
@@ -219,13 +216,13 @@ describe('the server bounds the memory that it uses for a client', () => {
     // These messages exceed the stream's flow-control window.
     const largePut = createWriteRequest(createPut('k', 'v'.repeat(1_000_000)));
     for (let i = 0; i < 6; i++) call.sendRequest(largePut);
-    await waitUntil(() => heldResponses.length === 1);
+    await until(() => heldResponses.length === 1);
     // The server stops reading for longer than the timeout for an incomplete message. That is not the client's fault,
     // so the call must stay open.
     await waitForServerClock(400);
     service.deliver = (send) => send();
     heldResponses[0]?.();
-    await waitUntil(() => call.receivedItems.length === 6 || call.stream.isClosed);
+    await until(() => call.receivedItems.length === 6 || call.stream.isClosed);
     expect(call.receivedItems).toHaveLength(6);
   });
 
@@ -233,9 +230,9 @@ describe('the server bounds the memory that it uses for a client', () => {
     const connection = await startServerAndConnect({ writeStallMs: 100 });
     service.apply(createPut('k', 'v'.repeat(MIB)));
     const call = connection.startCall('test').sendRequest(createGetRequest('k'), 500);
-    await waitUntil(() => service.requests.length > 0);
+    await until(() => service.requests.length > 0);
     connection.socket.pause();
-    await waitUntil(() => server.connectionCount === 0);
+    await until(() => server.connectionCount === 0);
     expect(service.requests.length).toBeLessThan(40);
     expect(call.receivedItems.length).toBeLessThan(40);
   });
@@ -255,7 +252,7 @@ describe('a client that reads slowly', () => {
     const connection = await startServerAndConnect();
     const call = connection.startCall('test');
     for (let id = 0; id < 1_200; id++) call.watch(id, `w${id % 3}`);
-    await waitUntil(() => call.receivedItems.length === 1_200);
+    await until(() => call.receivedItems.length === 1_200);
     call.stream.pause();
     const startRevision = service.machine.store.revision;
     for (let i = 0; i < 9; i++) {
@@ -264,7 +261,7 @@ describe('a client that reads slowly', () => {
     }
     // Another connection is not delayed.
     const otherCall = openConnection().startCall('test').sendRequest(createGetRequest('w1'));
-    await waitUntil(() => otherCall.receivedItems.length === 1);
+    await until(() => otherCall.receivedItems.length === 1);
     call.stream.resume();
     const revisions = new Map<number, number[]>();
     let processedCount = 1_200;
@@ -279,7 +276,7 @@ describe('a client that reads slowly', () => {
       processedCount = call.receivedItems.length;
       return revisions.size === 1_200 && [...revisions.values()].every(({ length }) => length >= 3);
     };
-    await waitUntil(isComplete);
+    await until(isComplete);
     for (const [id, watchRevisions] of revisions) {
       // The nine writes cycle through three keys, so each watch sees every third revision.
       expect(watchRevisions).toEqual([1, 4, 7].map((offset) => startRevision + offset + (id % 3)));

@@ -2,7 +2,8 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { sharedCluster, startCluster, until } from '../../cluster/support.ts';
+import { sharedCluster, startCluster } from '../../cluster/support.ts';
+import { until } from '../../support/until.ts';
 import { openExecutor } from './open-executor.ts';
 
 const getSharedCluster = sharedCluster({ clientPorts: true });

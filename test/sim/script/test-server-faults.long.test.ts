@@ -4,8 +4,8 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TEST_SERVER_COMMANDS } from '../../../src/sim/script/commands.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
-import { until } from '../../cluster/support.ts';
 import { type Call, GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
+import { until } from '../../support/until.ts';
 
 let store: TestServer;
 let client: GrpcClient;

@@ -11,9 +11,10 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
-import { sendLine, until } from '../../cluster/support.ts';
+import { sendLine } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
 import { CA_CERT, NODE_CERT } from '../../support/certificates.ts';
+import { until } from '../../support/until.ts';
 
 /** The key "a" in base64. */
 const KEY = 'YQ==';

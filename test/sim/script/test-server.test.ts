@@ -1,10 +1,11 @@
 /** Tests that etcd clients work with the test server, and that commands control its time and faults. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { TestServer } from '../../../src/sim/script/test-server.ts';
 import { findCodeBlocks } from '../../support/readme.ts';
-import { until } from '../../cluster/support.ts';
 import { GrpcClient, type Outcome } from '../../server/etcd/grpc-client.ts';
+import { until } from '../../support/until.ts';
 
 const KV = '/etcdserverpb.KV';
 
@@ -66,7 +67,7 @@ test('time stays stopped while a watch waits, and the same requests give the sam
   watch.send({ create_request: { key: toBase64('a') } });
   await until('the watch is created', () => watch.responses.length === 1);
   const beforeMs = store.cluster.time.nowMs();
-  await new Promise((resolve) => void setTimeout(resolve, 50));
+  await sleep(50);
   expect(store.cluster.time.nowMs()).toBe(beforeMs);
   const firstPut = await put(connectTo(), 'a');
   const otherStore = await TestServer.start({ nodes: 3, seed: 1, listen: [{ host: '127.0.0.1', port: 0 }] });

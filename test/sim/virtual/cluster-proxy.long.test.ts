@@ -5,8 +5,9 @@ import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { TestServer, type TestServerOptions } from '../../../src/sim/script/test-server.ts';
-import { sendLine, until } from '../../cluster/support.ts';
+import { sendLine } from '../../cluster/support.ts';
 import { GrpcClient } from '../../server/etcd/grpc-client.ts';
+import { until } from '../../support/until.ts';
 
 /** The key "a" in base64. */
 const KEY = 'YQ==';

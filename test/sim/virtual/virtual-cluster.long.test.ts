@@ -1,11 +1,12 @@
 /** Tests a cluster in virtual time that is controlled by commands. */
 import { execFileSync } from 'node:child_process';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { parseAction } from '../../../src/learn/lessons/lesson.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { until } from '../../cluster/support.ts';
+import { until } from '../../support/until.ts';
 
 const NODES = [1, 2, 3, 4, 5];
 
@@ -110,13 +111,13 @@ describe('VirtualCluster', () => {
 
   test('advances time only after `control("run")` and until `control("stop")`', async () => {
     const { cluster } = await User.start();
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    await sleep(50);
     expect(cluster.view()).toMatchObject({ atMs: 0, leader: 0 });
     cluster.time.control('run');
     await until('a leader is elected', () => cluster.view().leader !== 0);
     cluster.time.control('stop');
     const { atMs } = cluster.view();
-    await new Promise((resolve) => setTimeout(resolve, 50));
+    await sleep(50);
     expect(cluster.view().atMs).toBe(atMs);
   });
 
