@@ -297,10 +297,13 @@ describe('demo without a terminal', () => {
     expect(await demo.stop()).toMatchObject({ exitStatus: 0, err: '' });
   });
 
-  test.each(['SIGINT', 'a closed pipe'])('removes its data after %s in the middle of a repair', async (cause) => {
+  test.each([
+    ['SIGINT', true],
+    ['a closed pipe', false],
+  ])('removes its data after %s in the middle of a repair', async (_, isInterrupted) => {
     const { demo, TMPDIR } = await startDemo();
     await demo.waitForOutput(/\$ restart all/);
-    if (cause === 'SIGINT') demo.child.kill(cause);
+    if (isInterrupted) demo.child.kill('SIGINT');
     else demo.child.stdout.destroy();
     expect(await demo.finished).toMatchObject({ exitStatus: 0, err: '' });
     expect(readdirSync(TMPDIR)).toEqual([]);

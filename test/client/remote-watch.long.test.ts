@@ -24,7 +24,10 @@ function createNodeWithOneChange(): FakeService {
   return service;
 }
 
-test.each(['hangs', 'stops'])('a watch resumes at another node when its own node %s', async (fault) => {
+test.each([
+  ['hangs', false],
+  ['stops', true],
+])('a watch resumes at another node when its own node %s', async (_, isStopped) => {
   const services = [createNodeWithOneChange(), createNodeWithOneChange()] as const;
   const [first, second] = await Promise.all(
     services.map((service) => startServer(service, { limits: { lingerMs: 50 } })),
@@ -35,7 +38,7 @@ test.each(['hangs', 'stops'])('a watch resumes at another node when its own node
   });
   const changes = client.watch('k', { after: 4, previous: true })[Symbol.asyncIterator]();
   expect(await changes.next()).toMatchObject({ value: { revision: 5, value: VALUE, previous: VALUE } });
-  if (fault === 'stops') await first.close();
+  if (isStopped) await first.close();
   else services[0].deliver = () => undefined;
   expect(await changes.next()).toMatchObject({ value: { revision: 6 } });
   await changes.return?.();

@@ -187,34 +187,34 @@ const READINESS_REQUESTS = Array.from(
 const WATCH_MESSAGES = '{"create_request":{"key":"YQ=="}}\n'.repeat(REQUEST_COUNT);
 const WATCH_STREAM = `POST /v3/watch HTTP/1.1\r\nContent-Length: ${WATCH_MESSAGES.length}\r\n\r\n${WATCH_MESSAGES}`;
 
-describe.each(['plain text', 'TLS'])(
-  'a burst of requests in %s is spread over many turns of the event loop',
-  (transport) => {
-    test.each([
-      ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
-      ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
-      ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
-      ['HTTP/2 streams', buildHttp2(buildHttp2GetRequests('/livez', REQUEST_COUNT)), 'clients'],
-      [
-        'requests batched into one message of the native client protocol',
-        buildGrpcCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
-        'clients',
-      ],
-      ['messages of one streaming call to the JSON gateway', WATCH_STREAM, 'clients'],
-      [
-        'a streaming call to the JSON gateway that is pipelined behind other requests',
-        `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
-        'clients',
-      ],
-    ])('%s', async (_, input, target) => {
-      const service = new FakeService();
-      const server = await startServerWithProbes({ service, ...(transport === 'TLS' && { tls: NODE_CERT }) });
-      const counts = countRequestsPerTurn(service);
-      const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
-      const isSecure = transport === 'TLS' && target === 'clients';
-      send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
-      await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
-      expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
-    });
-  },
-);
+describe.each([
+  ['plain text', false],
+  ['TLS', true],
+])('a burst of requests in %s is spread over many turns of the event loop', (_transport, isTls) => {
+  test.each([
+    ['JSON lines', `${'"Status"'.padEnd(31)}\n`.repeat(REQUEST_COUNT), 'clients'],
+    ['pipelined HTTP/1.1', LIVEZ_REQUESTS, 'clients'],
+    ['pipelined HTTP/1.1 on the probe port', LIVEZ_REQUESTS, 'probes'],
+    ['HTTP/2 streams', buildHttp2(buildHttp2GetRequests('/livez', REQUEST_COUNT)), 'clients'],
+    [
+      'requests batched into one message of the native client protocol',
+      buildGrpcCall(encodeCallHeaders(undefined), Buffer.concat(encodeClientItems(READINESS_REQUESTS))),
+      'clients',
+    ],
+    ['messages of one streaming call to the JSON gateway', WATCH_STREAM, 'clients'],
+    [
+      'a streaming call to the JSON gateway that is pipelined behind other requests',
+      `${'GET /version HTTP/1.1\r\n\r\n'.repeat(200)}${WATCH_STREAM}`,
+      'clients',
+    ],
+  ])('%s', async (_, input, target) => {
+    const service = new FakeService();
+    const server = await startServerWithProbes({ service, ...(isTls && { tls: NODE_CERT }) });
+    const counts = countRequestsPerTurn(service);
+    const port = target === 'probes' ? (server.probePort ?? 0) : server.port;
+    const isSecure = isTls && target === 'clients';
+    send(isSecure ? connectSecurely({ host: HOST, port, ca: CA_CERT }) : connect(port, HOST), input);
+    await expect.poll(() => counts.reduce((sum, count) => sum + count, 0)).toBe(REQUEST_COUNT);
+    expect(Math.max(...counts)).toBeLessThan(REQUEST_COUNT / 3);
+  });
+});

@@ -112,8 +112,15 @@ function buildNativeCall(createItem: (id: number) => ClientItem): Buffer {
   return buildHttp2(CLIENT_STREAM_PATH, Buffer.concat(messages), 1);
 }
 
+interface ClientTraits {
+  /** The client has only one response in flight, which takes a small part of a server's memory budget. */
+  readonly isModest?: boolean;
+  /** The fake store has only a fixed status, and makes no snapshots. */
+  readonly needsRealNode?: boolean;
+}
+
 /** The name of each greedy client, and all the bytes that it sends. */
-export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[] = [
+export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer, traits?: ClientTraits])[] = [
   ['JSON reads', buildJsonLines({ Get: { key: 'a-zeros' } }, 256)],
   [
     'JSON transactions',
@@ -121,12 +128,12 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
     buildJsonLines({ Txn: { then: Array.from({ length: 4 }, () => ({ Get: { key: 'big/10' } })) } }, 256),
   ],
   ['JSON compare-and-sets', buildJsonLines({ Cas: { key: 'a-zeros', expected: 'x', value: 'y' } }, 256)],
-  ['a JSON watch', buildJsonLines({ Watch: { prefix: '', after: 1 } }, 1)],
-  ['HTTP/1.1 reads', buildHttp1('/v3/kv/range', GET_FOUR_KEYS, 100)],
+  ['a JSON watch', buildJsonLines({ Watch: { prefix: '', after: 1 } }, 1), { isModest: true }],
+  ['HTTP/1.1 reads', buildHttp1('/v3/kv/range', GET_FOUR_KEYS, 100), { isModest: true }],
   ['HTTP/1.1 lists', buildHttp1('/v3/kv/range', GET_ALL_KEYS, 10)],
-  ['an HTTP/1.1 watch', buildHttp1('/v3/watch', WATCH_ALL_KEYS, 1)],
+  ['an HTTP/1.1 watch', buildHttp1('/v3/watch', WATCH_ALL_KEYS, 1), { isModest: true }],
   ['HTTP/2 reads', buildHttp2('/v3/kv/range', Buffer.from(JSON.stringify(GET_FOUR_KEYS)), 300)],
-  ['HTTP/2 metrics', buildHttp2('/metrics', undefined, 1000)],
+  ['HTTP/2 metrics', buildHttp2('/metrics', undefined, 1000), { needsRealNode: true }],
   ['gRPC reads', buildGrpc('/etcdserverpb.KV/Range', GET_FOUR_KEYS, 300)],
   ['the last bytes of gRPC reads', buildGrpc('/etcdserverpb.KV/Range', GET_ONE_KEY, 60, VALUE_BYTES)],
   ['gRPC lists', buildGrpc('/etcdserverpb.KV/Range', GET_ALL_KEYS, 2)],
@@ -135,7 +142,7 @@ export const GREEDY_CLIENTS: readonly (readonly [name: string, bytes: Buffer])[]
   ['thousands of gRPC watches', buildManyWatches()],
   ['gRPC Election.Leader responses', buildGrpc('/v3electionpb.Election/Leader', { name: b64('election') }, 300)],
   ['gRPC Election.Observe streams', buildGrpc('/v3electionpb.Election/Observe', { name: b64('election') }, 300)],
-  ['gRPC snapshots', buildGrpc('/etcdserverpb.Maintenance/Snapshot', {}, 10)],
+  ['gRPC snapshots', buildGrpc('/etcdserverpb.Maintenance/Snapshot', {}, 10), { needsRealNode: true }],
   ['native reads', buildNativeCall((id) => ({ kind: 'request', id, request: { kind: 'query', query: NATIVE_READ } }))],
   [
     'native transactions',

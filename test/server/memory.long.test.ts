@@ -52,17 +52,15 @@ async function waitUntilIdle(): Promise<void> {
   }
 }
 
-// Skip the clients that request metrics or snapshots, because the fake store has only a fixed status and makes no
-// snapshots.
-const CLIENTS = GREEDY_CLIENTS.filter(([name]) => !/metrics|snapshots/.test(name));
+const CLIENTS = GREEDY_CLIENTS.filter(([, , traits]) => traits?.needsRealNode !== true);
 
-test.each(CLIENTS)('clients that leave %s unread stay within the budget', async (name, bytes) => {
+test.for(CLIENTS)('clients that leave %s unread stay within the budget', async ([, bytes, traits]) => {
   await openServer({ evictionMs: Infinity });
   // The server of the previous test becomes garbage only after its last callbacks have run.
   await waitUntilIdle();
   const baselineBytes = measureLiveBytes();
   // A client that can have only one response in flight needs more connections to fill the budget.
-  for (let i = 0; i < (/^an? |HTTP\/1.1 reads/.test(name) ? 24 : 4); i++) {
+  for (let i = 0; i < (traits?.isModest === true ? 24 : 4); i++) {
     sockets.push(startGreedyClient(server.port, bytes));
   }
   await expect.poll(() => server.connectionCount).toBe(sockets.length);

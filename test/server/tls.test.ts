@@ -167,11 +167,14 @@ describe.each(['TLSv1.2', 'TLSv1.3'] as const)(
       return { response, session };
     }
 
-    test.each(['at first', 'after a renewal'])('%s', async (moment) => {
+    test.each([
+      ['at first', false],
+      ['after a renewal', true],
+    ])('%s', async (_, isRenewed) => {
       const tls = { ...NODE_CERT, ca: CA_CERT };
       const server = await startTlsServer(tls);
       const { port } = server;
-      if (moment === 'after a renewal') server.setCertificates(tls);
+      if (isRenewed) server.setCertificates(tls);
 
       const { response, session } = await sendRequest({ port, ...OTHER_HOST_CERT });
       expect(response).toContain('200 OK');

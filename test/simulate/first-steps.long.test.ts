@@ -23,13 +23,16 @@ test('a clock can jump at the first step of a process', async () => {
   expect(message).toContain('anna has a wrong clock');
 });
 
-test.each(['result', 'event'])('a timeout can fire before the %s of a service arrives', async (kind) => {
+test.each([
+  ['result', true],
+  ['event', false],
+])('a timeout can fire before the %s of a service arrives', async (_, awaitsResult) => {
   const { message } = await captureFailure({ seeds: 10 }, async ({ spawn, service }) => {
     const events = new EventEmitter();
     const bank = service({ pay: () => sleep(5).then(() => events.emit('paid')) });
     await spawn('anna', async () => {
       const paying = bank.pay();
-      const outcome = await Promise.race([kind === 'result' ? paying : once(events, 'paid'), sleep(1000, 'timeout')]);
+      const outcome = await Promise.race([awaitsResult ? paying : once(events, 'paid'), sleep(1000, 'timeout')]);
       if (outcome === 'timeout') throw new Error('timed out');
     }).done;
   });

@@ -220,10 +220,13 @@ test('a watch that fails while it reads the existing keys is not called a scan',
   expect(message).toContain('requestFailures: false');
 });
 
-test.each(['test', 'fake'])('a report gives no advice on passing if a check of the %s has failed', async (checker) => {
+test.each([
+  ['test', false],
+  ['fake', true],
+])('a report gives no advice on passing if a check of the %s has failed', async (_, callsFake) => {
   const { message } = await captureFailure({ seeds: 10 }, async ({ spawn, client, service }) => {
     const bank = service(new Bank());
-    const onFailure = (): unknown => checker === 'fake' && bank.pay(undefined);
+    const onFailure = (): unknown => callsFake && bank.pay(undefined);
     await spawn('anna', ({ client: own }) => own.set('a', '1').catch(onFailure)).done;
     if ((await client.get('a')) === undefined) throw new Error('the write is lost');
   });

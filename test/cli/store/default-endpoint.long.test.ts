@@ -47,12 +47,15 @@ async function openNode(
 
 const FIVE_NODES = { 1: 9001, 2: 9002, 3: 9003, 4: 9004, 5: 9005 };
 
-test.each(['down', 'frozen'])('commands find the store while its first two nodes are %s', async (fault) => {
-  if (fault === 'frozen') for (const port of [9001, 9002]) (await openNode(port, FIVE_NODES)).deliver = () => undefined;
+test.each([
+  ['down', false],
+  ['frozen', true],
+])('commands find the store while its first two nodes are %s', async (_, areFrozen) => {
+  if (areFrozen) for (const port of [9001, 9002]) (await openNode(port, FIVE_NODES)).deliver = () => undefined;
   const third = await openNode(9003, FIVE_NODES, { address: '127.0.0.1:8000' });
   expect(await runInProcess(['set', 'a', '1'])).toMatchObject({ code: 0 });
   expect(third.writeCount).toBe(1);
-  if (fault === 'frozen') return;
+  if (areFrozen) return;
   expect(await runInProcess(['status'])).toMatchObject({ code: 0, out: expect.stringMatching(/9003 +leader/) });
   expect(await runInProcess(['snapshot'])).toMatchObject({ code: 0, out: expect.stringContaining('9003 has saved') });
   expect(await runInProcess(['status', '--node'])).toMatchObject({ code: 69 });

@@ -202,12 +202,12 @@ describe('sharded()', () => {
   });
 
   test.each([
-    { action: 'sets', watchStart: 'before' },
-    { action: 'deletes', watchStart: 'before' },
-    { action: 'sets', watchStart: 'after' },
+    { action: 'sets', watchStart: 'before', setsKeys: true, watchesEarly: true },
+    { action: 'deletes', watchStart: 'before', setsKeys: false, watchesEarly: true },
+    { action: 'sets', watchStart: 'after', setsKeys: true, watchesEarly: false },
   ])(
     'a watch sees all changes of a transaction that $action keys, although the writer dies (the watch starts $watchStart the commit)',
-    async ({ action, watchStart }) => {
+    async ({ setsKeys, watchesEarly }) => {
       const { store, clients } = await openShards();
       for (const key of KEYS) await store.set(key, 'old');
       // The writer dies right after it has recorded the commit decision, before it applies the writes.
@@ -222,11 +222,11 @@ describe('sharded()', () => {
           return result;
         };
       }
-      const earlyWatch = watchStart === 'before' ? store.watch('key/') : undefined;
+      const earlyWatch = watchesEarly ? store.watch('key/') : undefined;
       await store.scan('key/');
       await sharded(clients).transaction((tx) => {
         for (const key of KEYS) {
-          if (action === 'sets') tx.set(key, 'new');
+          if (setsKeys) tx.set(key, 'new');
           else tx.delete(key);
         }
       });

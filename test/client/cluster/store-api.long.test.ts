@@ -416,13 +416,16 @@ describe('watch()', () => {
     expect(received).toEqual(['now/a a1', 'now/b b3', 'now/c later']);
   });
 
-  test.each(['in this process', 'over TCP'])('does not block other requests of its client (%s)', async (where) => {
+  test.each([
+    ['in this process', false],
+    ['over TCP', true],
+  ])('does not block other requests of its client (%s)', async (_, isRemote) => {
     const addresses = cluster.nodes.map((node) => node.client);
-    const client = where === 'over TCP' ? await connect(addresses) : cluster.client();
+    const client = isRemote ? await connect(addresses) : cluster.client();
     const idleWatch = client.watch('never/')[Symbol.asyncIterator]();
     const idleResult = idleWatch.next();
     const changes = client.watch('soon/');
-    for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, where);
+    for (let i = 0; i < 3; i++) await client.set(`soon/${i}`, 'v');
     const receivedKeys: string[] = [];
     for await (const { key } of changes) if (receivedKeys.push(Buffer.from(key).toString()) === 3) break;
     expect(receivedKeys).toEqual(['soon/0', 'soon/1', 'soon/2']);

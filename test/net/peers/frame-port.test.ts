@@ -6,9 +6,9 @@ import { packFrame } from '../../../src/net/peers/msgpack.ts';
 import { postFrame } from '../../../src/net/peers/frame-port.ts';
 
 test.each([
-  [100, 'copied'],
-  [100_000, 'transferred'],
-] as const)('a frame of %i bytes is %s', async (byteCount, mode) => {
+  [100, 'copied', 100],
+  [100_000, 'transferred', 0],
+] as const)('a frame of %i bytes is %s', async (byteCount, _mode, keptBytes) => {
   const { port1, port2 } = new MessageChannel();
   const frame = Uint8Array.from({ length: byteCount }, (_, i) => i % 251);
   const expected = frame.slice();
@@ -16,7 +16,7 @@ test.each([
     port2.once('message', resolve);
   });
   postFrame(port1, frame);
-  expect(frame.length).toBe(mode === 'copied' ? byteCount : 0);
+  expect(frame.length).toBe(keptBytes);
   // `toEqual` would take a second for the large frame.
   expect(isDeepStrictEqual(await receivedFrame, expected)).toBe(true);
   port1.close();

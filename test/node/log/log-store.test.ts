@@ -162,30 +162,30 @@ describe('LogStore', () => {
     expect(formatLog(recover(crashWorstCase(fs)))).toEqual(['18@2']);
   });
 
-  test.each(['a crash', 'a full disk'])(
-    'compaction keeps the term and the vote, even if the newest segment has no record after %s',
-    (cause) => {
-      let fs = createDisk();
-      let { store } = openReplica(fs, 100);
-      const hardState = { term: 7, vote: 3, commit: 0 };
-      append(store, 1, 1, 5, hardState);
-      fs.intercept = ({ kind, path }) => {
-        const isRecord = kind === 'write' && path.endsWith('2.wal') && fs.peekFile(path).length > 0;
-        if (!isRecord) return undefined;
-        return cause === 'a crash' ? { kind: 'powerCut' } : { kind: 'error', errno: 'ENOSPC' };
-      };
-      expect(() => append(store, 1, 6, 6, hardState)).toThrow();
-      if (cause === 'a crash') {
-        fs = crashWorstCase(fs);
-        ({ store } = openReplica(fs, 100));
-      }
-      expect(fs.list('data/wal')).toHaveLength(2);
-      store.saveSnapshot({ index: 5, term: 1 }, CONFIG, []);
-      store.compact(5);
-      fs.intercept = undefined;
-      expect(recover(crashWorstCase(fs)).hardState).toEqual({ ...hardState, commit: 5 });
-    },
-  );
+  test.each([
+    ['a crash', true],
+    ['a full disk', false],
+  ])('compaction keeps the term and the vote, even if the newest segment has no record after %s', (_, isCrash) => {
+    let fs = createDisk();
+    let { store } = openReplica(fs, 100);
+    const hardState = { term: 7, vote: 3, commit: 0 };
+    append(store, 1, 1, 5, hardState);
+    fs.intercept = ({ kind, path }) => {
+      const isRecord = kind === 'write' && path.endsWith('2.wal') && fs.peekFile(path).length > 0;
+      if (!isRecord) return undefined;
+      return isCrash ? { kind: 'powerCut' } : { kind: 'error', errno: 'ENOSPC' };
+    };
+    expect(() => append(store, 1, 6, 6, hardState)).toThrow();
+    if (isCrash) {
+      fs = crashWorstCase(fs);
+      ({ store } = openReplica(fs, 100));
+    }
+    expect(fs.list('data/wal')).toHaveLength(2);
+    store.saveSnapshot({ index: 5, term: 1 }, CONFIG, []);
+    store.compact(5);
+    fs.intercept = undefined;
+    expect(recover(crashWorstCase(fs)).hardState).toEqual({ ...hardState, commit: 5 });
+  });
 
   test.each<Fault>([{ kind: 'powerCut' }, { kind: 'error', errno: 'ENOSPC' }])(
     'never recovers a commit index without the entries that it covers: $kind at any file system call',

@@ -155,12 +155,15 @@ describe('a watch at a node', () => {
     expect(network.host(follower).runningNode.status().snapshotIndex).toBeGreaterThan(50);
   });
 
-  test.each(['is cut off', 'has a full disk'])('ends promptly if the node %s, and resumes on another node', (fault) => {
+  test.each([
+    ['is cut off', true],
+    ['has a full disk', false],
+  ])('ends promptly if the node %s, and resumes on another node', (_, isIsolated) => {
     const { network, leader } = startCluster();
     const follower = (leader % 3) + 1;
     const client = watchAt(network, follower);
     const { fs } = network.host(follower);
-    if (fault === 'is cut off') network.isolate(follower);
+    if (isIsolated) network.isolate(follower);
     else fs.capacityBytes = fs.usedBytes;
     const expected = [...putMany(network, leader, 'w/a', 10)];
     expect(network.runUntil(() => client.visitedNodes.length > 1, 3000)).toBe(true);

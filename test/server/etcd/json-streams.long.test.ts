@@ -164,20 +164,23 @@ describe.each([
   });
 
   test.each([
-    ['text that is not a message', 'x', 'must begin with {'],
-    ['a message with an invalid field', '{"ID":"x"}', 'ID'],
-    ['a partial message followed by the end of the body', '{"ID":', 'not complete'],
-    ['a partial message that is never completed', '{"ID":', 'did not arrive in time'],
-  ])('%s ends the stream with an error, after the responses to earlier messages', async (name, text, errorText) => {
-    const { body, lines, hasEnded } = post('/v3/lease/keepalive');
-    body.write(`{"ID":5}${text}`);
-    if (name.endsWith('the end of the body')) body.end();
-    await expect.poll(hasEnded).toBe(true);
-    expect(lines()).toHaveLength(2);
-    expect(lines()[0]).toMatch(RENEWAL_RESPONSE);
-    expect(lines()[1]).toMatch(/^\{"error":/);
-    expect(lines()[1]).toContain(errorText);
-  });
+    ['text that is not a message', 'x', 'must begin with {', { endsBody: false }],
+    ['a message with an invalid field', '{"ID":"x"}', 'ID', { endsBody: false }],
+    ['a partial message followed by the end of the body', '{"ID":', 'not complete', { endsBody: true }],
+    ['a partial message that is never completed', '{"ID":', 'did not arrive in time', { endsBody: false }],
+  ])(
+    '%s ends the stream with an error, after the responses to earlier messages',
+    async (_title, text, errorText, { endsBody }) => {
+      const { body, lines, hasEnded } = post('/v3/lease/keepalive');
+      body.write(`{"ID":5}${text}`);
+      if (endsBody) body.end();
+      await expect.poll(hasEnded).toBe(true);
+      expect(lines()).toHaveLength(2);
+      expect(lines()[0]).toMatch(RENEWAL_RESPONSE);
+      expect(lines()[1]).toMatch(/^\{"error":/);
+      expect(lines()[1]).toContain(errorText);
+    },
+  );
 });
 
 test('a stream waits for the responses to earlier requests on its connection', async () => {

@@ -94,17 +94,22 @@ test('while no node runs, every request but a script fails at once, and uses up 
   expect(await put()).toMatchObject({ code: 0 });
 });
 
-test.each(['TCP', 'TLS', ...(process.platform === 'win32' ? [] : ['a Unix socket'])])(
+const LISTENERS = [
+  ['TCP', { isTls: false, isUnix: false }],
+  ['TLS', { isTls: true, isUnix: false }],
+  ['a Unix socket', { isTls: false, isUnix: true }],
+] as const;
+
+test.each(LISTENERS.filter(([, { isUnix }]) => !isUnix || process.platform !== 'win32'))(
   'over %s, a gRPC client finds no server during an outage, and a script can end it',
-  async (kind) => {
-    const host = kind === 'a Unix socket' ? join(tmpdir(), `oxide-${process.pid}.sock`) : '127.0.0.1';
-    const listen = [{ host, port: 0, ...(kind === 'TLS' && { tls: NODE_CERT }) }];
+  async (_, { isTls, isUnix }) => {
+    const host = isUnix ? join(tmpdir(), `oxide-${process.pid}.sock`) : '127.0.0.1';
+    const listen = [{ host, port: 0, ...(isTls && { tls: NODE_CERT }) }];
     const store = await TestServer.start({ nodes: 1, seed: 1, isTimeStopped: true, listen });
     onTestFinished(() => store.stop());
-    const target =
-      kind === 'a Unix socket' ? { path: host } : { host, port: Number(at(store.addresses, 0).split(':')[1]) };
+    const target = isUnix ? { path: host } : { host, port: Number(at(store.addresses, 0).split(':')[1]) };
     const open = (ALPNProtocols: string[]): Socket => {
-      const socket = kind === 'TLS' ? dialTls({ ...target, ca: CA_CERT, ALPNProtocols }) : dial(target);
+      const socket = isTls ? dialTls({ ...target, ca: CA_CERT, ALPNProtocols }) : dial(target);
       onTestFinished(() => void socket.destroy());
       return socket.on('error', () => undefined);
     };
