@@ -1,7 +1,7 @@
 /** Tests clients whose own certificate has expired, or is renewed while they run. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import type { Certificates } from '../../src/net/tls/tls.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
@@ -14,9 +14,7 @@ import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { STATUS } from './connect-fixture.ts';
-import { closeAll, closeLater, findUnusedEndpoint } from './servers.ts';
-
-afterEach(closeAll);
+import { closeLater, findUnusedEndpoint } from './servers.ts';
 
 const EXPIRY_MESSAGE = 'the certificate of this client has expired at 2020-01-02T00:00:00.000Z';
 

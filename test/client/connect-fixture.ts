@@ -1,23 +1,21 @@
 /** A real server that is backed by an in-memory node, for the tests of the remote client. */
-import { afterEach, beforeEach } from 'vitest';
+import { beforeEach } from 'vitest';
 import { type ConnectOptions, type RemoteClient, connect } from '../../src/client/connect.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS as FULL_STATUS } from '../server/fake-service.ts';
-import { type UnaryService, getServerEndpoint, closeAll, closeLater, openServer } from './servers.ts';
+import { type UnaryService, getServerEndpoint, closeLater, openServer } from './servers.ts';
 import { LONG_TIMEOUT } from '../support/client-timeouts.ts';
 
 export let service: FakeService;
 export let server: NodeServer;
 
-/** Opens a new server for each test of a file, and closes all servers and clients after the test. */
+/** Opens a new server for each test of a file. */
 export function useServer(): void {
   beforeEach(async () => {
     service = new FakeService();
     service.status = STATUS;
     server = await openServer(service);
   });
-
-  afterEach(closeAll);
 }
 
 export async function connectClient(

@@ -1,7 +1,7 @@
 /** Tests that the remote transport refreshes its member list, and never switches to another cluster. */
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
-import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RemoteCluster, connect } from '../../src/client/connect.ts';
 import { RemoteTransport } from '../../src/client/remote-transport.ts';
 import { at } from '../../src/lib/assert.ts';
@@ -11,9 +11,7 @@ import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT } from '../support/client-timeouts.ts';
 import { FakeService, STATUS } from '../server/fake-service.ts';
 import { until } from '../support/until.ts';
-import { getServerEndpoint, closeAll, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
-
-afterEach(closeAll);
+import { getServerEndpoint, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 
 test('close() stops refreshing the member list, even while a status request is in flight', async () => {
   const setTimeoutSpy = vi.spyOn(timers, 'setTimeout');

@@ -1,26 +1,15 @@
 /** Real and misbehaving servers for the tests of the remote client. */
 import { type AddressInfo, type Socket, createServer } from 'node:net';
+import { onTestFinished } from 'vitest';
 import type { NodeService } from '../../src/net/protocol.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService } from '../server/fake-service.ts';
 import { listenLocally, startServer } from '../server/start-server.ts';
 
-interface Closable {
-  readonly close: () => Promise<void>;
-}
-
-let openResources: Closable[] = [];
-
-/** Registers a resource for {@link closeAll} to close. */
-export function closeLater(resource: Closable): void {
-  openResources.push(resource);
-}
-
-/** Closes all registered resources, in reverse order of registration. */
-export async function closeAll(): Promise<void> {
-  for (const each of openResources.toReversed()) await each.close();
-  openResources = [];
+/** Closes a resource when the test ends. */
+export function closeLater(resource: { close(): Promise<void> }): void {
+  onTestFinished(() => resource.close());
 }
 
 /** A node that serves requests but no watches. */

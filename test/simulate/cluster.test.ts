@@ -2,7 +2,7 @@
  * Tests `SimulatedCluster`. Unless a test calls `advance()`, its clock moves only while a request waits for its
  * response.
  */
-import { afterEach, expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { SimulatedCluster } from '../../src/simulate.ts';
 import { LONG } from '../support/tags.ts';
 
@@ -29,17 +29,12 @@ test('refuses a data directory', async () => {
 });
 
 const MINUTE_MS = 60_000;
-const clusters: SimulatedCluster[] = [];
 
 async function startCluster(): Promise<SimulatedCluster> {
   const cluster = await SimulatedCluster.start();
-  clusters.push(cluster);
+  onTestFinished(() => cluster.stop());
   return cluster;
 }
-
-afterEach(async () => {
-  await Promise.all(clusters.splice(0).map((cluster) => cluster.stop()));
-});
 
 test('advance() lets a TTL of half an hour expire at once', LONG, async () => {
   const cluster = await startCluster();

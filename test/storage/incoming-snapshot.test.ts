@@ -3,22 +3,15 @@ import { describe, expect, test } from 'vitest';
 import { equalBytes } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
-import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { IncomingSnapshot, UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../../src/storage/snapshot-file.ts';
-import { failNthCall } from '../support/disk-faults.ts';
+import { createDisk, failNthCall } from '../support/disk-faults.ts';
 import { buildSnapshotBytes, computeIdentity, splitIntoSlices } from '../support/snapshots.ts';
 import { LONG } from '../support/tags.ts';
 
 const POSITION = { index: 9, term: 2 };
 const DIRECTORY = 'snapshots';
-
-function newDisk(): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.makeDirectory(DIRECTORY);
-  fs.syncDirectory('.');
-  return fs;
-}
 
 /** Returns a snapshot of about `length` bytes. */
 function createSnapshotBytes(length: number): Uint8Array {
@@ -40,7 +33,7 @@ function verifyAll(incoming: IncomingSnapshot): string {
 describe('IncomingSnapshot', () => {
   test('writes a part only if it extends the bytes already received without a gap', () => {
     const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const incoming = openIncoming(fs, bytes);
     const writeRange = (start: number, end: number): number => {
       incoming.write(start, bytes.subarray(start, end));
@@ -66,7 +59,7 @@ describe('IncomingSnapshot', () => {
     'leaves no file open if %s() fails while it resumes an earlier transfer',
     (kind) => {
       const bytes = createSnapshotBytes(4 * SNAPSHOT_SLICE_BYTES);
-      const fs = newDisk();
+      const fs = createDisk(DIRECTORY);
       openIncoming(fs, bytes).close();
       fs.intercept = failNthCall(1, { kind: 'error', errno: 'EIO' }, kind);
       expect(() => openIncoming(fs, bytes)).toThrow(StorageError);
@@ -79,7 +72,7 @@ describe('IncomingSnapshot', () => {
     for (let i = 0; i < bytes.length; i++) {
       const damaged = bytes.slice();
       damaged[i] = (damaged[i] ?? 0) ^ 0x10;
-      const incoming = openIncoming(newDisk(), bytes);
+      const incoming = openIncoming(createDisk(DIRECTORY), bytes);
       incoming.write(0, damaged);
       expect(verifyAll(incoming), `byte ${i}`).toBe('damaged');
     }
@@ -87,7 +80,7 @@ describe('IncomingSnapshot', () => {
       { index: 8, term: 2 },
       { index: 9, term: 1 },
     ]) {
-      const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, computeIdentity(position, bytes));
+      const incoming = new IncomingSnapshot(createDisk(DIRECTORY), DIRECTORY, computeIdentity(position, bytes));
       incoming.write(0, bytes);
       expect(verifyAll(incoming)).toBe('damaged');
     }
@@ -96,14 +89,14 @@ describe('IncomingSnapshot', () => {
   test('rejects a well-formed snapshot whose checksum differs from the one that the sender announced', () => {
     const bytes = createSnapshotBytes(50);
     const identity = { ...computeIdentity(POSITION, bytes), crc32: 7 };
-    const incoming = new IncomingSnapshot(newDisk(), DIRECTORY, identity);
+    const incoming = new IncomingSnapshot(createDisk(DIRECTORY), DIRECTORY, identity);
     incoming.write(0, bytes);
     expect(verifyAll(incoming)).toBe('damaged');
   });
 
   test('reports a newer format as `otherFormat`, not as damage', () => {
     const bytes = buildSnapshotBytes({ ...POSITION, format: 7 }, []);
-    const incoming = openIncoming(newDisk(), bytes);
+    const incoming = openIncoming(createDisk(DIRECTORY), bytes);
     incoming.write(0, bytes);
     expect(incoming.verify()).toEqual({
       kind: 'otherFormat',
@@ -112,7 +105,7 @@ describe('IncomingSnapshot', () => {
   });
 
   test('close() keeps the file, and discard() removes it and is idempotent', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const bytes = createSnapshotBytes(100);
     openIncoming(fs, bytes).close();
     expect(fs.list(DIRECTORY)).toHaveLength(1);
@@ -132,7 +125,7 @@ describe('IncomingSnapshot', () => {
     const random = new Random('arrival');
     let resumedRuns = 0;
     for (let run = 0; run < 4; run++) {
-      let fs = newDisk();
+      let fs = createDisk(DIRECTORY);
       let incoming = openIncoming(fs, bytes);
       fs.syncDirectory(DIRECTORY);
       const sentSliceCount = random.int(Math.ceil(0.9 * slices.length), slices.length - 1);

@@ -8,18 +8,11 @@ import { StepwiseCheckpointWriter } from '../../src/storage/checkpoint-steps.ts'
 import { formatIncomingName } from '../../src/storage/incoming-snapshot.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
-import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
+import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
-import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
+import { crashWorstCase, createDisk, failNthCall } from '../support/disk-faults.ts';
 
 const DIRECTORY = 'snapshots';
-
-function newDisk(): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.makeDirectory(DIRECTORY);
-  fs.syncDirectory('.');
-  return fs;
-}
 
 function openStore(fs: CrashFileSystem): SnapshotStore {
   return new SnapshotStore({ fs, directory: DIRECTORY });
@@ -51,12 +44,12 @@ function getSnapshotPath(index: number): string {
 
 describe('SnapshotStore', () => {
   test('an empty store has no snapshot', () => {
-    const store = openStore(newDisk());
+    const store = openStore(createDisk(DIRECTORY));
     expect([readNewest(store), store.listIndexes(), store.open(1)]).toEqual([undefined, [], undefined]);
   });
 
   test('open() leaves no file open when it fails', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, []);
     fs.intercept = failNthCall(1, { kind: 'error', errno: 'EIO' }, 'size');
@@ -65,7 +58,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() writes a durable, human-readable file that reads back unchanged', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const lines = ['{"key":"é\u2028\\n"}', '', '  ', '{"end":true,"lines":0,"crc32":"00000000"}'];
     save(openStore(fs), { index: 12, term: 3, sessions: [1, { id: 2 }] }, lines);
     const crashedFs = crashWorstCase(fs);
@@ -80,7 +73,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() handles zero lines, and writes many lines in chunks', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, []);
     expect(readNewest(store)?.lines).toEqual([]);
@@ -97,7 +90,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() writes in steps, keeps the old snapshot current until the last step, and can be aborted', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 1, term: 1 }, ['old']);
     const lines = Array.from({ length: 30_000 }, (_, i) => `{"k":"${i}"}`);
@@ -114,7 +107,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() syncs the file and its directory in separate steps', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const writer = new StepwiseCheckpointWriter(openStore(fs).save({ index: 1, term: 1 }, ['line']));
     const stepsThatSync: number[] = [];
     let step = 0;
@@ -124,7 +117,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() rejects a line that contains a newline or a lone surrogate', () => {
-    const store = openStore(newDisk());
+    const store = openStore(createDisk(DIRECTORY));
     for (const line of ['a\nb', '\ud800']) {
       expect(() => save(store, { index: 1, term: 1 }, [line])).toThrow(/snapshot line/);
     }
@@ -132,7 +125,7 @@ describe('SnapshotStore', () => {
   });
 
   test('save() keeps only the snapshot with the highest index, and compares indexes as numbers', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     for (const index of [9, 10, 100, 1_000_000]) save(store, { index, term: 1 }, [`at ${index}`]);
     expect(store.listIndexes()).toEqual([1_000_000]);
@@ -146,7 +139,7 @@ describe('SnapshotStore', () => {
     for (let n = 1; ; n++) {
       let isDone = false;
       for (let seed = 0; seed < 12; seed++) {
-        const fs = newDisk();
+        const fs = createDisk(DIRECTORY);
         const store = openStore(fs);
         save(store, { index: 1, term: 1 }, ['first']);
         save(store, { index: 5, term: 1 }, ['old']);
@@ -174,7 +167,7 @@ describe('SnapshotStore', () => {
 
   test('save() throws when any call fails, and leaves the old snapshot or the new one', () => {
     for (let n = 1; ; n++) {
-      const fs = newDisk();
+      const fs = createDisk(DIRECTORY);
       const store = openStore(fs);
       save(store, { index: 5, term: 1 }, ['old']);
       fs.intercept = failNthCall(fs.callCount + n, { kind: 'error', errno: 'ENOSPC' });
@@ -203,7 +196,7 @@ describe('SnapshotStore', () => {
   });
 
   test('reports every single-bit flip and every truncation of the newest snapshot as corruption', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     save(store, { index: 9, term: 2 }, ['{"k":"a"}', '{"k":"b"}']);
@@ -225,7 +218,7 @@ describe('SnapshotStore', () => {
   });
 
   test('rejects a snapshot whose file name has the wrong index, and an unknown file', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['x']);
     fs.overwriteFile(getSnapshotPath(6), fs.peekFile(getSnapshotPath(5)));
@@ -236,7 +229,7 @@ describe('SnapshotStore', () => {
   });
 
   test('opening a store removes leftover temporary files', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     fs.overwriteFile(`${getSnapshotPath(7)}.tmp`, encodeUtf8('{"index":7'));
     expect(readNewest(openStore(fs))).toBeUndefined();
     expect(fs.list(DIRECTORY)).toEqual([]);
@@ -244,7 +237,7 @@ describe('SnapshotStore', () => {
 
   test('install() durably installs a snapshot from another store, and preserves unknown header fields', () => {
     const bytes = buildSnapshotBytes({ index: 9, term: 2, config: [1, 2, 3] }, ['a', 'b']);
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     const file = store.install(deliverSnapshot(store, { index: 9, term: 2 }, bytes));
@@ -258,7 +251,7 @@ describe('SnapshotStore', () => {
   test('install() rejects a snapshot that is not completely verified', () => {
     const bytes = buildSnapshotBytes({ index: 9, term: 2 }, ['a', 'b']).slice();
     bytes[20] = (bytes[20] ?? 0) ^ 1;
-    const store = openStore(newDisk());
+    const store = openStore(createDisk(DIRECTORY));
     const incoming = deliverSnapshot(store, { index: 9, term: 2 }, bytes);
     expect(() => store.install(incoming)).toThrow('Only a verified snapshot can be installed');
     expect(readNewest(store)).toBeUndefined();
@@ -269,7 +262,7 @@ describe('SnapshotStore', () => {
     for (const fault of [{ kind: 'powerCut' }, { kind: 'error', errno: 'EIO' }] as const) {
       let failures = 0;
       for (let n = 1, isDone = false; !isDone; n++) {
-        const fs = newDisk();
+        const fs = createDisk(DIRECTORY);
         const store = openStore(fs);
         save(store, { index: 5, term: 1 }, ['old']);
         fs.intercept = failNthCall(fs.callCount + n, fault);
@@ -289,7 +282,7 @@ describe('SnapshotStore', () => {
   });
 
   test('install() can be retried after the disk was full', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     const incoming = deliverSnapshot(store, { index: 9, term: 2 }, buildSnapshotBytes({ index: 9, term: 2 }, ['new']));
@@ -302,7 +295,7 @@ describe('SnapshotStore', () => {
   });
 
   test('an old snapshot that cannot be removed is removed when the next one is saved', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     save(store, { index: 5, term: 1 }, ['old']);
     fs.intercept = ({ kind }) => (kind === 'remove' ? { kind: 'error', errno: 'EIO' } : undefined);
@@ -314,7 +307,7 @@ describe('SnapshotStore', () => {
   });
 
   test('explains why it rejects a snapshot with a newer format', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     fs.overwriteFile(getSnapshotPath(9), buildSnapshotBytes({ index: 9, term: 2, format: 7, more: true }, ['a']));
     expect(() => readNewest(store)).toThrow(StorageError);
@@ -324,7 +317,7 @@ describe('SnapshotStore', () => {
   });
 
   test('a partly received snapshot survives a restart, and is removed once a snapshot with the same or a higher index is saved', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     const names = [3, 7].map((index) => formatIncomingName({ index, term: 1, totalBytes: 9, crc32: 1 }));
     for (const name of names) fs.overwriteFile(`${DIRECTORY}/${name}`, encodeUtf8('x'));
@@ -338,7 +331,7 @@ describe('SnapshotStore', () => {
   });
 
   test('receive() removes the files of other partly received snapshots', () => {
-    const fs = newDisk();
+    const fs = createDisk(DIRECTORY);
     const store = openStore(fs);
     const identity = { index: 3, term: 1, totalBytes: 9, crc32: 1 };
     const firstIncoming = store.receive(identity);

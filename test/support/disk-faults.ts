@@ -1,6 +1,14 @@
-/** Faults for the simulated disk. */
+/** A simulated disk, and its faults. */
 import { Random } from '../../src/lib/random.ts';
-import type { CallKind, Fault, CallInterceptor, CrashFileSystem } from '../../src/sim/engine/disk.ts';
+import { type CallKind, type Fault, type CallInterceptor, CrashFileSystem } from '../../src/sim/engine/disk.ts';
+
+/** Returns a disk with one empty directory, which survives a power cut. */
+export function createDisk(directory: string): CrashFileSystem {
+  const fs = new CrashFileSystem();
+  fs.makeDirectory(directory);
+  fs.syncDirectory('.');
+  return fs;
+}
 
 /**
  * Injects `fault` into the nth disk call, counted from the creation of the disk. With `kind`, only calls of that kind

@@ -6,7 +6,7 @@ import { Socket } from 'node:net';
 import { afterEach, assert, beforeEach, expect, test, vi } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
 import type { NodeStatus } from '../../../src/net/protocol.ts';
-import { closeAll, openServer } from '../../client/servers.ts';
+import { openServer } from '../../client/servers.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
 import { runInProcess } from '../fake-context.ts';
 
@@ -24,10 +24,9 @@ beforeEach(() => {
   });
 });
 
-afterEach(async () => {
+afterEach(() => {
   vi.restoreAllMocks();
   realPorts.clear();
-  await closeAll();
 });
 
 /** Starts a fake node at `port`. `memberPorts` maps the id of each member to its client port. */

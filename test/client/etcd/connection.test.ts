@@ -3,7 +3,7 @@
  * client tests also run against etcd, through `test/support/transports.ts`.
  */
 import { Socket } from 'node:net';
-import { afterEach, describe, expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';
 import { EtcdCalls } from '../../../src/client/etcd/calls.ts';
 import { translateFailure } from '../../../src/client/etcd/failures.ts';
@@ -16,10 +16,8 @@ import { Http2Connection } from '../../../src/net/http2/connection.ts';
 import { LIMITS, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { until } from '../../support/until.ts';
-import { closeAll, closeLater } from '../servers.ts';
+import { closeLater } from '../servers.ts';
 import { FakeEtcd } from './fake-etcd.ts';
-
-afterEach(closeAll);
 
 type Client = Awaited<ReturnType<typeof connect>>;
 

@@ -5,21 +5,14 @@
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { BootIds, readBootIds } from '../../../src/node/peers/boot-ids.ts';
-import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { createDisk } from '../../support/disk-faults.ts';
 import { LONG } from '../../support/tags.ts';
 
 const MINUTE_MS = 60_000;
 
-function createDisk(): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.makeDirectory('data');
-  fs.syncDirectory('.');
-  return fs;
-}
-
 describe('BootIds', () => {
   test('durably adds a boot id at each start', () => {
-    let fs = createDisk();
+    let fs = createDisk('data');
     expect(readBootIds(fs, 'data')).toEqual([]);
     for (const runId of [30, 20, 10]) {
       expect(new BootIds(fs, 'data', runId).all.at(-1)).toMatchObject({ progressCounter: 0, runId });
@@ -31,7 +24,7 @@ describe('BootIds', () => {
   });
 
   test('keeps the last 64 boot ids', () => {
-    const fs = createDisk();
+    const fs = createDisk('data');
     for (let runId = 1; runId <= 100; runId++) expect(new BootIds(fs, 'data', runId).all.at(-1)?.runId).toBe(runId);
     const { all } = new BootIds(fs, 'data', 101);
     expect(all.map(({ bootCount }) => bootCount)).toEqual(Array.from({ length: 64 }, (_, i) => i + 38));
@@ -39,7 +32,7 @@ describe('BootIds', () => {
   });
 
   test('renames the file of the oldest boot id if the disk is too full to create a new file', () => {
-    const fs = createDisk();
+    const fs = createDisk('data');
     for (const runId of [1, 2]) expect(new BootIds(fs, 'data', runId).all).toHaveLength(runId);
     fs.intercept = ({ kind }) => (kind === 'create' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     expect(new BootIds(fs, 'data', 3).all.map(({ runId }) => runId)).toEqual([2, 3]);
@@ -47,7 +40,7 @@ describe('BootIds', () => {
   });
 
   test('increments the progress counter of the boot id every five minutes, but only while the log grows', () => {
-    const fs = createDisk();
+    const fs = createDisk('data');
     const bootIds = new BootIds(fs, 'data', 7);
     const incrementAgeIfDue = (nowMs: number, lastIndex: number): boolean => {
       const isDue = bootIds.shouldIncrementCounter(nowMs, lastIndex);
@@ -66,7 +59,7 @@ describe('BootIds', () => {
   test('never loses a boot id once the constructor has returned, whenever the power is cut', LONG, () => {
     for (let seed = 0; seed < 300; seed++) {
       const random = new Random(seed);
-      let fs = createDisk();
+      let fs = createDisk('data');
       const returnedRuns: number[] = [];
       for (let runId = 1; runId <= 4; runId++) {
         const powerCutCallNumber = fs.callCount + random.int(1, 6);

@@ -7,9 +7,10 @@ import { equalBytes } from '../../../src/lib/bytes.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';
 import { type ReceiverView, SnapshotReceiver, type TransferEnd } from '../../../src/node/snapshot/receiver.ts';
 import { type EndedTransfer, SnapshotSender } from '../../../src/node/snapshot/sender.ts';
-import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { SnapshotSource } from '../../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../../src/storage/memory-store.ts';
+import { createDisk } from '../../support/disk-faults.ts';
 
 export type Part = Extract<Envelope, { readonly kind: 'snapshotPart' }>;
 
@@ -29,16 +30,9 @@ const SENDER = 1;
 const RECEIVER = 2;
 const DIRECTORY = 'snapshots';
 
-function createDisk(): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.makeDirectory(DIRECTORY);
-  fs.syncDirectory('.');
-  return fs;
-}
-
 export class TransferFixture {
-  readonly receiverFs: CrashFileSystem = createDisk();
-  readonly senderFs: CrashFileSystem = createDisk();
+  readonly receiverFs: CrashFileSystem = createDisk(DIRECTORY);
+  readonly senderFs: CrashFileSystem = createDisk(DIRECTORY);
   sender: SnapshotSender = new SnapshotSender(500);
   receiver: SnapshotReceiver;
   nowMs = 0;

@@ -6,7 +6,7 @@ import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { runToEnd } from '../../../src/lib/run-to-end.ts';
-import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { runCompaction } from '../../../src/storage/lsm/compaction.ts';
 import { iterateTables } from '../../../src/storage/lsm/levels.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
@@ -26,6 +26,7 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
+import { createDisk } from '../../support/disk-faults.ts';
 import { removeOrphansClosingOnError } from '../../support/remove-orphans.ts';
 import { FullHistoryEngine, VersionWriter, finishBackgroundWork } from '../../support/version-model.ts';
 
@@ -63,10 +64,7 @@ export function randomOptions(random: Random): LsmOptions {
 }
 
 export function newDisk(): CrashFileSystem {
-  const fs = new CrashFileSystem();
-  fs.makeDirectory('data');
-  fs.syncDirectory('.');
-  return fs;
+  return createDisk('data');
 }
 
 export function openStore(fs: CrashFileSystem, options: LsmOptions = TINY_OPTIONS, compactor?: Compactor): LsmStore {
