@@ -207,8 +207,8 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     const student = await openPage('');
     await student.setViewportSize({ width: 390, height: 664 });
     const wayBack = student.getByRole('link', { name: WAY_BACK });
-    const readPlace = (): Promise<string> =>
-      student.evaluate(`document.elementFromPoint(innerWidth / 2, innerHeight / 2).closest('main > section').id`);
+    const readPlace = (): Promise<string | undefined> =>
+      student.evaluate(() => document.elementFromPoint(innerWidth / 2, innerHeight / 2)?.closest('main > section')?.id);
     await announce('section=request-vote');
     await student.waitForURL(/#request-vote$/);
     await announce('section=election-timeout');

@@ -13,32 +13,46 @@ const POLL_OPTIONS = { timeout: 90_000, interval: 200 };
 const SLIDE_PAPER = { page: { width: 33.87, height: 19.05 } };
 const NOT_READY = 'Please print again';
 
+declare global {
+  interface Window {
+    runCount: number;
+  }
+}
+
 /** Each simulated run ends by compressing its link. A print cannot tell how far the page is, since it starts the rest. */
-const COUNT_RUNS_SCRIPT = `
+function countRuns(): void {
   window.runCount = 0;
   window.CompressionStream = class extends CompressionStream {
-    constructor(format) { super(format); window.runCount++; }
-  };`;
+    constructor(format: CompressionFormat) {
+      super(format);
+      window.runCount++;
+    }
+  };
+}
 
 test('Firefox plays a section and a link, and prints the essay and the lecture', OPTIONS, async () => {
   const call = await openFirefox();
-  const run = (script: string): Promise<unknown> => call('ExecuteScript', { script, args: [] });
+  const run = (inPage: (text: string) => unknown, text = ''): Promise<unknown> =>
+    call('ExecuteScript', { script: `return (${String(inPage)})(...arguments)`, args: [text] });
   const waitFor = (selector: string): Promise<void> =>
-    expect.poll(() => run(`return document.querySelector('${selector}') !== null`), POLL_OPTIONS).toBe(true);
+    expect.poll(() => run((query) => document.querySelector(query) !== null, selector), POLL_OPTIONS).toBe(true);
   const click = async (selector: string): Promise<void> => {
     await waitFor(selector);
-    await run(`document.querySelector('${selector}').click()`);
+    await run((query) => document.querySelector<HTMLElement>(query)?.click(), selector);
   };
   const print = async (settings = {}): Promise<string> => {
     const input = Buffer.from(String(await call('Print', settings)), 'base64');
     return execFileSync('pdftotext', ['-', '-'], { input, encoding: 'utf8' });
   };
   const openAndWaitForRuns = async (fragment: string, { sections }: Part): Promise<void> => {
-    await run(`window.runCount = 0; location.hash = '${fragment}'`);
-    await expect.poll(() => run('return window.runCount'), POLL_OPTIONS).toBe(sections.flatMap(listRuns).length);
+    await run((hash) => {
+      window.runCount = 0;
+      location.hash = hash;
+    }, fragment);
+    await expect.poll(() => run(() => window.runCount), POLL_OPTIONS).toBe(sections.flatMap(listRuns).length);
   };
   await call('Navigate', { url: `${PAGE.href}#sheet` });
-  await run(COUNT_RUNS_SCRIPT);
+  await run(countRuns);
 
   await openAndWaitForRuns('one-server', FIRST_PART);
   await click('#one-server > button, #one-server .prediction button');
@@ -52,7 +66,7 @@ test('Firefox plays a section and a link, and prints the essay and the lecture',
 
   await openAndWaitForRuns(`lecture/${SECOND_PART.name}`, SECOND_PART);
   // The last run has been counted, but its recording is complete only when its slide has a picture.
-  await run(`location.hash = 'lecture/${SECOND_PART.sections.at(-1)?.name}'`);
+  await run((hash) => (location.hash = hash), `lecture/${SECOND_PART.sections.at(-1)?.name}`);
   await waitFor('.lecture .picture svg');
   const lecture = await print(SLIDE_PAPER);
   expect(lecture.match(/\f/g)).toHaveLength(listSlides(false, SECOND_PART).length);

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { findLastPart, installIsInView, isPartInView, listLayoutFaults } from './page-probes.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const LAPTOP = { width: 1280, height: 720 };
@@ -12,54 +13,13 @@ const PHONE = { width: 390, height: 844 };
 const SHORT_PHONE = { width: 390, height: 664 };
 const SCENES = [...LEVELS, { name: 'free', title: 'Free play' }];
 
-/**
- * Defines `isInView`, which is true if nothing covers or clips the upper edge, the centre and the lower edge of an
- * element.
- */
-const IS_IN_VIEW_SCRIPT = `window.isInView = (element, container = element) => {
-  const { x, y, width, height } = element.getBoundingClientRect();
-  return [y + 2, y + height / 2, y + height - 2].every((top) => container.contains(document.elementFromPoint(x + width / 2, top)));
-}`;
-
-/** Finds the last visible part of the picture, in the order in which the lessons introduce the parts. */
-const FIND_LAST_PART_SCRIPT = `['.server', '.logs', '.fields', '.leader-progress']
-  .findLast((part) => document.querySelector(part)?.checkVisibility())`;
-
-/**
- * Scrolls to each button in turn, and lists what is wrong with the layout. On a phone, the servers and their logs must
- * be in view together with each button that changes them.
- */
-const LIST_FAULTS_SCRIPT = `(() => {
-  const faults = [];
-  const findVisible = (selector) => [...document.querySelectorAll(selector)].filter((each) => each.checkVisibility());
-  const commandsByLabel = new Map();
-  for (const button of findVisible('button, nav a, select')) {
-    const label = button.ariaLabel ?? button.firstChild.textContent.trim();
-    button.scrollIntoView({ block: 'nearest' });
-    if (!isInView(button)) faults.push(label + ' is covered');
-    if ((commandsByLabel.get(label) ?? button.title) !== button.title) faults.push(label + ' has two meanings');
-    commandsByLabel.set(label, button.title);
-    if (innerWidth > 900 || button.closest('.prediction, .toolbox, .actions') === null) continue;
-    for (const part of findVisible('.server .body, .logs tbody th'))
-      if (!isInView(part, part.closest('svg, table'))) faults.push('the picture is out of view at ' + label);
-  }
-  const track = document.querySelector('.track').getBoundingClientRect();
-  for (const mark of findVisible('.track :is(.mark, .band, .head)')) {
-    const { x, width } = mark.getBoundingClientRect();
-    if (x + width / 2 < track.left - 1 || x + width / 2 > track.right + 1) faults.push(mark.title + ' is off the timeline');
-  }
-  if (document.documentElement.scrollWidth > innerWidth) faults.push('the page is too wide');
-  scrollTo(0, 0);
-  return [...new Set(faults)];
-})()`;
-
 describe('the layout of the page', NEEDS_CHROMIUM, () => {
   let browser: Browser;
   let page: Page;
   beforeAll(async () => {
     browser = await launchChromium();
     page = await browser.newPage({ viewport: LAPTOP, reducedMotion: 'reduce' });
-    await page.addInitScript(IS_IN_VIEW_SCRIPT);
+    await page.addInitScript(installIsInView);
   });
   afterAll(() => browser.close());
 
@@ -74,14 +34,12 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     for (const viewport of [PHONE, LAPTOP]) {
       await page.setViewportSize(viewport);
       // The page adapts to a new size in the next animation frame.
-      await page.evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))');
+      await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve))));
       const context = `${name} at ${viewport.width} px`;
       for (const part of parts) {
-        expect
-          .soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${context}`)
-          .toBe(true);
+        expect.soft(await page.evaluate(isPartInView, part), `${part} of ${context}`).toBe(true);
       }
-      expect.soft(await page.evaluate(LIST_FAULTS_SCRIPT), context).toEqual([]);
+      expect.soft(await page.evaluate(listLayoutFaults), context).toEqual([]);
     }
   }
 
@@ -91,17 +49,17 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     const parts = name === 'free' ? ['.inspector-actions .more'] : ['.goal', '.lesson .primary'];
     if (levelIndex < 11) parts.push('.inspector-actions button');
     for (const part of parts) {
-      expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), `${part} of ${name}`).toBe(true);
+      expect.soft(await page.evaluate(isPartInView, part), `${part} of ${name}`).toBe(true);
     }
   }
 
   test('every scene opens with its goal, shows only what has been introduced, and has no covered or ambiguous button', async () => {
-    const lastParts = new Map<string, string>();
+    const lastParts = new Map<string, string | undefined>();
     for (const scene of SCENES) {
       await page.setViewportSize(SHORT_PHONE);
       await openScene(scene);
       await checkFirstScreen(scene.name);
-      lastParts.set(scene.name, await page.evaluate(FIND_LAST_PART_SCRIPT));
+      lastParts.set(scene.name, await page.evaluate(findLastPart));
       await checkLayout(scene.name);
     }
     expect(Object.fromEntries(lastParts)).toMatchObject({
@@ -127,7 +85,7 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
       await page.locator('.app[aria-busy=false]').waitFor();
     }
     for (const part of ['.figure-steps', '.evidence', '.prediction']) {
-      expect.soft(await page.evaluate(`isInView(document.querySelector('${part}'))`), part).toBe(true);
+      expect.soft(await page.evaluate(isPartInView, part), part).toBe(true);
     }
   });
 

@@ -93,14 +93,19 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
     // Nothing has been recorded yet, so printing has to do that by itself.
     const page = await openPage(`${FILE_URL}#lecture/${part.name}`, 'reduce');
     await page.getByText(`1 / ${slides.length}`).waitFor();
-    await page.evaluate(`addEventListener('afterprint', () => {
-      const stages = document.querySelectorAll('.printed .lecture-stage');
-      window.printedPictures = [...stages].map((stage) => stage.firstElementChild.innerHTML);
-    }, { capture: true })`);
+    const printed = await page.evaluateHandle(() => {
+      const paper = { pictures: [] as string[] };
+      const readPictures = (): void => {
+        const stages = document.querySelectorAll('.printed .lecture-stage');
+        paper.pictures = [...stages].map((stage) => stage.firstElementChild?.innerHTML ?? '');
+      };
+      addEventListener('afterprint', readPictures, { capture: true });
+      return paper;
+    });
     const pdf = await page.pdf({ preferCSSPageSize: true });
     expect(pdf.toString('latin1').match(/\/MediaBox \[0 0 960 540\]/g)).toHaveLength(slides.length);
 
-    const pictures: string[] = await page.evaluate('printedPictures');
+    const { pictures } = await printed.jsonValue();
     expect(pictures.filter((picture) => picture !== '')).toHaveLength(slides.length);
     const fourthSlides = slides.filter((_, i) => i >= 3 && new Set(pictures.slice(i - 3, i + 1)).size === 1);
     expect(fourthSlides.map(formatSlideFragment)).toEqual([]);

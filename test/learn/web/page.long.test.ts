@@ -13,6 +13,7 @@ import { ALL_SECTIONS, listCaptions } from '../../../src/learn/lessons/parts.ts'
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../../lab/fixtures.ts';
+import { inspectSection, installProbe, listAccessibilityFaults } from './page-probes.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -29,53 +30,6 @@ const CUSTOM_LEVEL = `# Away with n1
 run until leader n1
 # solution
 crash n1`;
-
-/**
- * This script tracks the page's pending timers and animation frames, and lets a test advance the page's clock or hold
- * its timers.
- */
-const PROBE_SCRIPT = `{
-  const pending = new Set();
-  for (const [start, cancel] of [['setTimeout', 'clearTimeout'], ['setInterval', 'clearInterval'], ['requestAnimationFrame', 'cancelAnimationFrame']]) {
-    const [realStart, realCancel] = [window[start], window[cancel]];
-    window[start] = (run, ms) => {
-      const fire = (time) => {
-        if (!pending.has(start + id)) return;
-        if (probe.isFrozen && start === 'setTimeout') return void realStart(fire, 50);
-        if (start !== 'setInterval') pending.delete(start + id);
-        run(time);
-      };
-      const id = realStart(fire, ms);
-      pending.add(start + id);
-      return id;
-    };
-    window[cancel] = (id) => { pending.delete(start + id); realCancel(id); };
-  }
-  const now = performance.now.bind(performance);
-  window.probe = { pending, skippedMs: 0, isFrozen: false };
-  performance.now = () => now() + probe.skippedMs;
-}`;
-
-/**
- * Lists what is wrong with the section at the current address on a phone, and measures everything that must not move.
- */
-const INSPECT_SECTION_SCRIPT = `(() => {
-  const section = document.querySelector(location.hash);
-  const parts = [...section.querySelectorAll('hgroup, .picture, figcaption, .transport, .prediction button, :scope > button')];
-  const isCut = (part, frame) => part.getBoundingClientRect().bottom > frame + 1 || part.getBoundingClientRect().top < 0;
-  const isVisible = (selector) => [...section.querySelectorAll(selector)].some((each) => each.checkVisibility());
-  const [caption, table] = ['figcaption', '.logs, .cluster'].map((selector) => section.querySelector(selector));
-  return {
-    faults: [
-      ...parts.filter((part) => isCut(part, innerHeight)).map((part) => part.textContent + ' is off the screen'),
-      ...(caption.scrollHeight > caption.clientHeight + 1 ? ['the caption overflows'] : []),
-      ...(isCut(table, caption.getBoundingClientRect().top) ? ['the picture overflows'] : []),
-      ...(document.documentElement.scrollWidth > innerWidth ? ['the page is too wide'] : []),
-    ],
-    shown: ['.server', '.timer', '.logs', '.state-machine', '.leader-progress'].filter(isVisible).join(' '),
-    positions: [document.body.offsetHeight, ...parts.map((part) => JSON.stringify(part.getBoundingClientRect()))],
-  };
-})()`;
 
 function click(page: Page, name: string | RegExp): Promise<void> {
   return page.getByRole('button', { name, exact: true }).first().click();
@@ -112,7 +66,11 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(problems.splice(0)).toEqual([]);
   });
 
-  async function openPage(target: string | URL, options: BrowserContextOptions = {}, script = ''): Promise<Page> {
+  async function openPage(
+    target: string | URL,
+    options: BrowserContextOptions = {},
+    script: string | (() => void) = '',
+  ): Promise<Page> {
     const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
     page.on('pageerror', (error) => problems.push(String(error)));
     page.on('console', (message) => problems.push(message.text()));
@@ -125,7 +83,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
 
   test('fits each section of the essay on a phone, plays it at its action, and moves nothing', async () => {
     const page = await openPage('', { ...PHONE, viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
-    const inspect = (): Promise<{ faults: string[]; shown: string }> => page.evaluate(INSPECT_SECTION_SCRIPT);
+    const inspect = (): Promise<{ faults: string[]; shown: string }> => page.evaluate(inspectSection);
     const shownParts: string[] = [];
     for (const [i, content] of ALL_SECTIONS.entries()) {
       const { name, title, question, action = '', caption, explanation } = content;
@@ -201,17 +159,20 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('plays one step at "Next caption", and keeps the explanation until the last one', async () => {
-    const page = await openPage('request-vote', {}, PROBE_SCRIPT);
+    const page = await openPage('request-vote', {}, installProbe);
     const section = page.locator('#request-vote');
     await section.locator('.figure[aria-busy=false]').waitFor();
     // Without its timers, the page ends no motion before the test has looked at it.
-    await page.evaluate('probe.isFrozen = true');
+    await page.evaluate(() => (window.probe.isFrozen = true));
     await section.getByRole('button', { name: 'Show me' }).click();
     await section.getByRole('slider').press('Home');
     await section.getByRole('button', { name: 'Next caption' }).click();
     await section.getByRole('button', { name: 'Pause' }).waitFor();
 
-    await page.evaluate('probe.skippedMs += 60_000; probe.isFrozen = false');
+    await page.evaluate(() => {
+      window.probe.skippedMs += 60_000;
+      window.probe.isFrozen = false;
+    });
     await section.getByRole('button', { name: 'Play' }).waitFor();
     expect(await section.getByText('voted for n5').count()).toBe(4);
     expect(await section.locator('.is-leader, [data-solved=true]').count()).toBe(0);
@@ -273,18 +234,18 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('plays a figure by keyboard, draws none that is out of sight, and is idle afterwards', async () => {
-    const page = await openPage('', {}, PROBE_SCRIPT);
+    const page = await openPage('', {}, installProbe);
     // The page's timers stand still, so that the run cannot end before the test has looked at it.
-    await page.evaluate('probe.isFrozen = true');
-    const listPending = (): Promise<string> => page.evaluate('[...probe.pending].join()');
+    await page.evaluate(() => (window.probe.isFrozen = true));
+    const listPending = (): Promise<string> => page.evaluate(() => [...window.probe.pending].join());
     await page.getByRole('button', { name: at(SECTIONS, 0).action ?? '' }).press('Enter');
     await page.getByRole('button', { name: 'Pause' }).waitFor();
     expect(await page.locator('#applying .figure').getAttribute('aria-busy')).toBe('true');
     await expect.poll(listPending).toContain('requestAnimationFrame');
-    await page.evaluate('probe.skippedMs += 60_000');
+    await page.evaluate(() => (window.probe.skippedMs += 60_000));
     await page.keyboard.press('End');
     await expect.poll(listPending).not.toContain('requestAnimationFrame');
-    await page.evaluate('probe.isFrozen = false');
+    await page.evaluate(() => (window.probe.isFrozen = false));
     await page.locator('#one-server [data-solved=true]').waitFor();
     await expect.poll(listPending).toBe('');
   });
@@ -298,7 +259,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await click(page, 'Crash');
     await click(page, 'Run');
     await waitUntilSolved(page);
-    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.viewport.width);
+    expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(PHONE.viewport.width);
     await click(page, 'Share');
     const link = page.getByRole('textbox', { name: 'Link' });
     await expect.poll(() => link.inputValue()).toContain('okv');
@@ -345,7 +306,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByText('1 move').waitFor();
     await page.keyboard.press('Space');
     await waitUntilSolved(page);
-    const readFocus = (): Promise<unknown> => page.evaluate('document.activeElement.textContent');
+    const readFocus = (): Promise<unknown> => page.evaluate(() => document.activeElement?.textContent);
     for (let i = 0; i < 20 && (await readFocus()) !== 'Next level'; i++) await page.keyboard.press('Tab');
     await page.keyboard.press('Enter');
     await page.getByRole('heading', { name: at(LEVELS, 1).title }).waitFor();
@@ -374,7 +335,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByLabel('Command').fill('set é José日本語a🙂🙂🙂');
     await page.keyboard.press('Enter');
     await page.locator('td.state-machine', { hasText: 'é=José日本語a🙂🙂🙂' }).first().waitFor();
-    expect(await page.evaluate('document.body.innerText.isWellFormed()')).toBe(true);
+    expect(await page.evaluate(() => document.body.innerText.isWellFormed())).toBe(true);
   });
 
   test('tells a browser that is too old what it needs', async () => {
@@ -382,14 +343,14 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.goto(PAGE.href);
     expect(await page.innerText('body')).not.toContain('could not run');
 
-    await page.addInitScript('delete String.prototype.isWellFormed');
+    await page.addInitScript(() => Reflect.deleteProperty(String.prototype, 'isWellFormed'));
     await page.reload();
     expect(await page.innerText('body')).toMatch(/^This page could not run.*Firefox \d+/);
   });
 
   test('switches its theme, and prints in the light one', async () => {
     const page = await openPage('');
-    const readBackground = (): Promise<string> => page.evaluate('getComputedStyle(document.body).backgroundColor');
+    const readBackground = (): Promise<string> => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
     const lightColor = await readBackground();
     await click(page, 'Switch theme');
     expect(await readBackground()).not.toBe(lightColor);
@@ -427,21 +388,17 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   test('pauses after a minute without input, and then has no pending timer or animation frame', async () => {
-    const page = await openPage('free', {}, PROBE_SCRIPT);
+    const page = await openPage('free', {}, installProbe);
     await page.getByRole('button', { name: 'Pause' }).waitFor();
-    await page.evaluate('probe.skippedMs = 61_000');
+    await page.evaluate(() => (window.probe.skippedMs = 61_000));
     await page.getByText('Paused after a minute').waitFor();
-    await expect.poll(() => page.evaluate('[...probe.pending]')).toEqual([]);
+    await expect.poll(() => page.evaluate(() => [...window.probe.pending])).toEqual([]);
   });
 
   test.each(['light', 'dark'] as const)('has no serious accessibility problem in %s mode', async (colorScheme) => {
     const page = await openPage('', { colorScheme, reducedMotion: 'reduce' }, AXE_SCRIPT);
     const checkAccessibility = async (): Promise<void> => {
-      const violations =
-        await page.evaluate(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
-        .filter(({ impact }) => impact === 'serious' || impact === 'critical')
-        .flatMap(({ id, nodes }) => nodes.map(({ html, failureSummary }) => [id, html, failureSummary].join(' '))))`);
-      expect.soft(violations).toEqual([]);
+      expect.soft(await page.evaluate(listAccessibilityFaults)).toEqual([]);
     };
     for (const name of ['request-vote', 'conflicting-entries']) {
       await page.locator(`#${name} .prediction button`).first().click();

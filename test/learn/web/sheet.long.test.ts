@@ -9,11 +9,6 @@ import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
-/** Counts the pictures on the paper. A listener that is added now runs after those of the page. */
-const COUNT_PRINTED_PICTURES_SCRIPT = `addEventListener('beforeprint', () => {
-  window.printedCount = document.querySelectorAll('.figure .picture:has(svg)').length;
-})`;
-
 async function countPrintedPages(page: Page, format: string): Promise<number | undefined> {
   const pdf = await page.pdf({ format });
   return pdf.toString('latin1').match(/\/Type \/Page\b/g)?.length;
@@ -32,7 +27,7 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     await page.goto(`${PAGE.href}#safety-properties`);
     await page.getByRole('link', { name: 'Open for printing' }).press('Enter');
     await page.getByRole('heading', { name: 'Raft on three pages' }).waitFor();
-    expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(390);
+    expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(390);
     expect(await countPrintedPages(page, 'A4')).toBe(3);
     expect(await countPrintedPages(page, 'Letter')).toBe(3);
 
@@ -48,9 +43,16 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
     await page.goto(PAGE.href);
     await page.locator('#one-server .figure[aria-busy=false]').waitFor();
     expect(await page.locator('#figure-8-overwritten .figure').getAttribute('aria-busy')).toBe('true');
-    await page.evaluate(COUNT_PRINTED_PICTURES_SCRIPT);
+    // A listener that is added now runs after those of the page.
+    const printed = await page.evaluateHandle(() => {
+      const pictures = { count: 0 };
+      addEventListener('beforeprint', () => {
+        pictures.count = document.querySelectorAll('.figure .picture:has(svg)').length;
+      });
+      return pictures;
+    });
     await page.pdf({ pageRanges: '1' });
-    expect(await page.evaluate('printedCount')).toBe(SECTIONS.length);
+    expect(await printed.jsonValue()).toEqual({ count: SECTIONS.length });
     expect(await takeOverLink.getAttribute('href')).toBe(sharedRun);
   });
 
