@@ -170,7 +170,7 @@ export interface Failure {
   readonly nodes: readonly number[];
   /** The index of the affected log entry, if there is one. */
   readonly index?: number;
-  /** The command that did not reach a node or was not applied, if that is the failure. */
+  /** The command that did not reach a node, was not applied, or was lost in a restore, if that is the failure. */
   readonly command?: string;
   /** The id of the read that was answered wrongly or not at all, if that is the failure. */
   readonly read?: number;

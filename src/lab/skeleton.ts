@@ -201,6 +201,8 @@ SNAPSHOTS
 * io.restore(data) replaces the state machine with a snapshot. The next command to apply is the
   first one after that snapshot. After a crash, the state machine is empty, and your constructor
   may restore it.
+* Never restore fewer commands than the state machine holds at that moment. Equally many are fine.
+  Figure 13 omits this check, but a snapshot may arrive after its receiver has applied more.
 * A snapshot survives a crash only as a part of what you pass to io.persist.
 * InstallSnapshot and its reply are messages of your own design. A snapshot travels in one
   message, so Figure 13's offset, done and steps 2 to 4 do not apply.
@@ -211,8 +213,9 @@ READS
 * The lab calls onRead only on a node whose role is 'leader'. Call io.answer(id), in that call or
   a later one, when the node's state machine may be read. The lab reads it at that very moment.
 * The answer must cover every command that any node had applied when onRead was called.
-* Without faults, every read must be answered, even if no command follows, and while more reads
-  arrive. A node that stops being the leader, or crashes, may drop its reads.
+* Without faults, every read must be answered, even right after an election, if no command
+  follows, and while more reads arrive. A node that stops being the leader, or crashes, may drop
+  its reads.
 * A read adds no entry to the log. One no-op for each term, { term, command: null }, is fine.
 * You may add fields to your messages, or add messages. Several reads may share them.
 * Leases, which §8 also allows, cannot pass, because the nodes share no clock.`;

@@ -1,4 +1,4 @@
-/** Checks the verdicts and hints of stages 5 and 6, with seed 1. `EVERYTHING=1` adds seeds 2 and 3. */
+/** Checks the verdicts and hints of stages 5 and 6, with seed 1. The deep run checks the verdicts with more seeds. */
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../src/lab/load/load-program.ts';
 import type { LabResult } from '../../src/lab/protocol.ts';
@@ -8,12 +8,12 @@ import { checkProgram } from '../../src/lab/search/search.ts';
 import { withFixture } from './fixtures.ts';
 import { COMPLETE_SOLUTION, OPTIONAL_BUGS, OPTIONAL_SOLUTIONS, type OptionalFixture } from './optional-stages.ts';
 import { checkFixture, findCodeError } from './verdicts.ts';
-import { sampleRows } from '../support/tags.ts';
+import { DEEP, IS_DEEP_RUN, sampleRows } from '../support/tags.ts';
 
 type StageOutcome = Omit<LabResult, 'seed' | 'notes' | 'outcome'> & Partial<LabResult>;
 
 /** Checks only the fixture's own stage. The result has an outcome only if that stage has failed. */
-function checkStage(fixture: OptionalFixture, seed: number): Promise<StageOutcome> {
+function checkStage(fixture: OptionalFixture, seed: number, isVerdictOnly = false): Promise<StageOutcome> {
   return withFixture(fixture, (path) => {
     let laterProgress: StageOutcome | undefined;
     const onProgress = (progress: StageOutcome & { stage: number }): void => {
@@ -22,7 +22,7 @@ function checkStage(fixture: OptionalFixture, seed: number): Promise<StageOutcom
       throw new Error('The stage has ended');
     };
     try {
-      return checkProgram(loadProgram(path), { seed, firstStage: fixture.stage, onProgress });
+      return checkProgram(loadProgram(path), { seed, isVerdictOnly, firstStage: fixture.stage, onProgress });
     } catch (error) {
       if (laterProgress === undefined) throw error;
       return laterProgress;
@@ -37,7 +37,16 @@ describe.for(process.env['EVERYTHING'] === '1' ? [1, 2, 3] : [1])('with seed %i'
     expect(failure.cause).toMatchObject({ step: expect.any(Number), text: expect.stringMatching(bug.hint) });
     expect(failure.reread).toContain(bug.rule);
   });
+});
 
+test.for(OPTIONAL_BUGS)('the bug "$name" also fails with each of the seeds 2 to 10', DEEP, async (bug) => {
+  for (let seed = 2; seed <= 10; seed++) {
+    const { outcome } = await checkStage(bug, seed, true);
+    expect(outcome?.kind, `seed ${seed}`).toBe('failed');
+  }
+});
+
+describe.for(IS_DEEP_RUN ? [1, 2, 3] : [1])('with seed %i', (seed) => {
   test.for(sampleRows(OPTIONAL_SOLUTIONS, 3))(
     'the solution "$name" attempts and passes stage $stage',
     async (solution) => {

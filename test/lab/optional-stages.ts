@@ -123,6 +123,12 @@ export const OPTIONAL_SOLUTIONS: readonly OptionalFixture[] = [
     file: 'snapshots.ts',
     edits: [['this.save(); this.io.restore(m.data);', 'this.io.restore(m.data);']],
   },
+  {
+    name: 'restores as many commands as it holds',
+    stage: 5,
+    file: 'snapshots.ts',
+    edits: [['m.lastIndex > this.commitIndex', 'm.lastIndex >= this.commitIndex']],
+  },
   { name: 'reads', stage: 6, edits: READS },
   { name: 'batched reads with check-quorum', stage: 6, edits: [...BATCHED_READS, ...STRICT_CHECK_QUORUM] },
 ];
@@ -137,10 +143,62 @@ function createReadBug(name: string, rule: string, hint: RegExp, ...edits: reado
 
 const END_OF_INSTALL = 'this.commitIndex = this.lastApplied = m.lastIndex;';
 
+const SNAPSHOT_REPLY = 'this.reply(from, true, m.lastIndex);';
+const START_OF_INSTALL = "MessageOfType<'InstallSnapshot'>) {";
+
+/** These edits give InstallSnapshot a reply of its own, which the leader handles with `statement`. */
+function createSnapshotReplyEdits(statement: string): readonly Edit[] {
+  return [
+    [SNAPSHOT_REPLY, "this.io.send(from, { type: 'Installed', term: this.currentTerm, index: m.lastIndex });"],
+    [
+      "if (m.type === 'InstallSnapshot')",
+      `const credit = (matchIndex, round = 0) => this.onAppendEntriesReply(from, { ...m, success: true, matchIndex, round });
+      if (m.type === 'Installed') ${statement};
+      if (m.type === 'InstallSnapshot')`,
+    ],
+  ];
+}
+
+/** Random runs rarely find these mistakes, so the scripts must. */
+export const SCRIPTED_BUGS: readonly OptionalBug[] = [
+  createSnapshotBug('late snapshot restored over later commands', OPTIONAL_RULES.lateSnapshot, /Figure 13 omits/, [
+    'm.lastIndex > this.commitIndex',
+    'm.lastIndex > this.snapshotIndex',
+  ]),
+  createSnapshotBug('repeated snapshot restored', OPTIONAL_RULES.lateSnapshot, /Figure 13 omits/, [
+    SNAPSHOT_REPLY,
+    `if (m.lastIndex === this.snapshotIndex) this.io.restore(m.data); ${SNAPSHOT_REPLY}`,
+  ]),
+  createSnapshotBug('snapshot within a stale tail ignored', OPTIONAL_RULES.snapshotResponse, /again and again/, [
+    'const isKnown = this.at(m.lastIndex)?.term === m.lastTerm;',
+    'const isKnown = this.at(m.lastIndex)?.term === m.lastTerm; if (!isKnown && m.lastIndex < this.lastIndex) return;',
+  ]),
+  createSnapshotBug('newest snapshot credited', RULES.replicate, /raises its matchIndex.* only up to index \d+\.$/,
+    ...createSnapshotReplyEdits('credit(this.snapshotIndex)')),
+  createSnapshotBug('snapshot of an earlier term acknowledged', RULES.staleMessage, /request of an earlier term/,
+    ...createSnapshotReplyEdits('credit(m.index)'),
+    [START_OF_INSTALL, `${START_OF_INSTALL}
+    if (m.term < this.currentTerm) return this.io.send(from, { type: 'Installed', term: this.currentTerm, index: m.lastIndex });`]),
+  createReadBug('rejection repeats a round from before a crash', OPTIONAL_RULES.deposedLeaderRead, /before the read began/, [
+    'm.term >= this.currentTerm ? (m.round ?? 0) : 0',
+    'm.round ?? 0',
+  ]),
+  {
+    ...createReadBug('reply to a snapshot confirms a read', OPTIONAL_RULES.deposedLeaderRead, /was sent before the read began/,
+      ...createSnapshotReplyEdits('credit(m.index, this.round)')),
+    file: 'snapshots.ts',
+  },
+];
+
 export const OPTIONAL_BUGS: readonly OptionalBug[] = [
-  createSnapshotBug('old snapshot installed', OPTIONAL_RULES.olderSnapshot, /own snapshot was the later one/, [
+  ...SCRIPTED_BUGS,
+  createSnapshotBug('every snapshot installed', OPTIONAL_RULES.lateSnapshot, /Figure 13 omits|was the later one/, [
     'if (m.lastIndex > this.commitIndex) {',
     '{',
+  ]),
+  createSnapshotBug('old snapshot installed', OPTIONAL_RULES.olderSnapshot, /own snapshot was the later one/, [
+    'm.lastIndex > this.commitIndex',
+    'm.lastIndex > this.commitIndex || m.lastIndex < this.snapshotIndex',
   ]),
   createSnapshotBug('matching suffix discarded', OPTIONAL_RULES.matchingSuffix, /nothing in the snapshot conflicts/, [
     'this.at(m.lastIndex)?.term === m.lastTerm',
@@ -286,6 +344,14 @@ export const OPTIONAL_BUGS: readonly OptionalBug[] = [
   createReadBug('answers before applying', OPTIONAL_RULES.readState, /has not applied/, [
     'while (this.lastApplied <',
     'this.answerReads(); while (this.lastApplied <',
+  ]),
+  createReadBug('early read dropped', OPTIONAL_RULES.newLeaderRead, /arrives before n\d has committed/, [
+    'onRead(id) {',
+    'onRead(id) { if (!this.hasOwnCommit) return;',
+  ]),
+  createReadBug('early read waits for the next one', OPTIONAL_RULES.newLeaderRead, /arrives before n\d has committed/, [
+    'onRead(id) {',
+    'onRead(id) { if (!this.hasOwnCommit) return void this.reads.push({ id, round: this.round + 1 });',
   ]),
   createReadBug('no no-op', OPTIONAL_RULES.newLeaderRead, /no command arrives/, [
     'this.log.push({ term: this.currentTerm, command: null });',

@@ -47,6 +47,7 @@ export const OPTIONAL_RULES = {
   snapshotResponse: 'Figure 13, InstallSnapshot RPC: when the receiver replies, and what its reply proves',
   staleSnapshot: 'Figure 13, InstallSnapshot RPC, receiver step 1: requests of an earlier term',
   olderSnapshot: 'Figure 13, InstallSnapshot RPC, receiver step 5: which of two snapshots is kept',
+  lateSnapshot: '"oxide-kv lab conventions": which snapshots io.restore may get, a check that Figure 13 omits',
   matchingSuffix: 'Figure 13, InstallSnapshot RPC, receiver step 6: when entries are retained',
   conflictingSuffix: 'Figure 13, InstallSnapshot RPC, receiver steps 6 and 7: when the log is discarded',
   restore: 'Figure 13, InstallSnapshot RPC, receiver step 8: the state machine, which a restart resets too',

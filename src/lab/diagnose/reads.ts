@@ -90,8 +90,15 @@ export function explainUnansweredRead(trace: Trace, violation: Violation): Findi
     return createFinding(readStep, text, OPTIONAL_RULES.newLeaderRead);
   }
 
-  const readCount = trace.steps.filter(({ input, atMs }) => input.kind === 'read' && atMs !== undefined).length;
-  const overlapText = readCount > 2 ? ' Reads arrive while earlier ones still wait for their answers.' : '';
+  if (!hasCommittedInOwnTerm(readStep.state)) {
+    const text = `${readText} The read arrives before n${id} has committed an entry of its term, which it does later.`;
+    return createFinding(readStep, text, OPTIONAL_RULES.newLeaderRead, OPTIONAL_RULES.deposedLeaderRead);
+  }
+
+  const hasOverlap = trace.steps
+    .slice(trace.steps.indexOf(readStep) + 1)
+    .some(({ input, effects }) => input.kind === 'read' || effects.some(({ kind }) => kind === 'answer'));
+  const overlapText = hasOverlap ? ' Reads arrive while earlier ones still wait for their answers.' : '';
   const text = `${readText}${overlapText} ${describeResponses(trace, readStep)}`;
   return createFinding(readStep, text, OPTIONAL_RULES.deposedLeaderRead);
 }

@@ -3,6 +3,7 @@
  * mistake that it finds.
  */
 import { at } from '../../lib/assert.ts';
+import { formatCount } from '../../lib/units.ts';
 import { truncateAndSanitize } from '../load/code-error.ts';
 import { OPTIONAL_RULES, RULES } from './figure2.ts';
 import type { NodeState } from '../protocol.ts';
@@ -138,7 +139,8 @@ const detectWrongInstall: Detector = (step) => {
   const index = getSnapshotIndex(state);
   const text = `n${node} receives a snapshot. ${describeLogChange(step)}`;
   if (index < getSnapshotIndex(previousState)) {
-    return createFinding(step, `${text} Its own snapshot was the later one.`, OPTIONAL_RULES.olderSnapshot);
+    const detail = 'Its own snapshot was the later one.';
+    return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.olderSnapshot, OPTIONAL_RULES.lateSnapshot);
   }
 
   const ownEntry = previousState.log[index - 1];
@@ -239,6 +241,19 @@ function explainStateMachine(trace: Trace, node: number): Finding | undefined {
   return createFinding(step, text, OPTIONAL_RULES.restore, RULES.apply);
 }
 
+/** Explains the last step of a run, in which a node restores fewer commands than its state machine holds. */
+function explainBackwardRestore(trace: Trace): Finding {
+  const step = at(trace.steps, trace.steps.length - 1);
+  const heldText = formatCount(trace.simulation.node(step.node).appliedCount, 'command');
+  const text = `n${step.node} restores "${findRestoredData(step)}" when its state machine already holds ${heldText}.`;
+  if (getSnapshotIndex(step.state) > step.previousState.commitIndex) {
+    const detail = `That is not the data of its new snapshot, which ends at index ${getSnapshotIndex(step.state)}.`;
+    return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.snapshotArguments, OPTIONAL_RULES.restore);
+  }
+  const detail = 'By a convention of the lab, a state machine never goes back. Figure 13 omits this check.';
+  return createFinding(step, `${text} ${detail}`, OPTIONAL_RULES.lateSnapshot);
+}
+
 /** Says what a node had done with snapshots when its code threw an exception. */
 function explainException(trace: Trace): Finding | undefined {
   const step = at(trace.steps, trace.steps.length - 1);
@@ -319,11 +334,12 @@ const DETECTORS = [
 ];
 
 /** Looks for a mistake with a snapshot that explains a violation. */
-export function findSnapshotMistake(trace: Trace, { property, nodes }: Violation): Finding | undefined {
+export function findSnapshotMistake(trace: Trace, { property, nodes, details }: Violation): Finding | undefined {
   const finding = runDetectors(trace, DETECTORS);
   if (finding !== undefined) return finding;
   if (property === 'No exception') return explainException(trace);
   if (property === 'Commands arrive' || property === 'No storm') return explainStall(trace);
+  if (property === 'Apply in order' && details.command !== undefined) return explainBackwardRestore(trace);
   const concernsStateMachine = property === 'Apply in order' || property === 'Commands are applied';
   return concernsStateMachine ? explainStateMachine(trace, at(nodes, 0)) : undefined;
 }

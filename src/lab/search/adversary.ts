@@ -2,7 +2,7 @@
  * Chooses the steps of one run of the student's nodes. Random steps almost never reach a bug such as Figure 8 of the
  * paper, so the adversary pursues goals. For example, it lets a node win an election and then isolates it, or lets a
  * leader replicate until it commits. The adversary does not know the names of messages and timers, and uses only the
- * role, term, log and commitIndex of the nodes. The scripts in receiver-steps.ts are built from its public moves.
+ * role, term, log and commitIndex of the nodes. The scripts are built from its public moves.
  */
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -99,13 +99,13 @@ export class Adversary {
     this.#simulation = simulation;
     this.#random = random;
     this.#persistenceChecker = persistenceChecker;
+    // A script has no persistence checker. It chooses its restarts and snapshots itself, so that no seed spoils it.
     this.#probabilities = {
-      restart: simulation.stage >= 4 ? random.pick(PROBABILITIES) : 0,
+      restart: persistenceChecker ? random.pick(PROBABILITIES) : 0,
       redelivery: random.pick([0, 0.3, 0.9]),
       messageLoss: random.pick(PROBABILITIES) / 3,
     };
     this.#repeatProbability = random.pick([0, 0, 0, 0.5]);
-    // A script has no persistence checker, and chooses the moments of its snapshots itself.
     this.#snapshotProbability = simulation.hasSnapshots && persistenceChecker ? random.pick([0.3, 0.6, 1]) : 0;
     this.#isPunctual = random.chance(0.4);
     this.#burstSize = random.chance(LONG_RUN_PROBABILITIES[simulation.stage]) ? random.pick(BURST_SIZES) : 0;
@@ -255,9 +255,9 @@ export class Adversary {
     this.#takeStep(node, { kind: 'restart' });
   }
 
-  /** Offers a node a snapshot of its state machine as it was `lag` commands ago. */
+  /** Offers a node a snapshot of its state machine as it was `lag` commands ago, if it takes snapshots. */
   offerSnapshot(node: LabNode, lag: number): void {
-    this.#takeStep(node, { kind: 'snapshot', lag });
+    if (this.#simulation.hasSnapshots) this.#takeStep(node, { kind: 'snapshot', lag });
   }
 
   sendRead(leader: LabNode): void {

@@ -2,6 +2,7 @@
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { Adversary } from './adversary.ts';
+import { LATE_MESSAGE_SCRIPTS } from './late-messages.ts';
 import type { PersistenceChecker } from './persistence.ts';
 import type { Stage } from '../protocol.ts';
 import { RECEIVER_SCRIPTS, type Script } from './receiver-steps.ts';
@@ -32,7 +33,7 @@ function playScript(setup: RunSetup, script: Script): FailedRun | undefined {
 
 /** Returns the runs of a stage that aim at the receiver steps of Figures 2 and 13, and at the precautions of §8. */
 export function planReceiverRuns(stage: Stage): readonly FocusedRun[] {
-  const scripts = RECEIVER_SCRIPTS.filter(({ stages }) => stages.includes(stage));
+  const scripts = [...RECEIVER_SCRIPTS, ...LATE_MESSAGE_SCRIPTS].filter(({ stages }) => stages.includes(stage));
   return scripts.map((script) => (setup) => playScript(setup, script));
 }
 

@@ -177,12 +177,17 @@ function awaitLeader(phase: FaultFreePhase, timeoutMs: number): LabNode {
   const limitMs = ELECTION_LIMIT_IN_TIMEOUTS * timeoutMs;
   const ids = runningNodes.map(({ id }) => id);
 
+  const formerTerm = Math.max(...runningNodes.map(({ state }) => state.currentTerm));
   let electedCount = 0;
   while (phase.nowMs < limitMs) {
     phase.runUntil(() => findLeader() !== undefined, limitMs - phase.nowMs);
     const leader = findLeader();
     if (leader === undefined) break;
     electedCount += 1;
+
+    // A new leader gets a read before the first commit of its term. Its predecessor was free to drop its own read.
+    phase.pendingReads.clear();
+    if (phase.stage === 6 && leader.state.currentTerm > formerTerm) phase.takeStep(leader.id, { kind: 'read' });
     const hasLostLeadership = phase.runUntil(() => findLeader() !== leader, STABLE_PERIOD_IN_TIMEOUTS * timeoutMs);
     if (!hasLostLeadership) return leader;
   }
@@ -340,8 +345,10 @@ export function checkLiveness(simulation: LabSimulation, plan: FaultFreePlan): v
   const dueText = `the faults ended with the command ${dueCommand} in the log of the leader n${leader.id}`;
   if (typeof dueCommand === 'string') awaitCommand(dueCommand, dueOffset, dueText);
 
-  // This read comes before the new command, whose entry would make up for a missing no-op.
+  // Each read must be answered without help: a later read would start another round of messages, and the entry of the
+  // new command would make up for a missing no-op.
   if (simulation.stage === 6) {
+    awaitAnswers(phase, leader, limitMs);
     phase.takeStep(leader.id, { kind: 'read' });
     awaitAnswers(phase, leader, limitMs);
   }

@@ -52,7 +52,7 @@ function findLastMessage({ simulation }: Cluster, sender: LabNode, receiver: Lab
 }
 
 /** Delivers a request, if there is one, and returns the response, which is still in flight. */
-function deliverRequest(cluster: Cluster, request: Message | undefined): Message | undefined {
+export function deliverRequest(cluster: Cluster, request: Message | undefined): Message | undefined {
   if (request === undefined) return undefined;
   const { simulation, adversary } = cluster;
   const receiver = simulation.node(request.to);
@@ -63,7 +63,7 @@ function deliverRequest(cluster: Cluster, request: Message | undefined): Message
 }
 
 /** Delivers a request and its response, and lets the sender act on that response. */
-function completeRequest(cluster: Cluster, request: Message | undefined): void {
+export function completeRequest(cluster: Cluster, request: Message | undefined): void {
   const response = deliverRequest(cluster, request);
   if (response === undefined) return;
   cluster.adversary.deliver(response);
@@ -74,7 +74,7 @@ function completeRequest(cluster: Cluster, request: Message | undefined): void {
  * Lets a leader replicate until a goal is reached. The replication begins with the latest request to each follower, and
  * earlier requests stay in flight.
  */
-function replicateUntil(
+export function replicateUntil(
   cluster: Cluster,
   leader: LabNode,
   followers: readonly LabNode[],
@@ -103,14 +103,14 @@ function replicateFully(cluster: Cluster, leader: LabNode, followers: readonly L
 }
 
 /** Elects a leader, and lets it commit `commandCount` commands with these followers. */
-function lead(cluster: Cluster, leader: LabNode, followers: readonly LabNode[], commandCount: number): void {
+export function lead(cluster: Cluster, leader: LabNode, followers: readonly LabNode[], commandCount: number): void {
   cluster.adversary.elect(leader, followers);
   cluster.adversary.sendCommands(leader, commandCount);
   replicateFully(cluster, leader, followers);
 }
 
 /** Makes a node a candidate of its next term, and returns its request to `voter`, which is still in flight. */
-function startElection(cluster: Cluster, candidate: LabNode, voter: LabNode): Message | undefined {
+export function startElection(cluster: Cluster, candidate: LabNode, voter: LabNode): Message | undefined {
   const { currentTerm } = candidate.state;
   const hasStarted = (): boolean => candidate.state.currentTerm > currentTerm;
   for (let remaining = CANDIDACY_ATTEMPTS_MAX; remaining > 0 && !hasStarted(); remaining--) {
@@ -247,7 +247,7 @@ function appendKnownEntries(cluster: Cluster): void {
 }
 
 /** Delivers the requests to a follower that are in flight, and returns the responses, which stay in flight. */
-function deliverRequests(cluster: Cluster, leader: LabNode, follower: LabNode): readonly Message[] {
+export function deliverRequests(cluster: Cluster, leader: LabNode, follower: LabNode): readonly Message[] {
   const requests = cluster.simulation.sentMessages.filter(
     ({ from, to, deliveryCount }) => from === leader.id && to === follower.id && deliveryCount === 0,
   );
@@ -255,33 +255,10 @@ function deliverRequests(cluster: Cluster, leader: LabNode, follower: LabNode): 
 }
 
 /** Lets a leader send a new command, and returns the responses of a follower, which stay in flight. */
-function appendUnacknowledged(cluster: Cluster, leader: LabNode, follower: LabNode): readonly Message[] {
+export function appendUnacknowledged(cluster: Cluster, leader: LabNode, follower: LabNode): readonly Message[] {
   cluster.adversary.sendCommands(leader, 1);
   cluster.adversary.fireTimer(leader);
   return deliverRequests(cluster, leader, follower);
-}
-
-/**
- * InstallSnapshot, steps 1 and 6: a follower's responses are late, so the leader sends it a snapshot of entries that it
- * has. The snapshot arrives when a commit depends on the entries after them, or only in a later term.
- */
-function installBeforeMatchingSuffix(cluster: Cluster, isTermOver: boolean): void {
-  const { adversary } = cluster;
-  const [leader, follower, helper] = cluster.nodes;
-  lead(cluster, leader, [follower, helper], 1);
-  const helperResponses = appendUnacknowledged(cluster, leader, helper);
-  const lateResponses = appendUnacknowledged(cluster, leader, follower);
-
-  for (const response of helperResponses) adversary.deliver(response);
-  adversary.awaitResponse(leader);
-  adversary.offerSnapshot(leader, 0);
-  adversary.fireTimer(leader);
-  const snapshot = findLastMessage(cluster, leader, follower);
-
-  for (const response of lateResponses) adversary.deliver(response);
-  adversary.awaitResponse(leader);
-  if (isTermOver) lead(cluster, follower, [helper], 1);
-  completeRequest(cluster, snapshot);
 }
 
 /**
@@ -327,31 +304,10 @@ function compactBeforeFirstContact(cluster: Cluster): void {
   cluster.adversary.offerSnapshot(leader, 0);
 }
 
-/**
- * A read reaches a deposed leader while the responses to its last round of messages are in flight. That round was a
- * heartbeat, or served earlier reads. The node may have restarted and been elected again since then.
- */
-function readFromDeposedLeader(cluster: Cluster, earlierReadCount: number, hasRestarted: boolean): void {
-  const { adversary } = cluster;
-  const [deposedLeader, leader, helper] = cluster.nodes;
-  lead(cluster, deposedLeader, [leader, helper], 1);
-  for (let count = 0; count < earlierReadCount; count++) adversary.sendRead(deposedLeader);
-  adversary.fireTimer(deposedLeader);
-  const lateResponses = [leader, helper].flatMap((node) => deliverRequests(cluster, deposedLeader, node));
-  if (hasRestarted) {
-    adversary.restart(deposedLeader);
-    lead(cluster, deposedLeader, [leader, helper], 1);
-  }
-
-  lead(cluster, leader, [helper], 1);
-  adversary.sendRead(deposedLeader);
-  for (const response of lateResponses) adversary.deliver(response);
-  adversary.fireTimer(deposedLeader);
-  adversary.deliverMessagesUpToOwnTerm(deposedLeader);
-
-  // The node leads again, and may still have the read.
-  lead(cluster, leader, [deposedLeader], 1);
-  lead(cluster, deposedLeader, [helper], 1);
+/** InstallSnapshot, step 7: a follower needs a snapshot that ends before its stale entries do. */
+function compactWithinStaleTail(cluster: Cluster): void {
+  createConflict(cluster, { commonCount: 1, staleCount: 8, isStaleTermLater: false });
+  cluster.adversary.offerSnapshot(cluster.nodes[1], 0);
 }
 
 /** A read reaches a new leader that has its predecessor's last entries, but does not know that they are committed. */
@@ -398,10 +354,6 @@ export const RECEIVER_SCRIPTS: readonly Script[] = [
     stages: [3],
     play: (cluster) => appendBatchBeforeConflict(cluster, log),
   })),
-  ...[false, true].map((isTermOver): Script => ({
-    stages: [5],
-    play: (cluster) => installBeforeMatchingSuffix(cluster, isTermOver),
-  })),
   ...SHORT_CONFLICTS.flatMap((conflict) =>
     [0, 1, RIVAL_COMMAND_COUNT + 1].map((lag): Script => ({
       stages: [5],
@@ -414,10 +366,9 @@ export const RECEIVER_SCRIPTS: readonly Script[] = [
     checksLiveness: true,
   })),
   { stages: [5], play: compactBeforeFirstContact, checksLiveness: true },
-  ...[0, 1, 2].flatMap((count): readonly Script[] => [
-    { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count, false) },
-    { stages: [6], play: (cluster) => readFromDeposedLeader(cluster, count, true) },
-    { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, true) },
-    { stages: [6], play: (cluster) => readFromNewLeader(cluster, 1 + count, false) },
+  { stages: [5], play: compactWithinStaleTail, checksLiveness: true },
+  ...[1, 2, 3].flatMap((count): readonly Script[] => [
+    { stages: [6], play: (cluster) => readFromNewLeader(cluster, count, true) },
+    { stages: [6], play: (cluster) => readFromNewLeader(cluster, count, false) },
   ]),
 ];

@@ -198,7 +198,7 @@ export class SafetyChecker {
         this.#checkApply(node.id, call.command, appliedCount);
         return appliedCount + 1;
       case 'restore':
-        return this.#checkRestore(node, call.data);
+        return this.#checkRestore(node, call.data, appliedCount);
       case 'answer':
         this.#checkAnswer(node.id, call.id, appliedCount);
         return appliedCount;
@@ -207,12 +207,18 @@ export class SafetyChecker {
     }
   }
 
-  #checkRestore({ id, state }: CheckedNode, data: string): number {
+  #checkRestore({ id, state }: CheckedNode, data: string, appliedCount: number): number {
     // A constructor may restore whatever it has, even if that is nothing yet.
     const count = data === '' && state.snapshot === undefined ? 0 : this.#commandCountByData.get(data);
-    if (count !== undefined) return count;
-    const dataText = data === '' ? 'no data' : `"${data}", which no state machine has offered,`;
-    throw new Violation('Snapshot is true', `n${id} passes ${dataText} to io.restore.`, [id]);
+    if (count === undefined) {
+      const dataText = data === '' ? 'no data' : `"${data}", which no state machine has offered,`;
+      throw new Violation('Snapshot is true', `n${id} passes ${dataText} to io.restore.`, [id]);
+    }
+    if (count >= appliedCount) return count;
+
+    const command = at(this.#committedCommands, count);
+    const text = `n${id} restores "${data}", and so its state machine loses the later command ${command}.`;
+    throw new Violation('Apply in order', text, [id], { command });
   }
 
   #checkAnswer(id: number, read: number, appliedCount: number): void {

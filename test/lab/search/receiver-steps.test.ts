@@ -9,6 +9,7 @@ import type { Stage, StudentProgram } from '../../../src/lab/protocol.ts';
 import type { FailedRun } from '../../../src/lab/search/shrink.ts';
 import { BUGS, DEVIATIONS } from '../bugs.ts';
 import { SOLUTIONS, withFixture } from '../fixtures.ts';
+import { SCRIPTED_BUGS } from '../optional-stages.ts';
 import { SHAPE_BUGS } from '../shapes.ts';
 import { LONG } from '../../support/tags.ts';
 
@@ -44,6 +45,13 @@ test.for([
       const { simulation, violation } = findFailedRun(program, bug.stage, seed) ?? expect.unreachable();
       expect(diagnose(simulation, violation).reread).toContain(rule);
     }
+  });
+});
+
+test.for(SCRIPTED_BUGS)('a script of stage $stage finds the bug "$name" with each seed', LONG, async (bug) => {
+  await withFixture(bug, (path) => {
+    const program = loadProgram(path);
+    expect(['1', '2', '3'].filter((seed) => findFailedRun(program, bug.stage, seed) === undefined)).toEqual([]);
   });
 });
 
