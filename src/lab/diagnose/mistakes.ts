@@ -262,7 +262,7 @@ export const detectAppendFromOtherTerm: Detector = (step) => {
   const text = `n${node} is in term ${previousState.currentTerm}, and accepts ${requestText}`;
   return term < previousState.currentTerm
     ? createFinding(step, `${text}.`, RULES.staleAppendRequest)
-    : createFinding(step, `${text}, but stays in its term.`, RULES.higherTerm);
+    : createFinding(step, `${text}, but does not enter that term.`, RULES.higherTerm);
 };
 
 /**

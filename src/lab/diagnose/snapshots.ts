@@ -125,7 +125,7 @@ const detectWrongLastIndex: Detector = (step, trace) => {
 const detectIgnoredTerm: Detector = (step) => {
   const { node, previousState, state, sent, receivedMessage } = step;
   // The lab reads no new state after a step that ends with an error.
-  if (state === previousState) return undefined;
+  if (state === previousState || state.currentTerm !== previousState.currentTerm) return undefined;
   const term = receivedMessage?.senderState.currentTerm ?? 0;
   if (!receivesSnapshot(step) || sent.length === 0 || state.currentTerm >= term) return undefined;
   const text = `n${node} responds to a snapshot of term ${term}, and stays in term ${state.currentTerm}.`;
@@ -344,6 +344,12 @@ export function findSnapshotMistake(trace: Trace, { property, nodes, details }: 
   return concernsStateMachine ? explainStateMachine(trace, at(nodes, 0)) : undefined;
 }
 
+/** Whether a step puts entries at the wrong place, or misjudges two logs that only their lengths tell apart. */
+function involvesOffset({ previousState, state, receivedMessage }: TracedStep, rules: readonly string[]): boolean {
+  if (rules.includes(RULES.upToDate)) return receivedMessage?.senderState.log.at(-1)?.term === state.log.at(-1)?.term;
+  return (rules.includes(RULES.conflict) || rules.includes(RULES.append)) && !hasSameEntries(previousState, state);
+}
+
 /** Adds to a finding on Figure 2 that a snapshot is involved, because that code has passed the earlier stages. */
 export function addSnapshotContext(finding: Finding | undefined): Finding | undefined {
   const step = finding?.step;
@@ -355,7 +361,7 @@ export function addSnapshotContext(finding: Finding | undefined): Finding | unde
     const otherRules = rulesToReread.filter((each) => !each.startsWith('AppendEntries'));
     return createFinding(step, `${text} The request was a snapshot.`, rule, ...otherRules);
   }
-  if (step.state.snapshot === undefined || rulesToReread.some((rule) => rule.startsWith('§8'))) return finding;
+  if (step.state.snapshot === undefined || !involvesOffset(step, rulesToReread)) return finding;
   const detail = `The log of n${step.node} ends at index ${step.state.log.length}, but only a part of it is in its array.`;
   return createFinding(step, `${text} ${detail}`, ...rulesToReread, OPTIONAL_RULES.indexes);
 }

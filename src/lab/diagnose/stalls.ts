@@ -446,10 +446,14 @@ function explainLag(leader: LabNode, node: LabNode, requests: readonly TracedSte
   const leaderLogText = `the log ${formatLog(leader.state)} of n${leader.id}`;
   const logsText = `${nodeLogText} matches ${leaderLogText} up to index ${matchingEntryCount}.`;
 
+  // A no-op has no text by which to recognize it. An empty command, or the first command after it, stands in for it.
+  const missingEntries = leader.state.log.slice(matchingEntryCount);
+  const nextCommandEntry = missingEntries.find(({ command }) => command !== null);
   const requestsWithNextEntry = requests.filter(({ receivedMessage }) => {
     const prevLogIndex = readMessageField(receivedMessage, 'prevLogIndex');
+    const hasNoOp = missingEntries[0]?.command === null && /"command":(?:null|"")/i.test(receivedMessage?.json ?? '');
     return (
-      hasEntry(receivedMessage, leader.state.log[matchingEntryCount]) &&
+      (hasNoOp || hasEntry(receivedMessage, nextCommandEntry)) &&
       (typeof prevLogIndex !== 'number' || prevLogIndex <= matchingEntryCount)
     );
   });
