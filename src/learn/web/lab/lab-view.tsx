@@ -4,7 +4,7 @@
  */
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
 import type { Trace } from '../../../sim/trace/trace.ts';
-import type { EmbeddedFailure } from '../../../lab/protocol.ts';
+import type { EmbeddedFailure, FailureStep } from '../../../lab/protocol.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../../../lab/report/failure-trace.ts';
 import { findServer, readHistory } from '../../lessons/run-history.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
@@ -144,10 +144,18 @@ function ClusterPane(props: {
   );
 }
 
+/** Says whether the read that a failure concerns begins in a step, and whether it is answered there. */
+function listReadLabels({ read }: EmbeddedFailure, { input, stateMachineCalls = [] }: FailureStep): string[] {
+  const isBegun = input.kind === 'read' && input.id === read;
+  const isAnswered = stateMachineCalls.some((call) => call.kind === 'answer' && call.id === read);
+  if (isBegun) return [`read ${read} begins${isAnswered ? ' and is answered' : ''}`];
+  return isAnswered ? [`read ${read} is answered`] : [];
+}
+
 /**
- * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks only that
- * position and the step that the lab reports as the cause. `buildDiagramContent` is not used because it interprets
- * messages, and the student's message format is unknown.
+ * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks that position,
+ * the step that the lab reports as the cause, and both ends of a failing read. `buildDiagramContent` is not used because
+ * it interprets messages, and the student's message format is unknown.
  */
 function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number): DiagramContent {
   const { property, definition, steps, cause, index, error } = failure;
@@ -158,24 +166,33 @@ function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number)
     events.at(-DIAGRAM_EVENTS_MAX)?.frameIndex ?? 0,
   );
 
-  const createMarker = (markedPosition: number, symbol: string, label: string): DiagramContent['steps'] => {
-    const frameIndex = findFrameIndex(trace, markedPosition * STEP_MS);
-    const server = findServer(trace, frameIndex, steps[markedPosition - 1]?.node ?? 0);
-    return server === undefined || frameIndex < startFrame ? [] : [{ frameIndex, server, symbol, label, text: label }];
-  };
   const isEnd = history.trace.length === trace.length;
   // A liveness failure is detected by a timeout, so the last step of such a run is not marked as the failing step.
   const isFailingStep = isEnd && position === steps.length && (steps.at(-1)?.atMs === undefined || error !== undefined);
-  const causePosition = (cause?.step ?? Infinity) + 1;
+
+  const markers = steps.slice(0, position).flatMap((step, i) => {
+    const labels = listReadLabels(failure, step);
+    let symbol = 'r';
+    if (i + 1 === position) {
+      symbol = isFailingStep ? '×' : '•';
+      labels.unshift(`step ${position}`);
+    } else if (i === cause?.step) {
+      symbol = '!';
+      labels.unshift(`cause: step ${i + 1}`);
+    }
+    if (labels.length === 0) return [];
+
+    const frameIndex = findFrameIndex(trace, (i + 1) * STEP_MS);
+    const server = findServer(trace, frameIndex, step.node);
+    const label = labels.join(', ');
+    return server === undefined || frameIndex < startFrame ? [] : [{ frameIndex, server, symbol, label, text: label }];
+  });
 
   const appendedEntries = events.flatMap(({ kind, entry }) => (kind === 'appended' && entry ? [entry] : []));
   const entries = new Map(appendedEntries.map((entry) => [JSON.stringify(entry), entry]));
   return {
     title: 'The run so far',
-    steps: [
-      ...(causePosition < position ? createMarker(causePosition, '!', `cause: step ${causePosition}`) : []),
-      ...createMarker(position, isFailingStep ? '×' : '•', `step ${position}`),
-    ],
+    steps: markers,
     history,
     startFrame,
     deliveries: deliveries.filter(({ sentFrame }) => sentFrame >= startFrame),
