@@ -120,7 +120,7 @@ function findShortest(runs: readonly FailedRun[]): FailedRun {
   const slowRun = runs.find(hasSlowError);
   if (slowRun !== undefined) return shrink(slowRun);
 
-  const shrunkRuns = runs.map((run) => shrink(replayWithAllChecks(run)));
+  const shrunkRuns = runs.map((run) => shrink(replayWithAllChecks(run), { shouldRemovePairs: false }));
   return shrink(
     at(
       shrunkRuns.toSorted((a, b) => scoreRun(a) - scoreRun(b)),

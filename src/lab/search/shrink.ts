@@ -115,8 +115,11 @@ export function replayWithPrints(run: FailedRun): FailedRun {
   return replayedRun?.violation.property === run.violation.property ? replayedRun : run;
 }
 
-/** Returns a run that breaks the same property with as few actions as could be found. */
-export function shrink(run: FailedRun): FailedRun {
+/**
+ * Returns a run that breaks the same property with as few actions as could be found. Removing pairs of actions costs
+ * much and gains little, so a caller that only compares runs can leave it out.
+ */
+export function shrink(run: FailedRun, { shouldRemovePairs = true } = {}): FailedRun {
   let shortestRun = run;
   let remainingSteps = REPLAYED_STEPS_MAX;
   const tryRun = (actions: readonly Action[], faultFreePlan: FaultFreePlan | undefined): void => {
@@ -149,7 +152,7 @@ export function shrink(run: FailedRun): FailedRun {
         start = Math.min(start - (count > 6 ? count : 1), shortestRun.actions.length - count);
       }
     }
-    if (shortestRun.actions.length < length || length > PAIR_REMOVAL_ACTIONS_MAX) continue;
+    if (!shouldRemovePairs || shortestRun.actions.length < length || length > PAIR_REMOVAL_ACTIONS_MAX) continue;
 
     // Some actions can only be removed as a pair, such as the timeouts of two competing candidates.
     for (let second = length - 1; second > 0; second--) {
