@@ -3,5 +3,5 @@ import { at } from '../src/lib/assert.ts';
 import { STAGES } from '../src/lab/protocol.ts';
 import { runWorker } from '../src/lab/worker.ts';
 
-const firstStage = STAGES.find((stage) => String(stage) === process.argv[4]);
-runWorker(at(process.argv, 2), Number(at(process.argv, 3)), firstStage, process.argv[5]);
+const [firstStage, lastStage] = process.argv.slice(4, 6).map((text) => STAGES.find((stage) => String(stage) === text));
+runWorker(at(process.argv, 2), { seed: Number(at(process.argv, 3)), firstStage, lastStage }, process.argv[6]);

@@ -8,7 +8,7 @@ export const EXIT = {
   /** A key was not found, a request was rejected, a check found a violation, or a server could not start. */
   failed: 1,
   usage: 64,
-  /** No node responded, or none could serve the request. The request had no effect. */
+  /** No node responded, or none could serve the request. The request had no effect. Or the lab could not run. */
   unavailable: 69,
   internal: 70,
   /** The outcome of a write is unknown: it may or may not have happened. */

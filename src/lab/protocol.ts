@@ -238,7 +238,7 @@ export interface StageResult {
 
 export interface LabResult {
   readonly seed: number;
-  /** The stages that the node attempts: the required ones, and the optional ones whose methods it has. */
+  /** The demanded stages. By default, these are the required ones, and the optional ones whose methods the node has. */
   readonly attempted: readonly Stage[];
   readonly passed: readonly StageResult[];
   /** The stages whose runs reached too few situations for a pass. */

@@ -15,7 +15,7 @@ import { discardPath } from '../storage/fs.ts';
 import { compile } from './adapters/compile.ts';
 import { type Language, findLanguage, needsAdapter, spell } from './languages.ts';
 import { OUT_OF_MEMORY_ERROR, truncateAndSanitize } from './load/code-error.ts';
-import { type CodeError, type LabResult, type Stage, REQUIRED_STAGES } from './protocol.ts';
+import { type CodeError, type LabResult, type Stage, REQUIRED_STAGES, STAGES } from './protocol.ts';
 import { type PartResult, type Progress, combineParts, planParts } from './search/parts.ts';
 import { BUILD_FILE, type WorkerReport } from './worker.ts';
 
@@ -73,6 +73,8 @@ interface LabOptions {
   readonly seed: number;
   /** This stage is checked before the others. */
   readonly firstStage?: Stage | undefined;
+  /** Exactly the stages up to this one are demanded. By default, the node's methods decide. */
+  readonly lastStage?: Stage | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Called several times per second. `share` says how many of all runs have been played, from 0 to 1. */
   readonly onProgress?: ((progress: Progress, share: number) => void) | undefined;
@@ -91,20 +93,37 @@ export async function runLab(
 ): Promise<LabResult & { readonly files: readonly string[] }> {
   options.signal?.throwIfAborted();
   const files = new Set([resolve(path)]);
-  if (!needsAdapter(path)) return { ...(await runWorkers(path, undefined, files, options)), files: [...files] };
+  const result = await (needsAdapter(path) ? compileAndRun(path, files, options) : runWorkers(path, undefined, files, options));
+  return { ...demandStages(result, options.lastStage, findLanguage(path)), files: [...files] };
+}
 
+async function compileAndRun(path: string, files: Set<string>, options: LabOptions): Promise<LabResult> {
   const directory = resolve(mkdtempSync(join(tmpdir(), 'oxide-lab-')));
   try {
     const compilation = await compile(path, directory, options.signal);
     for (const file of compilation.watchedPaths) files.add(file);
-    if ('error' in compilation) return { ...concludeWithError(options.seed, compilation.error), files: [...files] };
+    if ('error' in compilation) return concludeWithError(options.seed, compilation.error);
 
     writeFileSync(join(directory, BUILD_FILE), JSON.stringify(compilation.build));
     const result = await runWorkers(path, directory, files, options);
-    return { ...spellResult(result, findLanguage(path) ?? 'typescript'), files: [...files] };
+    return spellResult(result, findLanguage(path) ?? 'typescript');
   } finally {
     discardPath(directory);
   }
+}
+
+/** Fails a node that has got as far as a demanded stage, but lacks the method for it. */
+function demandStages(result: LabResult, lastStage: Stage | undefined, language: Language | undefined): LabResult {
+  if (lastStage === undefined) return result;
+  const attempted = STAGES.slice(0, lastStage);
+  const missingStage = attempted.find((stage) => !result.attempted.includes(stage));
+  const hasFailed = result.outcome.kind === 'failed' || result.outcome.kind === 'error';
+  if (missingStage === undefined || hasFailed) return { ...result, attempted };
+
+  const method = spell(missingStage === 5 ? 'onSnapshot' : 'onRead', language);
+  const message = `Stage ${missingStage} needs the method ${method}, which the node does not have.`;
+  const remedy = '"oxide-kv lab conventions" says what to add.';
+  return { ...result, attempted, outcome: { kind: 'error', error: { kind: 'convention', message, remedy } } };
 }
 
 function concludeWithError(seed: number, error: CodeError, progress?: Progress): LabResult {
@@ -133,7 +152,7 @@ async function runWorkers(
   path: string,
   directory: string | undefined,
   files: Set<string>,
-  { seed, firstStage = 1, signal, onProgress }: LabOptions,
+  { seed, firstStage = 1, lastStage, signal, onProgress }: LabOptions,
 ): Promise<LabResult> {
   const doneController = new AbortController();
   const results: PartResult[] = [];
@@ -160,7 +179,7 @@ async function runWorkers(
     onProgress?.(progress, Math.min(1, runCount / plannedCount));
   };
 
-  const args = [resolve(path), String(seed), String(firstStage), ...(directory === undefined ? [] : [directory])];
+  const args = [resolve(path), ...[seed, firstStage, lastStage].map(String), ...(directory === undefined ? [] : [directory])];
   const limits = directory === undefined ? OWN_LIMITS : ADAPTER_LIMITS;
   const workerCount = directory === undefined ? 1 : Math.min(availableParallelism(), WORKERS_MAX);
   const stopSignal = AbortSignal.any([doneController.signal, ...(signal === undefined ? [] : [signal])]);

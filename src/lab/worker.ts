@@ -11,7 +11,7 @@ import type { Location } from './load/code-error.ts';
 import { loadProgram } from './load/load-program.ts';
 import type { CodeError, Stage, StudentProgram } from './protocol.ts';
 import { type PartResult, planParts } from './search/parts.ts';
-import { checkPart, prepareProgram } from './search/search.ts';
+import { type CheckOptions, checkPart, prepareProgram } from './search/search.ts';
 
 const HEARTBEAT_INTERVAL_MS = 100;
 /**
@@ -58,8 +58,7 @@ export type WorkerReport =
  */
 export function runWorker(
   path: string,
-  seed: number,
-  firstStage: Stage | undefined,
+  { seed, firstStage, lastStage }: CheckOptions,
   directory: string | undefined,
 ): void {
   let eventStartMs = 0;
@@ -104,7 +103,7 @@ export function runWorker(
     },
   };
 
-  const { program, attempted } = prepareProgram(watchedProgram);
+  const { program, attempted } = prepareProgram(watchedProgram, lastStage);
   sendReport({ kind: 'attempted', stages: attempted });
   for (const [position, part] of planParts(attempted, firstStage).entries()) {
     if (directory !== undefined && !claimPart(directory, position)) continue;

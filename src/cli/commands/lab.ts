@@ -5,7 +5,7 @@ import { Argument, type Command } from '@commander-js/extra-typings';
 import { deleteFailurePage, writeFailurePage } from '../../lab/report/failure-page.ts';
 import { LANGUAGES_TEXT, type Language, findLanguage, needsAdapter } from '../../lab/languages.ts';
 import { LiveSource } from '../../lab/live/source.ts';
-import { type LabResult, type Stage, STAGES } from '../../lab/protocol.ts';
+import { type CodeError, type LabResult, type Stage, STAGES } from '../../lab/protocol.ts';
 import { formatReport, formatStages, type ReportOptions, STAGE_NAMES } from '../../lab/report/report.ts';
 import { runLab } from '../../lab/run-lab.ts';
 import { formatOptionalConventions, readSkeleton } from '../../lab/skeleton.ts';
@@ -34,7 +34,7 @@ const CLEAR_SCREEN = '\u001b[H\u001b[2J';
 
 const DESCRIPTION = joinParagraphs([
   'Without ACTION: runs your node in simulated clusters under faults, in four stages: election, replication, commit and apply, crash and restart. Two more, snapshots and reads, run only if your node has their methods. A failure is reported as the shortest failing run that was found, with the rule of the paper to reread. The run is also written to a page beside FILE, such as raft.failure.html, where you can step through it. A pass deletes that page. A stage in whose runs too little happened is reported as "not tested", and does not pass. The same code and seed give the same result for a stage.',
-  'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages that apply passed, and 1 if not. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
+  'In a terminal, the check runs again whenever you save FILE or a file that it imports, until Ctrl-C, and begins with the stage that failed last. Elsewhere it runs once. The exit code of a single check is 0 if all stages that apply passed, 1 if not, and 69 if the lab itself could not go on, as on a machine without Python or Go. FILE is run as a program with your permissions, so use a container to check code that others wrote.',
 ]);
 const INIT_DESCRIPTION =
   'Writes the skeleton of a Raft node to FILE, for you to complete with Figure 2 of the paper. The extension of FILE chooses the language: .ts for TypeScript, .py for Python 3.10 or later, or .go for Go 1.19 or later. It never replaces a file.';
@@ -54,6 +54,7 @@ const EXAMPLES = {
   'oxide-kv lab': `Check ${DEFAULT_FILE} now and at every save`,
   'oxide-kv lab raft.go': 'Do the same for a node in Go',
   ...RUN_EXAMPLES,
+  'oxide-kv lab --stage 2': 'Check only election and replication',
   'oxide-kv lab --once --seed 2': 'Check once, with different random faults',
   'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
 };
@@ -69,6 +70,7 @@ function declareSyntax(command: Command) {
     .addHelpText('after', formatExamples(EXAMPLES))
     .addArgument(FILE_ARGUMENT)
     .option('--once', 'Check once and exit, also in a terminal')
+    .option('--stage <N>', 'Check stages 1 to N, and fail a node that lacks one', createIntegerParser(1, STAGES.length))
     .option('--seed <N>', 'Seed of the simulated runs', createIntegerParser(0, SEED_MAX), 1)
     .option('--json', 'Check once, and print the result as JSON');
 }
@@ -135,10 +137,12 @@ function rejectMissingFile(path: string): void {
   rejectDirectory(path, getFileHint(path));
 }
 
-/**
- * A single check exits with 0 if all stages passed, with 1 if one failed or was not tested, and with 130 if it was
- * interrupted.
- */
+/** A script that grades must be able to tell a failing node from a machine that cannot check it. */
+function chooseExitCode(error: CodeError): number {
+  return error.kind === 'lab' ? EXIT.unavailable : EXIT.failed;
+}
+
+/** Checks once or at every save, and returns the exit code. */
 async function runChecks(path: string, flags: LabFlags, context: Context): Promise<number> {
   const stopController = new AbortController();
   const { stopped, release } = watchForStop(context);
@@ -154,6 +158,7 @@ async function runChecks(path: string, flags: LabFlags, context: Context): Promi
     if (result === undefined) {
       throw new CommandError('stopped', 'The check was stopped', { exitCode: EXIT.interrupted });
     }
+    if (result.outcome.kind === 'error') return chooseExitCode(result.outcome.error);
     return result.outcome.kind === 'passed' ? EXIT.ok : EXIT.failed;
   } finally {
     stopController.abort();
@@ -222,6 +227,7 @@ async function runLive(path: string, context: Context): Promise<number> {
   const isClean = violation === undefined && failure === undefined;
   const verdictText = isClean && stepCount > 0 ? 'No violation was seen. ' : '';
   out.line(`${verdictText}To search for failing runs: ${formatLabCommand('lab', path)}`);
+  if (failure !== undefined && violation === undefined) return chooseExitCode(failure);
   return isClean ? EXIT.ok : EXIT.failed;
 }
 
@@ -313,7 +319,8 @@ async function checkAndPrint(
   };
 
   try {
-    const { files, ...result } = await runLab(path, { seed: flags.seed, firstStage, signal, onProgress });
+    const lastStage = STAGES.find((stage) => stage === flags.stage);
+    const { files, ...result } = await runLab(path, { seed: flags.seed, firstStage, lastStage, signal, onProgress });
     const { link, problem } = await updateFailurePage(result, path);
     progress.clear();
 
@@ -325,7 +332,7 @@ async function checkAndPrint(
         out.line('');
         out.line(`  Crash your own leader, and watch your election: ${formatLabCommand('lab run', path)}`);
       }
-      offerNextStages(result, path, context);
+      if (lastStage === undefined) offerNextStages(result, path, context);
       if (link !== undefined) out.write(`\n  Step through this run in a browser:\n  ${link}\n`);
     }
     if (problem !== undefined) context.err.line(problem);

@@ -48,6 +48,8 @@ export interface CheckOptions {
   readonly isVerdictOnly?: boolean;
   /** This stage is checked before the others, which keep their order. */
   readonly firstStage?: Stage | undefined;
+  /** The check ends after this stage, or before an earlier one whose method the node lacks. */
+  readonly lastStage?: Stage | undefined;
   /** This callback runs whenever a stage begins. */
   readonly onProgress?: (progress: Progress) => void;
 }
@@ -169,20 +171,21 @@ function describeFailure({ simulation, violation, faultFreePlan }: FailedRun): F
 }
 
 /** Starts one node to learn which stages it attempts. If it fails to start, the first run reports that. */
-function listAttemptedStages(program: StudentProgram): readonly Stage[] {
+function listAttemptedStages(program: StudentProgram, lastStage: Stage | undefined): readonly Stage[] {
   const result = program.handle(1, { kind: 'start', peers: [2, 3], savedState: undefined }, 0);
   const optionalStages = result.kind === 'ok' ? result.optionalStages : undefined;
-  return [...REQUIRED_STAGES, ...(optionalStages ?? [])];
+  const stages = [...REQUIRED_STAGES, ...(optionalStages ?? [])];
+  return lastStage === undefined ? stages : stages.slice(0, lastStage).filter((stage, i) => stage === i + 1);
 }
 
 /** Prepares a program for its parts, and finds out which stages it attempts. */
-export function prepareProgram(loadedProgram: StudentProgram): {
+export function prepareProgram(loadedProgram: StudentProgram, lastStage?: Stage): {
   program: StudentProgram;
   attempted: readonly Stage[];
 } {
   loadedProgram.setMuted?.(true);
   const program = hideUnknownMatchIndex(loadedProgram);
-  return { program, attempted: listAttemptedStages(program) };
+  return { program, attempted: listAttemptedStages(program, lastStage) };
 }
 
 /**
@@ -233,7 +236,7 @@ export function checkPart(
  *   if (outcome.kind === 'failed') console.log(outcome.failure.text);
  */
 export function checkProgram(loadedProgram: StudentProgram, options: CheckOptions): LabResult {
-  const { program, attempted } = prepareProgram(loadedProgram);
+  const { program, attempted } = prepareProgram(loadedProgram, options.lastStage);
   const parts = planParts(attempted, options.firstStage);
   const results: PartResult[] = [];
   for (;;) {

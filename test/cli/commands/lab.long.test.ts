@@ -4,13 +4,14 @@
  */
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { CliOutput } from '../../../src/cli/io/output.ts';
 import { SaveWatcher } from '../../../src/cli/io/save-watcher.ts';
 import { SKELETON } from '../../../src/lab/skeleton.ts';
 import { readSource } from '../../lab/fixtures.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { READS } from '../../lab/optional-stages.ts';
 import { type FakeContext, createFakeContext, runInProcess } from '../fake-context.ts';
 
 /**
@@ -72,6 +73,34 @@ test('--json runs the checks once with the given seed, and does not watch the fi
     attempted: [1, 2, 3, 4],
     outcome: { failure: { stage: 1 } },
   });
+});
+
+test('--stage passes a node whose mistake belongs to a later stage, and offers no optional stage', async () => {
+  const path = createStudentFile(readSource({ name: '', edits: [['this.log.splice(index, Infinity, entry);', ';']] }));
+  const { code, out } = await runInProcess(['lab', path, '--stage', '1']);
+  expect(code).toBe(0);
+  expect(out.match(/stage \d/gi)).toEqual(['Stage 1']);
+});
+
+test('--stage fails a node at the first stage whose method it lacks', async () => {
+  const path = createStudentFile(readSource({ name: '', edits: READS }));
+  const { code, out } = await runInProcess(['lab', path, '--stage', '6', '--json']);
+  expect(code).toBe(1);
+  expect(JSON.parse(out)).toMatchObject({
+    attempted: [1, 2, 3, 4, 5, 6],
+    passed: [1, 2, 3, 4].map((stage) => ({ stage })),
+    outcome: { error: { message: expect.stringContaining('Stage 5 needs the method onSnapshot') } },
+  });
+});
+
+test.for(['py', 'go'])('a machine that cannot run raft.%s exits with 69', async (extension) => {
+  const path = createStudentFile().replace(/ts$/, extension);
+  writeFileSync(path, '');
+  vi.stubEnv('PATH', dirname(path));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  for (const action of [[], ['run']]) {
+    expect(await runInProcess(['lab', ...action, path])).toMatchObject({ code: 69, out: expect.stringContaining('Install') });
+  }
 });
 
 test('NO_COLOR removes the colours, and the report is printed even if the HTML page for the failure cannot be written', async () => {
