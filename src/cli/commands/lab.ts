@@ -1,5 +1,5 @@
 /** `oxide-kv lab`: writes the skeleton of a Raft node, and checks the student's node once or at every save. */
-import { existsSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Argument, type Command } from '@commander-js/extra-typings';
 import { deleteFailurePage, writeFailurePage } from '../../lab/report/failure-page.ts';
@@ -59,9 +59,7 @@ const EXAMPLES = {
   'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
 };
 
-const FILE_ARGUMENT = new Argument('[FILE]', 'The file of your node')
-  .argParser(parseNodeFilePath)
-  .default<string>(DEFAULT_FILE);
+const FILE_ARGUMENT = new Argument('[FILE]', 'The file of your node (default: the one raft.* here, or raft.ts)').argParser(parseNodeFilePath);
 
 function declareSyntax(command: Command) {
   return command
@@ -77,7 +75,8 @@ function declareSyntax(command: Command) {
 type LabFlags = DeclaredFlags<typeof declareSyntax>;
 
 export function defineCommand(command: Command, context: CommandContext): void {
-  declareSyntax(command).action(async (path, flags) => {
+  declareSyntax(command).action(async (file, flags) => {
+    const path = file ?? findNodeFile();
     rejectMissingFile(path);
     context.exitCode = await runChecks(path, flags, context);
   });
@@ -89,7 +88,7 @@ export function defineCommand(command: Command, context: CommandContext): void {
     .addHelpText('after', formatExamples(INIT_EXAMPLES))
     .addArgument(FILE_ARGUMENT)
     .addOption(JSON_OPTION)
-    .action((path, flags) => writeSkeleton(path, flags, context));
+    .action((file, flags) => writeSkeleton(file ?? findNodeFile(), flags, context));
 
   command
     .command('run')
@@ -97,7 +96,7 @@ export function defineCommand(command: Command, context: CommandContext): void {
     .description(RUN_DESCRIPTION)
     .addHelpText('after', formatExamples(RUN_EXAMPLES))
     .addArgument(FILE_ARGUMENT)
-    .action(async (path) => {
+    .action(async (path = findNodeFile()) => {
       rejectMissingFile(path);
       context.exitCode = await runLive(path, context);
     });
@@ -108,9 +107,17 @@ export function defineCommand(command: Command, context: CommandContext): void {
     .description(CONVENTIONS_DESCRIPTION)
     .addHelpText('after', formatExamples(CONVENTIONS_EXAMPLES))
     .addArgument(FILE_ARGUMENT)
-    .action((path) => {
+    .action((path = findNodeFile()) => {
       for (const line of formatOptionalConventions(requireLanguage(path)).split('\n')) context.out.line(line);
     });
+}
+
+/** Chooses the file for a command that names none. */
+function findNodeFile(): string {
+  if (existsSync(DEFAULT_FILE)) return DEFAULT_FILE;
+  const names = readdirSync('.').filter((name) => /^raft\.\w+$/.test(name) && findLanguage(name) !== undefined);
+  if (names.length > 1) throw new UsageError(`There are several nodes: ${names.join(', ')}`, 'Give one of them as FILE');
+  return names[0] ?? DEFAULT_FILE;
 }
 
 function parseNodeFilePath(path: string): string {
@@ -129,7 +136,7 @@ function getFileHint(directory: string): string {
   return `Give the file of your node, such as ${join(directory, DEFAULT_FILE)}`;
 }
 
-/** Commander does not parse the default of an argument, so `path` may still be a directory. */
+/** A path that the user has not given was not parsed, so it may still be a directory. */
 function rejectMissingFile(path: string): void {
   if (!existsSync(path)) {
     throw new UsageError(`There is no file "${path}"`, 'Give the file of your node, or begin with: oxide-kv lab init');

@@ -62,6 +62,19 @@ test('init writes the starter file, and never overwrites an existing file', asyn
   expect(readFileSync(path, 'utf8')).toBe('my work');
 });
 
+test('without a name, the lab takes the only raft.* in a language that it knows', async () => {
+  const formerFolder = process.cwd();
+  process.chdir(dirname(createStudentFile()));
+  onTestFinished(() => process.chdir(formerFolder));
+  for (const name of ['raft.py', 'raft.pdf', 'raft.test.ts']) writeFileSync(name, '');
+  expect((await runInProcess(['lab', 'conventions'])).out).toContain('on_snapshot');
+
+  writeFileSync('raft.go', '');
+  expect(await runInProcess(['lab'])).toMatchObject({ code: 64, err: expect.stringContaining('raft.go, raft.py') });
+  writeFileSync('raft.ts', '');
+  expect((await runInProcess(['lab', 'conventions'])).out).toContain('onSnapshot');
+});
+
 test('--json runs the checks once with the given seed, and does not watch the file even in a terminal', async () => {
   const { code, out, err } = await runInProcess(['lab', createStudentFile(SKELETON), '--json', '--seed', '7'], {
     isTty: true,
