@@ -78,6 +78,8 @@ export interface CodeError {
   readonly location?: { readonly file: string; readonly line: number; readonly source: string };
   /** The fields of the node's object at the time of the error, with each value formatted as a short string. */
   readonly fields?: Readonly<Record<string, string>>;
+  /** Further errors that the same check of the source has found. */
+  readonly others?: readonly CodeError[];
 }
 
 /** The result of handling an event: the node's effects, and either its new state or an error. */

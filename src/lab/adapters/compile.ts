@@ -165,10 +165,11 @@ class Compiler {
     const { isOk, stdout, stderr } = await this.#run(command, [...args, this.#path]);
     if (!isOk) throw new Error(`${command} has failed: ${stderr.trim()}`);
 
-    const { paths, error }: { paths: string[]; error: ErrorReport | null } = JSON.parse(stdout);
+    const { paths, errors }: { paths: string[]; errors: ErrorReport[] } = JSON.parse(stdout);
     this.#watchedPaths = paths;
     this.#files = paths.filter((path) => existsSync(path)).map((path) => [path, readSource(path)]);
-    if (error !== null) throw new CodeErrorException(explainReport(error, this.#files));
+    const [error, ...others] = errors.map((report) => explainReport(report, this.#files));
+    if (error !== undefined) throw new CodeErrorException({ ...error, ...(others.length > 0 && { others }) });
   }
 
   /** Runs a tool in a process group of its own, so that an abort also ends the tools that it has started. */

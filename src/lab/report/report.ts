@@ -95,6 +95,7 @@ export function formatReport(
       const { error } = outcome;
       const shouldHideFields = error.kind === 'convention' && error.location !== undefined;
       lines.push(title, BLANK_LINE, ...wrap(describeError(shouldHideFields ? { ...error, fields: {} } : error)));
+      for (const other of error.others ?? []) lines.push(BLANK_LINE, ...wrap(describeError(other)));
       break;
     }
   }

@@ -2,6 +2,7 @@
 import { basename } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import type { Language } from '../../../src/lab/languages.ts';
+import { formatReport } from '../../../src/lab/report/report.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
 import { readSkeleton } from '../../../src/lab/skeleton.ts';
 import type { Edit } from '../fixtures.ts';
@@ -100,6 +101,13 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
     const result = await runLab(writeNode(language, insertStatement(language, '', imports), otherFiles), { seed: 1 });
     expect(findCodeError(result)).toMatchObject({ location: { file, line: 2 } });
     expect(result.files.map((path) => basename(path))).toContain(file);
+  });
+
+  test('reports all refusals in Go at once, and allows a package variable that is an error', async () => {
+    const declarations = 'import ("errors"; "time")\nvar ErrGone, count = errors.New("gone"), 0';
+    const result = await runLab(writeNode('go', insertStatement('go', 'go time.Sleep(1)', declarations)), { seed: 1 });
+    const refusals = formatReport(result, { width: 100, isColored: false }).match(/cannot run [^,]+|variable \w+/g);
+    expect(refusals).toEqual(['cannot run a goroutine', 'cannot run time.Sleep', 'variable count']);
   });
 
   test('blames the node for a field in Python that is infinite', async () => {

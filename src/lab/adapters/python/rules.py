@@ -125,7 +125,7 @@ def main():
         error = compile_files(paths)
     except Refusal as refusal:
         error = refusal.report
-    print(json.dumps({"paths": [str(path) for path in paths], "error": error}))
+    print(json.dumps({"paths": [str(path) for path in paths], "errors": [error] if error else []}))
 
 
 main()

@@ -1,5 +1,5 @@
 // This program copies a student's files into the package "student", and checks the lab's rules.
-// It prints the paths of the files and the first error as JSON. See compile.ts.
+// It prints the paths of the files and the errors as JSON. See compile.ts.
 package main
 
 import (
@@ -44,10 +44,11 @@ func %s[T ~int | ~int32 | ~int64 | ~uint | ~uint32 | ~uint64 | ~float64](best T,
 var (
 	fileSet = token.NewFileSet()
 	paths   []string
+	reports = []map[string]string{}
 )
 
-func finish(report map[string]string) {
-	must(json.NewEncoder(os.Stdout).Encode(map[string]any{"paths": paths, "error": report}))
+func finish() {
+	must(json.NewEncoder(os.Stdout).Encode(map[string]any{"paths": paths, "errors": reports}))
 	os.Exit(0)
 }
 
@@ -59,7 +60,7 @@ func must(err error) {
 
 func refuse(node ast.Node, message, remedy string) {
 	trace := fileSet.Position(node.Pos()).String()
-	finish(map[string]string{"kind": "convention", "message": message, "remedy": remedy, "trace": trace})
+	reports = append(reports, map[string]string{"kind": "convention", "message": message, "remedy": remedy, "trace": trace})
 }
 
 // listPaths returns the node's file and, beside a go.mod, the other files of its package.
@@ -88,7 +89,8 @@ func copyFile(path string) *ast.File {
 	copyPath := filepath.Join("student", filepath.Base(path))
 	file, err := parser.ParseFile(fileSet, copyPath, source, 0)
 	if errors, ok := err.(scanner.ErrorList); ok {
-		finish(map[string]string{"kind": "syntax", "message": errors[0].Msg, "trace": errors[0].Pos.String()})
+		reports = []map[string]string{{"kind": "syntax", "message": errors[0].Msg, "trace": errors[0].Pos.String()}}
+		finish()
 	}
 
 	offset := fileSet.Position(file.Name.Pos()).Offset
@@ -135,6 +137,16 @@ func checkName(node ast.Node, name string) {
 	}
 }
 
+// isErrorValue recognizes errors.New(…), whose value holds no state.
+func isErrorValue(value ast.Expr) bool {
+	call, ok := value.(*ast.CallExpr)
+	if !ok {
+		return false
+	}
+	function, ok := call.Fun.(*ast.SelectorExpr)
+	return ok && fmt.Sprint(function.X) == "errors" && function.Sel.Name == "New"
+}
+
 // checkVariables refuses package variables. Go cannot load a package once for each node.
 func checkVariables(file *ast.File) {
 	for _, declaration := range file.Decls {
@@ -143,8 +155,10 @@ func checkVariables(file *ast.File) {
 			continue
 		}
 		for _, spec := range group.Specs {
-			for _, name := range spec.(*ast.ValueSpec).Names {
-				if name.Name != "Messages" && name.Name != "_" {
+			values := spec.(*ast.ValueSpec).Values
+			for i, name := range spec.(*ast.ValueSpec).Names {
+				isError := i < len(values) && isErrorValue(values[i])
+				if !isError && name.Name != "Messages" && name.Name != "_" {
 					message := fmt.Sprintf("All nodes would share the package variable %s, even after a crash.", name)
 					refuse(name, message, "Make it a field of Raft, a constant or a function.")
 				}
@@ -204,5 +218,5 @@ func main() {
 
 	checkExported("Messages", declarations)
 	checkExported("Saved", declarations)
-	finish(nil)
+	finish()
 }

@@ -4,7 +4,7 @@
 //
 // The conventions of the lab:
 //   - The lab calls NewRaft for each node of a cluster of 3 to 5. Keep all state in Raft: apart
-//     from Messages, there are no package variables.
+//     from Messages and values of errors.New, there are no package variables.
 //   - After every call, the lab reads role, currentTerm, votedFor, log, commitIndex and matchIndex.
 //     Keep their names and meanings. Add any other fields, methods, messages and timers.
 //   - log[0] is a placeholder, so that the first entry is log[1], as in the paper. To count from 0
