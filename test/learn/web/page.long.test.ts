@@ -14,6 +14,7 @@ import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../../lab/fixtures.ts';
 import { inspectSection, installProbe, listAccessibilityFaults } from './page-probes.ts';
+import { READS } from '../../lab/optional-stages.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -385,6 +386,18 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.keyboard.press('m');
     await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
     expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
+  });
+
+  test('draws where the stale read of a student’s node begins and is answered', async () => {
+    const edits: readonly Edit[] = [...READS, ['|| !this.hasOwnCommit', '']];
+    const page = await withFixture({ name: 'answers too early', edits }, async (path) => {
+      const { outcome } = checkProgram(loadProgram(path), { seed: 1, firstStage: 6 });
+      assert(outcome.kind === 'failed', 'The node answers too early');
+      return openPage(new URL(await writeFailurePage(outcome.failure, path)));
+    });
+    await expect
+      .poll(() => page.locator('.callout .name').allTextContents())
+      .toEqual(['read 1 begins', expect.stringMatching(/^step \d+, read 1 is answered$/)]);
   });
 
   test('pauses after a minute without input, and then has no pending timer or animation frame', async () => {

@@ -154,8 +154,8 @@ function listReadLabels({ read }: EmbeddedFailure, { input, stateMachineCalls = 
 
 /**
  * Returns the diagram of the run up to a position, with every message that arrived. The diagram marks that position,
- * the step that the lab reports as the cause, and both ends of a failing read. `buildDiagramContent` is not used because
- * it interprets messages, and the student's message format is unknown.
+ * the step that the lab reports as the cause, and both ends of a failing read. `buildDiagramContent` is not used
+ * because it interprets messages, and the student's message format is unknown.
  */
 function createDiagram(failure: EmbeddedFailure, trace: Trace, position: number): DiagramContent {
   const { property, definition, steps, cause, index, error } = failure;
