@@ -93,7 +93,9 @@ export async function runLab(
 ): Promise<LabResult & { readonly files: readonly string[] }> {
   options.signal?.throwIfAborted();
   const files = new Set([resolve(path)]);
-  const result = await (needsAdapter(path) ? compileAndRun(path, files, options) : runWorkers(path, undefined, files, options));
+  const result = await (needsAdapter(path)
+    ? compileAndRun(path, files, options)
+    : runWorkers(path, undefined, files, options));
   return { ...demandStages(result, options.lastStage, findLanguage(path)), files: [...files] };
 }
 
@@ -179,7 +181,11 @@ async function runWorkers(
     onProgress?.(progress, Math.min(1, runCount / plannedCount));
   };
 
-  const args = [resolve(path), ...[seed, firstStage, lastStage].map(String), ...(directory === undefined ? [] : [directory])];
+  const args = [
+    resolve(path),
+    ...[seed, firstStage, lastStage].map(String),
+    ...(directory === undefined ? [] : [directory]),
+  ];
   const limits = directory === undefined ? OWN_LIMITS : ADAPTER_LIMITS;
   const workerCount = directory === undefined ? 1 : Math.min(availableParallelism(), WORKERS_MAX);
   const stopSignal = AbortSignal.any([doneController.signal, ...(signal === undefined ? [] : [signal])]);

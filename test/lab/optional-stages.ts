@@ -173,19 +173,36 @@ export const SCRIPTED_BUGS: readonly OptionalBug[] = [
     'const isKnown = this.at(m.lastIndex)?.term === m.lastTerm;',
     'const isKnown = this.at(m.lastIndex)?.term === m.lastTerm; if (!isKnown && m.lastIndex < this.lastIndex) return;',
   ]),
-  createSnapshotBug('newest snapshot credited', RULES.replicate, /raises its matchIndex.* only up to index \d+\.$/,
-    ...createSnapshotReplyEdits('credit(this.snapshotIndex)')),
-  createSnapshotBug('snapshot of an earlier term acknowledged', RULES.staleMessage, /request of an earlier term/,
+  createSnapshotBug(
+    'newest snapshot credited',
+    RULES.replicate,
+    /raises its matchIndex.* only up to index \d+\.$/,
+    ...createSnapshotReplyEdits('credit(this.snapshotIndex)'),
+  ),
+  createSnapshotBug(
+    'snapshot of an earlier term acknowledged',
+    RULES.staleMessage,
+    /request of an earlier term/,
     ...createSnapshotReplyEdits('credit(m.index)'),
-    [START_OF_INSTALL, `${START_OF_INSTALL}
-    if (m.term < this.currentTerm) return this.io.send(from, { type: 'Installed', term: this.currentTerm, index: m.lastIndex });`]),
-  createReadBug('rejection repeats a round from before a crash', OPTIONAL_RULES.deposedLeaderRead, /before the read began/, [
-    'm.term >= this.currentTerm ? (m.round ?? 0) : 0',
-    'm.round ?? 0',
-  ]),
+    [
+      START_OF_INSTALL,
+      `${START_OF_INSTALL}
+    if (m.term < this.currentTerm) return this.io.send(from, { type: 'Installed', term: this.currentTerm, index: m.lastIndex });`,
+    ],
+  ),
+  createReadBug(
+    'rejection repeats a round from before a crash',
+    OPTIONAL_RULES.deposedLeaderRead,
+    /before the read began/,
+    ['m.term >= this.currentTerm ? (m.round ?? 0) : 0', 'm.round ?? 0'],
+  ),
   {
-    ...createReadBug('reply to a snapshot confirms a read', OPTIONAL_RULES.deposedLeaderRead, /was sent before the read began/,
-      ...createSnapshotReplyEdits('credit(m.index, this.round)')),
+    ...createReadBug(
+      'reply to a snapshot confirms a read',
+      OPTIONAL_RULES.deposedLeaderRead,
+      /was sent before the read began/,
+      ...createSnapshotReplyEdits('credit(m.index, this.round)'),
+    ),
     file: 'snapshots.ts',
   },
 ];
@@ -312,10 +329,16 @@ export const OPTIONAL_BUGS: readonly OptionalBug[] = [
     END_OF_INSTALL,
     `${END_OF_INSTALL} if (this.votedFor !== null) this.currentTerm = m.lastTerm;`,
   ]),
-  createSnapshotBug('no-op after a snapshot never stored', RULES.append, /receives the next entry again and again/,
+  createSnapshotBug(
+    'no-op after a snapshot never stored',
+    RULES.append,
+    /receives the next entry again and again/,
     ...READS,
-    ['let index = m.prevLogIndex;',
-    'let index = m.prevLogIndex; if (index > 0 && index === this.snapshotIndex && m.entries[0]?.command === null) return;']),
+    [
+      'let index = m.prevLogIndex;',
+      'let index = m.prevLogIndex; if (index > 0 && index === this.snapshotIndex && m.entries[0]?.command === null) return;',
+    ],
+  ),
   createReadBug('answers at once', OPTIONAL_RULES.deposedLeaderRead, /heard from no other node/, [
     START_OF_READ,
     `if (this.hasOwnCommit) return this.io.answer(id); ${START_OF_READ}`,

@@ -59,7 +59,10 @@ const EXAMPLES = {
   'oxide-kv lab anna/raft.ts --json > anna.json': "Record the result of a student's node",
 };
 
-const FILE_ARGUMENT = new Argument('[FILE]', 'The file of your node (default: the one raft.* here, or raft.ts)').argParser(parseNodeFilePath);
+const FILE_ARGUMENT = new Argument(
+  '[FILE]',
+  'The file of your node (default: the one raft.* here, or raft.ts)',
+).argParser(parseNodeFilePath);
 
 function declareSyntax(command: Command) {
   return command
@@ -116,7 +119,8 @@ export function defineCommand(command: Command, context: CommandContext): void {
 function findNodeFile(): string {
   if (existsSync(DEFAULT_FILE)) return DEFAULT_FILE;
   const names = readdirSync('.').filter((name) => /^raft\.\w+$/.test(name) && findLanguage(name) !== undefined);
-  if (names.length > 1) throw new UsageError(`There are several nodes: ${names.join(', ')}`, 'Give one of them as FILE');
+  if (names.length > 1)
+    throw new UsageError(`There are several nodes: ${names.join(', ')}`, 'Give one of them as FILE');
   return names[0] ?? DEFAULT_FILE;
 }
 

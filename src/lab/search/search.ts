@@ -179,7 +179,10 @@ function listAttemptedStages(program: StudentProgram, lastStage: Stage | undefin
 }
 
 /** Prepares a program for its parts, and finds out which stages it attempts. */
-export function prepareProgram(loadedProgram: StudentProgram, lastStage?: Stage): {
+export function prepareProgram(
+  loadedProgram: StudentProgram,
+  lastStage?: Stage,
+): {
   program: StudentProgram;
   attempted: readonly Stage[];
 } {

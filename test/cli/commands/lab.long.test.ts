@@ -112,7 +112,10 @@ test.for(['py', 'go'])('a machine that cannot run raft.%s exits with 69', async 
   vi.stubEnv('PATH', dirname(path));
   onTestFinished(() => void vi.unstubAllEnvs());
   for (const action of [[], ['run']]) {
-    expect(await runInProcess(['lab', ...action, path])).toMatchObject({ code: 69, out: expect.stringContaining('Install') });
+    expect(await runInProcess(['lab', ...action, path])).toMatchObject({
+      code: 69,
+      out: expect.stringContaining('Install'),
+    });
   }
 });
 
