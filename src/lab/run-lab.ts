@@ -93,13 +93,12 @@ export async function runLab(
 ): Promise<LabResult & { readonly files: readonly string[] }> {
   options.signal?.throwIfAborted();
   const files = new Set([resolve(path)]);
-  const result = await (needsAdapter(path)
-    ? compileAndRun(path, files, options)
-    : runWorkers(path, undefined, files, options));
+  const result = await compileAndRun(path, files, options);
   return { ...demandStages(result, options.lastStage, findLanguage(path)), files: [...files] };
 }
 
 async function compileAndRun(path: string, files: Set<string>, options: LabOptions): Promise<LabResult> {
+  if (!needsAdapter(path)) return runWorkers(path, undefined, files, options);
   const directory = resolve(mkdtempSync(join(tmpdir(), 'oxide-lab-')));
   try {
     const compilation = await compile(path, directory, options.signal);

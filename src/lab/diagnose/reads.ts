@@ -95,9 +95,7 @@ export function explainUnansweredRead(trace: Trace, violation: Violation): Findi
     return createFinding(readStep, text, OPTIONAL_RULES.newLeaderRead, OPTIONAL_RULES.deposedLeaderRead);
   }
 
-  const hasOverlap = trace.steps
-    .slice(trace.steps.indexOf(readStep) + 1)
-    .some(({ input, effects }) => input.kind === 'read' || effects.some(({ kind }) => kind === 'answer'));
+  const hasOverlap = trace.steps.findLast(({ input }) => input.kind === 'read') !== readStep;
   const overlapText = hasOverlap ? ' Reads arrive while earlier ones still wait for their answers.' : '';
   const text = `${readText}${overlapText} ${describeResponses(trace, readStep)}`;
   return createFinding(readStep, text, OPTIONAL_RULES.deposedLeaderRead);

@@ -24,16 +24,15 @@ import {
   listEarlierSteps,
   readMessageField,
   runDetectors,
+  seemsSnapshot,
 } from '../search/trace.ts';
 
 function getSnapshotIndex({ snapshot }: NodeState): number {
   return snapshot?.index ?? 0;
 }
 
-/** Whether a step receives a snapshot. The name of the message tells that if the sender has lost the data. */
 function receivesSnapshot({ receivedMessage: message }: TracedStep): boolean {
-  const seemsSnapshot = message?.json.includes(SNAPSHOT_DATA_PREFIX) || /snap/i.test(message?.type ?? '');
-  return message?.purpose === 'append request' && seemsSnapshot;
+  return message?.purpose === 'append request' && seemsSnapshot(message);
 }
 
 function hasNewSnapshot({ input, previousState, state }: TracedStep): boolean {
@@ -344,12 +343,6 @@ export function findSnapshotMistake(trace: Trace, { property, nodes, details }: 
   return concernsStateMachine ? explainStateMachine(trace, at(nodes, 0)) : undefined;
 }
 
-/** Whether a step puts entries at the wrong place, or misjudges two logs that only their lengths tell apart. */
-function involvesOffset({ previousState, state, receivedMessage }: TracedStep, rules: readonly string[]): boolean {
-  if (rules.includes(RULES.upToDate)) return receivedMessage?.senderState.log.at(-1)?.term === state.log.at(-1)?.term;
-  return (rules.includes(RULES.conflict) || rules.includes(RULES.append)) && !hasSameEntries(previousState, state);
-}
-
 /** Adds to a finding on Figure 2 that a snapshot is involved, because that code has passed the earlier stages. */
 export function addSnapshotContext(finding: Finding | undefined): Finding | undefined {
   const step = finding?.step;
@@ -361,7 +354,9 @@ export function addSnapshotContext(finding: Finding | undefined): Finding | unde
     const otherRules = rulesToReread.filter((each) => !each.startsWith('AppendEntries'));
     return createFinding(step, `${text} The request was a snapshot.`, rule, ...otherRules);
   }
-  if (step.state.snapshot === undefined || !involvesOffset(step, rulesToReread)) return finding;
+  // Only their lengths tell two logs apart that end in the same term, so a wrong vote then points to the offset.
+  const isSameLastTerm = step.receivedMessage?.senderState.log.at(-1)?.term === step.state.log.at(-1)?.term;
+  if (step.state.snapshot === undefined || !isSameLastTerm || !rulesToReread.includes(RULES.upToDate)) return finding;
   const detail = `The log of n${step.node} ends at index ${step.state.log.length}, but only a part of it is in its array.`;
   return createFinding(step, `${text} ${detail}`, ...rulesToReread, OPTIONAL_RULES.indexes);
 }

@@ -3,7 +3,6 @@
  * with one event, which happens while the request or its response is in flight. The nodes of the cluster are always
  * that leader, that follower, and a helper with which either has a majority.
  */
-import type { Stage } from '../protocol.ts';
 import {
   type Cluster,
   type Script,
@@ -11,22 +10,21 @@ import {
   completeRequest,
   deliverRequest,
   deliverRequests,
+  findLastMessage,
   lead,
   replicateUntil,
   startElection,
 } from './receiver-steps.ts';
-import { SNAPSHOT_DATA_PREFIX } from './safety.ts';
 import type { LabNode, Message } from './simulation.ts';
+import { isUpToDate, seemsSnapshot } from './trace.ts';
 
 /** A counter of rounds that begins again after a crash stays below this number until the end of a script. */
 const EARLIER_ROUND_COUNT = 10;
 
 interface Exchange {
-  readonly stage: Stage;
+  readonly stage: 5 | 6;
   /** Returns the leader's requests to the follower, which are still in flight. */
   readonly begin: (cluster: Cluster) => readonly Message[];
-  /** Delivers the responses at a moment at which it does harm to misread them. */
-  readonly end: (cluster: Cluster, responses: readonly Message[]) => void;
 }
 
 type Event = (cluster: Cluster, nodes: Cluster['nodes']) => void;
@@ -36,9 +34,10 @@ const EVENTS: Readonly<Record<string, Event>> = {
   nothing: () => undefined,
   'the follower applies more': applyOnFollower,
   'the leader applies more': (cluster, [leader, , helper]) => lead(cluster, leader, [helper], 1),
-  'the follower takes a newer snapshot': (cluster, [, follower]) => {
-    applyOnFollower(cluster);
-    cluster.adversary.offerSnapshot(follower, 0);
+  'the follower takes a newer snapshot': compactOnFollower,
+  'the follower restarts with a newer snapshot': (cluster, [, follower]) => {
+    compactOnFollower(cluster);
+    cluster.adversary.restart(follower);
   },
   'the leader takes a newer snapshot': (cluster, [leader, , helper]) => {
     lead(cluster, leader, [helper], 1);
@@ -46,13 +45,10 @@ const EVENTS: Readonly<Record<string, Event>> = {
     cluster.adversary.fireTimer(leader);
   },
   'the follower starts an election': (cluster, [, follower, helper]) => startElection(cluster, follower, helper),
-  'the follower leads a later term': (cluster, [leader, follower, helper]) => {
-    lead(cluster, leader, [follower], 0);
-    lead(cluster, follower, [helper], 1);
-  },
-  'the leader is deposed': (cluster, [leader, , helper]) => {
-    lead(cluster, leader, [helper], 0);
-    lead(cluster, helper, [leader], 1);
+  'the follower commits in a later term': replaceLeader,
+  'the leader steps down': (cluster, [leader, , helper]) => {
+    replaceLeader(cluster);
+    completeRequest(cluster, findLastMessage(cluster, leader, helper));
   },
   'the leader leads a later term': (cluster, [leader, follower, helper]) => {
     startElection(cluster, helper, follower);
@@ -68,12 +64,12 @@ const EVENTS: Readonly<Record<string, Event>> = {
 };
 
 const EXCHANGES: readonly Exchange[] = [
-  { stage: 5, begin: sendSnapshotOfMissingEntries, end: respondAfterCommand },
-  { stage: 5, begin: sendSnapshotOfKnownEntries, end: respondAfterCommand },
-  { stage: 6, begin: sendSnapshotOfMissingEntries, end: respondAfterStaleRead },
-  { stage: 6, begin: (cluster) => sendRound(cluster, 0, 0), end: respondAfterStaleRead },
-  { stage: 6, begin: (cluster) => sendRound(cluster, 0, 1), end: respondAfterStaleRead },
-  { stage: 6, begin: (cluster) => sendRound(cluster, EARLIER_ROUND_COUNT, 2), end: respondAfterStaleRead },
+  { stage: 5, begin: (cluster) => sendSnapshot(cluster, false) },
+  { stage: 5, begin: (cluster) => sendSnapshot(cluster, true) },
+  { stage: 6, begin: (cluster) => sendSnapshot(cluster, false) },
+  { stage: 6, begin: (cluster) => sendRound(cluster, 0, 0) },
+  { stage: 6, begin: (cluster) => sendRound(cluster, 0, 1) },
+  { stage: 6, begin: (cluster) => sendRound(cluster, EARLIER_ROUND_COUNT, 2) },
 ];
 
 function hasAppliedLog({ state, appliedCount }: LabNode): boolean {
@@ -84,6 +80,20 @@ function applyOnFollower(cluster: Cluster): void {
   const [leader, follower] = cluster.nodes;
   lead(cluster, leader, [follower], 1);
   replicateUntil(cluster, leader, [follower], () => hasAppliedLog(follower));
+}
+
+function compactOnFollower(cluster: Cluster): void {
+  applyOnFollower(cluster);
+  cluster.adversary.offerSnapshot(cluster.nodes[1], 0);
+}
+
+/** The other two nodes commit a command in a later term, of which the leader knows nothing. */
+function replaceLeader(cluster: Cluster): { successor: LabNode; voter: LabNode } {
+  const [, follower, helper] = cluster.nodes;
+  const [successor, voter] = isUpToDate(follower.state, helper.state) ? [follower, helper] : [helper, follower];
+  lead(cluster, successor, [voter], 1);
+  replicateUntil(cluster, successor, [voter], () => hasAppliedLog(successor));
+  return { successor, voter };
 }
 
 /** The follower only votes. So it still lacks what a late request brings, and rejects it in the leader's new term. */
@@ -105,68 +115,62 @@ function deliverResponses({ adversary, nodes: [leader] }: Cluster, responses: re
   adversary.awaitResponse(leader);
 }
 
-/** A leader that advances `nextIndex` when it sends needs a rejection first, so the exchange runs up to the snapshot. */
-function sendSnapshotOfMissingEntries(cluster: Cluster): readonly Message[] {
+/**
+ * The leader gets two commands, commits the first with the helper, and sends the follower a snapshot of it. If the
+ * entries of both overtake that snapshot, the commit of the second depends on the follower's log.
+ */
+function sendSnapshot(cluster: Cluster, isOvertaken: boolean): readonly Message[] {
   const { simulation, adversary } = cluster;
   const [leader, follower, helper] = cluster.nodes;
   lead(cluster, leader, [follower, helper], 1);
-  lead(cluster, leader, [helper], 1);
-  replicateUntil(cluster, leader, [helper], () => hasAppliedLog(leader));
-  adversary.offerSnapshot(leader, 0);
-
-  // The latest request still has the missing entries, so a new one takes its place.
-  adversary.fireTimer(leader);
-  const listSnapshots = (): readonly Message[] =>
-    simulation.sentMessages.filter(({ to, json }) => to === follower.id && json.includes(SNAPSHOT_DATA_PREFIX));
-  replicateUntil(cluster, leader, [follower], () => listSnapshots().length > 0);
-  return listSnapshots();
-}
-
-/** The follower's responses are late, so it is sent a snapshot of entries that it has. A commit depends on the next. */
-function sendSnapshotOfKnownEntries(cluster: Cluster): readonly Message[] {
-  const [leader, follower, helper] = cluster.nodes;
-  lead(cluster, leader, [follower, helper], 1);
+  const firstMessageId = simulation.sentMessages.length;
   const helperResponses = appendUnacknowledged(cluster, leader, helper);
-  const lateResponses = appendUnacknowledged(cluster, leader, follower);
-
+  adversary.sendCommands(leader, 1);
+  const appendRequests = collectRequests(cluster, firstMessageId);
   deliverResponses(cluster, helperResponses);
-  cluster.adversary.offerSnapshot(leader, 0);
-  const requests = collectRequests(cluster, cluster.simulation.sentMessages.length);
-  deliverResponses(cluster, lateResponses);
-  return requests;
+  replicateUntil(cluster, leader, [helper], () => leader.appliedCount > 1);
+
+  // A leader that advances `nextIndex` when it sends needs a rejection before it sends its snapshot.
+  const isSnapshot = (message: Message): boolean => message.to === follower.id && seemsSnapshot(message);
+  adversary.offerSnapshot(leader, 0);
+  adversary.fireTimer(leader);
+  replicateUntil(cluster, leader, [follower], () => simulation.sentMessages.some(isSnapshot));
+
+  if (isOvertaken) for (const request of appendRequests) completeRequest(cluster, request);
+  return simulation.sentMessages.filter(isSnapshot);
 }
 
 /** Lets the leader answer some reads one by one, and then start a round of messages for further ones. */
 function sendRound(cluster: Cluster, answeredCount: number, pendingCount: number): readonly Message[] {
   const { simulation, adversary } = cluster;
   const [leader, follower, helper] = cluster.nodes;
-  const sendReads = (count: number): readonly Message[] => {
-    const firstMessageId = simulation.sentMessages.length;
-    for (let sent = 0; sent < count; sent++) adversary.sendRead(leader);
-    return collectRequests(cluster, firstMessageId);
-  };
-
   lead(cluster, leader, [follower, helper], 1);
   for (let round = 0; round < answeredCount; round++) {
-    for (const request of sendReads(1)) completeRequest(cluster, request);
+    adversary.sendRead(leader);
+    adversary.fireTimer(leader);
+    for (const peer of [follower, helper]) {
+      for (const response of deliverRequests(cluster, leader, peer)) adversary.deliver(response);
+    }
   }
-  return sendReads(pendingCount);
+
+  const firstMessageId = simulation.sentMessages.length;
+  for (let count = 0; count < pendingCount; count++) adversary.sendRead(leader);
+  return collectRequests(cluster, firstMessageId);
 }
 
 /** A leader that credits the follower with its whole log now commits an entry that only it has. */
 function respondAfterCommand(cluster: Cluster, responses: readonly Message[]): void {
-  cluster.adversary.sendCommands(cluster.nodes[0], 1);
+  const [leader, follower] = cluster.nodes;
+  cluster.adversary.sendCommands(leader, 1);
   deliverResponses(cluster, responses);
+  deliverRequest(cluster, findLastMessage(cluster, leader, follower));
 }
 
-/** The other two nodes commit a command in a later term. The leader knows nothing of that, and gets a read. */
+/** A leader that takes the responses for a confirmation now answers a read without the command of its successor. */
 function respondAfterStaleRead(cluster: Cluster, responses: readonly Message[]): void {
   const { simulation, adversary } = cluster;
-  const [leader, follower, helper] = cluster.nodes;
-  const isFollowerAhead = follower.state.log.length > helper.state.log.length;
-  const [successor, voter] = isFollowerAhead ? [follower, helper] : [helper, follower];
-  lead(cluster, successor, [voter], 1);
-  replicateUntil(cluster, successor, [voter], () => hasAppliedLog(successor));
+  const [leader] = cluster.nodes;
+  const { successor, voter } = replaceLeader(cluster);
 
   const firstMessageId = simulation.sentMessages.length;
   adversary.sendRead(leader);
@@ -180,12 +184,13 @@ function respondAfterStaleRead(cluster: Cluster, responses: readonly Message[]):
   lead(cluster, leader, [voter], 1);
 }
 
-function playExchange(cluster: Cluster, { begin, end }: Exchange, event: Event, isRequestLate: boolean): void {
+function playExchange(cluster: Cluster, { stage, begin }: Exchange, event: Event, isRequestLate: boolean): void {
   const requests = begin(cluster);
   if (isRequestLate) event(cluster, cluster.nodes);
   const responses = requests.flatMap((request) => deliverRequest(cluster, request) ?? []);
   if (!isRequestLate) event(cluster, cluster.nodes);
-  end(cluster, responses);
+  if (stage === 5) respondAfterCommand(cluster, responses);
+  else respondAfterStaleRead(cluster, responses);
 }
 
 export const LATE_MESSAGE_SCRIPTS: readonly Script[] = EXCHANGES.flatMap((exchange) =>

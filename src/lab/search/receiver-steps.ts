@@ -47,7 +47,7 @@ interface BatchedLog {
 
 const RIVAL_COMMAND_COUNT = 2;
 
-function findLastMessage({ simulation }: Cluster, sender: LabNode, receiver: LabNode): Message | undefined {
+export function findLastMessage({ simulation }: Cluster, sender: LabNode, receiver: LabNode): Message | undefined {
   return simulation.sentMessages.findLast(({ from, to }) => from === sender.id && to === receiver.id);
 }
 

@@ -182,10 +182,7 @@ function listAttemptedStages(program: StudentProgram, lastStage: Stage | undefin
 export function prepareProgram(
   loadedProgram: StudentProgram,
   lastStage?: Stage,
-): {
-  program: StudentProgram;
-  attempted: readonly Stage[];
-} {
+): { program: StudentProgram; attempted: readonly Stage[] } {
   loadedProgram.setMuted?.(true);
   const program = hideUnknownMatchIndex(loadedProgram);
   return { program, attempted: listAttemptedStages(program, lastStage) };

@@ -115,10 +115,7 @@ export function replayWithPrints(run: FailedRun): FailedRun {
   return replayedRun?.violation.property === run.violation.property ? replayedRun : run;
 }
 
-/**
- * Returns a run that breaks the same property with as few actions as could be found. Removing pairs of actions costs
- * much and gains little, so a caller that only compares runs can leave it out.
- */
+/** Returns a run that breaks the same property with as few actions as could be found. Pairs cost the most time. */
 export function shrink(run: FailedRun, { shouldRemovePairs = true } = {}): FailedRun {
   let shortestRun = run;
   let remainingSteps = REPLAYED_STEPS_MAX;

@@ -4,7 +4,7 @@
  */
 import { isObject } from '../../lib/validate.ts';
 import type { Entry, NodeState } from '../protocol.ts';
-import { formatEntries } from './safety.ts';
+import { SNAPSHOT_DATA_PREFIX, formatEntries } from './safety.ts';
 import type { Message, Step, LabSimulation } from './simulation.ts';
 
 /** What a message is for. `other` covers every message that is not in Figure 2, such as a pre-vote. */
@@ -132,6 +132,11 @@ export function readMessageField(message: Message | undefined, name: string): nu
 export function hasEntry(message: Message | undefined, entry: Entry | undefined): boolean {
   if (message === undefined || entry === undefined || entry.command === null) return false;
   return [',', '}', ']'].some((end) => message.json.includes(JSON.stringify(entry.command) + end));
+}
+
+/** Whether a message seems to carry a snapshot. Its name tells that if the sender has encoded or lost the data. */
+export function seemsSnapshot({ type, json }: Message): boolean {
+  return json.includes(SNAPSHOT_DATA_PREFIX) || /snap/i.test(type);
 }
 
 /** Whether the first log is at least as up-to-date as the second (§5.4.1). */
