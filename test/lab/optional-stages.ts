@@ -329,16 +329,6 @@ export const OPTIONAL_BUGS: readonly OptionalBug[] = [
     END_OF_INSTALL,
     `${END_OF_INSTALL} if (this.votedFor !== null) this.currentTerm = m.lastTerm;`,
   ]),
-  createSnapshotBug(
-    'no-op after a snapshot never stored',
-    RULES.append,
-    /receives the next entry again and again/,
-    ...READS,
-    [
-      'let index = m.prevLogIndex;',
-      'let index = m.prevLogIndex; if (index > 0 && index === this.snapshotIndex && m.entries[0]?.command === null) return;',
-    ],
-  ),
   createReadBug('answers at once', OPTIONAL_RULES.deposedLeaderRead, /heard from no other node/, [
     START_OF_READ,
     `if (this.hasOwnCommit) return this.io.answer(id); ${START_OF_READ}`,

@@ -119,8 +119,9 @@ export function defineCommand(command: Command, context: CommandContext): void {
 function findNodeFile(): string {
   if (existsSync(DEFAULT_FILE)) return DEFAULT_FILE;
   const names = readdirSync('.').filter((name) => /^raft\.\w+$/.test(name) && findLanguage(name) !== undefined);
-  if (names.length > 1)
+  if (names.length > 1) {
     throw new UsageError(`There are several nodes: ${names.join(', ')}`, 'Give one of them as FILE');
+  }
   return names[0] ?? DEFAULT_FILE;
 }
 
