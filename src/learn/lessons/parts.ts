@@ -1,6 +1,7 @@
 /** The two parts of the essay and the lecture. Each can be read or given alone. */
-import { ESSAY, type Section, SECTIONS } from './essay.ts';
+import { ESSAY, SECTIONS } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';
+import type { Section } from './section.ts';
 import { STORE_SECTIONS } from './store-essay.ts';
 
 export interface Part {

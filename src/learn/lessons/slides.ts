@@ -3,7 +3,7 @@
  * votes, each step of its run, the answer and the rule, in that order, so that nothing tells the ending first.
  */
 import { defined } from '../../lib/assert.ts';
-import type { Section } from './essay.ts';
+import type { Section } from './section.ts';
 import type { LessonSetup } from './lesson.ts';
 import { FIRST_PART, listCaptions, type Part, SECOND_PART } from './parts.ts';
 import { SAFETY_PROPERTIES } from './rules.ts';

@@ -4,7 +4,7 @@
  * away.
  */
 import { EXTENSIONS } from '../../sim/virtual/api.ts';
-import { DEFAULTS, ELECTED, type Section, type SectionContent, WRITTEN } from './essay.ts';
+import { DEFAULTS, ELECTED, type Section, type SectionContent, WRITTEN } from './section.ts';
 import { createQuestion } from './lesson.ts';
 
 /** Three leaders in a row leave logs of each kind that Figure 7 has: too short, too long, and both at once. */

@@ -1,7 +1,7 @@
 /** The front page: an essay in sections, each with one figure and one action. */
 import { Fragment, type ReactNode, useEffect, useRef, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { FIRST_PART, type Part, PARTS, SECOND_PART } from '../../lessons/parts.ts';
 import type { Question } from '../../lessons/lesson.ts';
 import { LECTURE_FRAGMENT } from '../../lessons/slides.ts';

@@ -2,7 +2,7 @@
 import { type KeyboardEvent, type ReactNode, useCallback, useEffect, useRef, useState } from 'react';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Frame } from '../../../sim/trace/trace.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { CrashRun, describeAvailability } from './crash-run.ts';
 import { Icon } from '../common/glyphs.tsx';
 import type { Playback } from './playback.tsx';

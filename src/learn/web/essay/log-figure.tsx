@@ -3,7 +3,7 @@ import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { Frame, Message, ServerState } from '../../../sim/trace/trace.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { findLeader, findLogEnd } from '../../lessons/run-history.ts';
 import {
   type Causes,

@@ -5,7 +5,7 @@
 import { useEffect } from 'react';
 import { flushSync } from 'react-dom';
 import { getErrorMessage } from '../../../lib/errors.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { finishWithoutYielding } from '../node-shims.ts';
 import { type Recording, recordSectionForPrint } from './recording.ts';
 

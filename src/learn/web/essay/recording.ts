@@ -5,7 +5,7 @@
 import { at, defined } from '../../../lib/assert.ts';
 import { waitForNextLine } from '../../../sim/script/script.ts';
 import type { Frame, Trace, Violation } from '../../../sim/trace/trace.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { listRuns } from '../../lessons/parts.ts';
 import { omitOldConfiguration } from './configurations.tsx';

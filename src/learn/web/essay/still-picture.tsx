@@ -2,7 +2,7 @@
 import type { MouseEventHandler, ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { LogFigure } from './log-figure.tsx';
 import { type Recording, selectRun, type Still } from './recording.ts';

@@ -1,7 +1,7 @@
 /** The lecture on paper, or as a PDF: one slide on each page, with its figure at rest. */
 import { type ReactNode, useEffect, useState } from 'react';
 import { flushSync } from 'react-dom';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { findShownStep, type Slide } from '../../lessons/slides.ts';
 import { drawForPrint, type PrintResults, useRecordingAhead } from '../essay/printing.tsx';
 import { SlideView } from './lecture-slide.tsx';

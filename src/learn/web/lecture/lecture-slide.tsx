@@ -3,7 +3,7 @@ import { type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useState } 
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import type { ClassSummary } from '../../lessons/classroom.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import type { Question } from '../../lessons/lesson.ts';
 import { FIGURE_8_NAME } from '../../lessons/figure-8.ts';
 import { LEVELS } from '../../lessons/levels.ts';

@@ -3,7 +3,7 @@
  */
 import { at } from '../../../lib/assert.ts';
 import type { Frame, Message, ServerState, Trace } from '../../../sim/trace/trace.ts';
-import type { Section } from '../../lessons/essay.ts';
+import type { Section } from '../../lessons/section.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
 import { findEntry, findLogEnd } from '../../lessons/run-history.ts';
 

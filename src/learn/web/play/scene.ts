@@ -2,7 +2,7 @@
 import { OxideError } from '../../../lib/errors.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { decodeRun } from '../../../sim/virtual/run-text.ts';
-import { NO_TASK } from '../../lessons/essay.ts';
+import { NO_TASK } from '../../lessons/section.ts';
 import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../../lessons/lesson-names.ts';
 import type { LessonSetup } from '../../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../../lessons/level-link.ts';
