@@ -157,6 +157,7 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: ['run until candidate', 'timeout n2', 'run until two candidates in one term', 'run 1ms'],
     caption: 'Each candidate has its own vote so far, and has asked all others.',
     question: createQuestion('Can both become leader of term 1?', 'Yes', 'No (right)'),
+    answerStepIndex: 1,
     script: [
       'run 4ms => n4 and n5 vote for n1, and n3 for n2. All other requests are refused.',
       'run until leader n1 => The replies leave n2 with two votes, and n1 with three. n1 wins, and tells the others.',
@@ -203,11 +204,9 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: ELECTED,
     caption: 'Each follower has an arc: the time until its election timeout.',
     question: createQuestion('What prevents another election?', 'A fixed time in office', 'More messages (right)'),
-    answerStepIndex: 0,
     script: [
       'run 31ms => The arcs run down a little. Then n1 sends a heartbeat to every follower.',
-      'run 10ms => Each heartbeat restarts the timer of a follower, which replies.',
-      'run 50ms => Soon the next round does the same. So no arc ever runs out.',
+      'run 10ms => Each heartbeat restarts the timer of a follower, which replies. So no arc ever runs out.',
     ],
     explanation:
       'The leader sends **heartbeats** at intervals much shorter than the election timeout, and each restarts the timer of a follower. A term has no fixed length: it lasts until somebody times out (§5.2).',
@@ -224,6 +223,7 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: ELECTED,
     caption: 'n1 leads term 1.',
     question: createQuestion('How is the crash of n1 noticed?', 'From n1', 'By timeout (right)', 'From a client'),
+    answerStepIndex: 1,
     script: [
       'crash n1 => n1 crashes, and sends no more heartbeats.',
       'run until candidate => The arcs run down. n2 times out first, and asks for votes in term 2.',

@@ -65,5 +65,14 @@ export function listRuns(section: Section): readonly Section[] {
 
 /** Lists the captions of all steps of a section's figure. */
 export function listCaptions(section: Section): readonly string[] {
-  return listRuns(section).flatMap(({ script }) => script.flatMap((line) => line.split(' => ').slice(1)));
+  return listRuns(section).flatMap(listRunCaptions);
+}
+
+/** Returns the step that the answer follows. It belongs to the first run, about which the question asks. */
+export function findAnswerStepIndex(section: Section): number {
+  return section.answerStepIndex ?? listRunCaptions(section).length - 1;
+}
+
+function listRunCaptions({ script }: Section): readonly string[] {
+  return script.flatMap((line) => line.split(' => ').slice(1));
 }

@@ -50,7 +50,7 @@ export interface Section extends LessonSetup {
    * caption. A caption appears before that motion, announces all that moves, and must still be true afterwards.
    */
   readonly script: readonly string[];
-  /** The step whose picture the lecture shows with the answer, if the run goes on to something else. Default: the last. */
+  /** The step of `script` that decides the question. The figure stops there for the answer. Default: the last. */
   readonly answerStepIndex?: number;
   readonly rerun?: Rerun | undefined;
   readonly slides: SlideTexts;

@@ -1,11 +1,11 @@
 /**
  * The order and the addresses of the lecture's slides. A section shows its situation, its question, the tally of the
- * votes, each step of its run, the answer and the rule, in that order, so that nothing tells the ending first.
+ * votes, each step of its run, and the rule. The answer follows the step that decides it, so time never goes back.
  */
 import { defined } from '../../lib/assert.ts';
 import type { Section } from './section.ts';
 import type { LessonSetup } from './lesson.ts';
-import { FIRST_PART, listCaptions, type Part, SECOND_PART } from './parts.ts';
+import { findAnswerStepIndex, FIRST_PART, listCaptions, type Part, SECOND_PART } from './parts.ts';
 import { SAFETY_PROPERTIES } from './rules.ts';
 
 /** A part of the lecture to which the teacher can jump: one lesson, or the slide before or after the essay. */
@@ -20,9 +20,11 @@ export interface Chapter {
 export interface Slide {
   readonly chapter: Chapter;
   readonly kind: 'start' | 'situation' | 'question' | 'tally' | 'step' | 'answer' | 'rule' | 'property' | 'end';
-  /** The position among the slides of this kind in the chapter. For a step, it is an index into `Recording.steps`. */
+  /** The position among the slides of this kind in the chapter. */
   readonly index: number;
   readonly text: string;
+  /** The step of the section's run at whose end the picture rests. It is absent before the run. */
+  readonly stepIndex?: number;
 }
 
 /** The URL fragment of the lecture, with which that of every slide begins. */
@@ -61,14 +63,24 @@ function listSectionSlides(lessonChapter: Chapter, section: Section): readonly S
   const chapter = { ...lessonChapter, section };
   const { situation, rule } = section.slides;
   const question = section.question === undefined ? [] : [section.question.text];
-  const captions = listCaptions(section);
+  const steps = createSlides(chapter, 'step', listCaptions(section));
+  const lastStepIndex = steps.length - 1;
+
+  // The sort is stable, so slides that share a picture keep this order.
+  const runSlides = [
+    ...steps.map((slide) => ({ ...slide, stepIndex: slide.index })),
+    ...createSlides(chapter, 'answer', question).map((slide) => ({
+      ...slide,
+      stepIndex: findAnswerStepIndex(section),
+    })),
+    ...createSlides(chapter, 'rule', [rule]).map((slide) => ({ ...slide, stepIndex: lastStepIndex })),
+  ].toSorted((a, b) => a.stepIndex - b.stepIndex);
+
   return [
     ...createSlides(chapter, 'situation', situation === undefined ? [] : [situation]),
     ...createSlides(chapter, 'question', question),
     ...createSlides(chapter, 'tally', question),
-    ...createSlides(chapter, 'step', captions),
-    ...createSlides(chapter, 'answer', question),
-    ...createSlides(chapter, 'rule', [rule]),
+    ...runSlides,
   ];
 }
 
@@ -86,10 +98,9 @@ function createSlides(chapter: Chapter, kind: Slide['kind'], texts: readonly str
 }
 
 /** Returns the step of its section's run at whose end the picture of a slide rests, or undefined before the run. */
-export function findShownStep<T>({ kind, index, chapter }: Slide, steps: readonly T[]): T | undefined {
-  if (kind === 'step') return steps[index];
-  if (kind === 'answer') return steps.at(chapter.section?.answerStepIndex ?? -1);
-  return kind === 'rule' || kind === 'property' ? steps.at(-1) : undefined;
+export function findShownStep<T>({ kind, stepIndex }: Slide, steps: readonly T[]): T | undefined {
+  if (kind === 'property') return steps.at(-1);
+  return stepIndex === undefined ? undefined : steps[stepIndex];
 }
 
 /** Whether a slide tells the answer to its lesson's question, so that the students may see that answer too. */

@@ -55,18 +55,17 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'figure-7',
     title: 'Which log wins?',
-    text: 'Crashes leave logs different (Figure 7). n4 lacks an entry, n1 has an extra one, and n5 has four that it never replicated. `z=6` and `z=7` are committed.',
+    text: 'Crashes leave logs different (Figure 7). n4 lacks an entry, n1 has an extra one, and n5 has four that it never replicated. Suppose that the longest log wins, and so n5.',
     shows: ['logs', 'terms', 'commitment', 'RequestVote'],
     nodes: 5,
     mutantName: 'longest-log-wins',
     prelude: FIGURE_7,
     caption: 'Nobody leads. Each entry shows its term, and is filled if its server knows it to be committed.',
-    question: createQuestion('Who could lead safely?', 'Only n1', 'n1 to n3 (right)', 'n5'),
-    answerStepIndex: 2,
+    question: createQuestion('How many committed entries does n5 lack?', 'One', 'Two (right)', 'Three'),
     script: [
       'timeout n5',
       'run until leader n5',
-      'run 2ms => Suppose that the longest log wins. n5 is elected, without the committed `z=6` and `z=7`.',
+      'run 2ms => n5 is elected without two committed entries, `z=6` and `z=7`. `z=8` was never committed.',
     ],
     rerun: {
       ruleName: 'last term before length',
@@ -79,11 +78,11 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'n1, n2 and n3 hold every committed entry, and only they can get three votes. A log grows long when its leader is cut off, so length only breaks ties: voters compare the **last term** first (§5.4.1). The uncommitted `z=8` stays until n2 sends another entry for index 4.',
+      '`z=6` and `z=7` reached a majority in their own term, but `z=8` did not. A log grows long when its leader is cut off, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only n1, n2 and n3 can get three votes, and they hold every committed entry.',
     slides: {
       situation:
         'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four that it appended as leader of term 2, but never replicated.',
-      premise: '`z=6` and `z=7` are committed, even where still dashed. n5 has the longest log.',
+      premise: 'n1 led term 3. Suppose that the longest log wins the next election: that of n5.',
       rule: 'Voters compare the **term of the last entry** first, and the length only if those terms are equal. So whoever wins has every committed entry (§5.4.1).',
     },
   },
@@ -107,7 +106,6 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     caption: 'Two of three votes win. Both requests to n2 are delayed.',
     question: createQuestion('Who leads term 1 in the end?', 'n1', 'n3', 'Both (right)'),
-    answerStepIndex: 2,
     script: [
       'deliver vote n1>n2',
       'run until leader n1 => n2 votes for n1, which becomes the leader of term 1.',
@@ -146,7 +144,6 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: ['run 50ms', ...ALL_LINKS.map((link) => `slow ${link} 300ms`)],
     caption: 'No server crashes, and no message is lost.',
     question: createQuestion('How many leaders are elected?', 'None (right)', 'One', 'Two at once'),
-    answerStepIndex: 1,
     script: [
       'run until candidate n1',
       'run until candidate n2',
@@ -184,7 +181,6 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     caption: 'x exists. A delete answers “deleted”, or else “not found”.',
     question: createQuestion('What will the client be told?', 'Deleted', 'Not found (right)'),
-    answerStepIndex: 1,
     script: [
       'run until n2 has entry 4 of term 2 => n2 wins term 2. The client sends `del x` again, and n2 appends it as a new command.',
       'run until ok => n2 commits and applies both. The first deletes x, so the second tells the client “not found”.',
@@ -212,7 +208,7 @@ const CONTENTS: readonly SectionContent[] = [
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'history'],
     prelude: [...WRITTEN, 'run 10ms', 'set x 2 via n1', 'run until n1 has entry 2 of term 1', 'drop append from n1'],
     caption: 'Below the logs is the history. It shows the order of events, and is not to scale.',
-    question: createQuestion('May this read return 1?', 'Yes (right)', 'No'),
+    question: createQuestion('May a read during the write return 1?', 'Yes (right)', 'No'),
     answerStepIndex: 0,
     script: [
       'get x via n1',
@@ -253,7 +249,6 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     caption: 'n1 has heard nothing of term 2, and still acts as the leader.',
     question: createQuestion('Will the history be linearizable?', 'Yes', 'No (right)'),
-    answerStepIndex: 0,
     script: [
       'heal',
       'get x via n1',
@@ -296,7 +291,6 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     caption: 'n2 is the true leader, and has `x=2` in its log.',
     question: createQuestion('What does a read at n2 return?', '1 (right)', '2'),
-    answerStepIndex: 0,
     script: [
       'get x via n2',
       'run until ok => n3 confirms that n2 leads. But n2 has not applied `x=2`, and answers 1: a stale read.',
@@ -356,7 +350,6 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: [...CHANGE_BEGUN, 'run until n4 has entry 3 of term 1', 'crash n3', 'run 10ms', 'restart n3', 'run 60ms'],
     caption: 'The red line is the split. The leader n3 has restarted, so nobody leads.',
     question: createQuestion('Which side can elect a leader?', 'n1 and n2', 'n3 and n4', 'Both (right)'),
-    answerStepIndex: 1,
     script: [
       'timeout n1',
       'run until leader n1 => n1 knows only C-old. With n2 it has two of those three votes, and wins term 2.',
@@ -414,7 +407,6 @@ const CONTENTS: readonly SectionContent[] = [
     prelude: N4_IS_ISOLATED,
     caption: 'n1 leads the other three without any trouble. Heartbeats are not drawn.',
     question: createQuestion('n4 cannot win. Does n1 stay leader?', 'Yes', 'No (right)'),
-    answerStepIndex: 1,
     script: [
       'heal',
       'run until n4 in term 3',

@@ -61,8 +61,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   heartbeats: [
     'n1 leader 1, 0 heartbeats fly',
     '4 heartbeats fly',
-    'n2-5 received heartbeat, 0 messages fly',
-    'n1 leader 1, n2-5 follower 1, 0 messages fly',
+    'n2-5 received heartbeat, n1 leader 1, n2-5 follower 1, 0 messages fly',
   ],
   'leader-crash': [
     'n1 leader 1, 0 heartbeats fly',
@@ -255,7 +254,7 @@ const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
   'consistency-check': 'Rejects it',
   'election-restriction': 'No',
   'figure-8-overwritten': 'Yes',
-  'figure-7': 'n1 to n3',
+  'figure-7': 'Two',
   'persistent-state': 'Both',
   timing: 'None',
   'serial-numbers': 'Not found',

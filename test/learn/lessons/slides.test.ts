@@ -5,16 +5,21 @@ import { findSlideIndex, formatSlideFragment, listSlides, tellsAnswer } from '..
 const SLIDES = PARTS.flatMap((part) => listSlides(true, part));
 
 test.each(ALL_SECTIONS)(
-  '$name sets the scene before its run, and tells the answer and the rule after it',
+  '$name sets the scene before its run, answers before the rule is on, and never goes back in time',
   (section) => {
     const slides = SLIDES.filter(({ chapter }) => chapter.name === section.name);
     const order = slides.map(({ kind }) => kind).join(' ');
 
     expect(order).toMatch(
-      section.question ? /^(situation )?question tally (step )+answer rule$/ : /^situation (step )+rule$/,
+      section.question ? /^(situation )?question tally (step )+answer (step )*rule$/ : /^situation (step )+rule$/,
     );
     expect(section.slides.premise === undefined).toBe(section.question === undefined);
     expect(slides.find(tellsAnswer)?.kind).toBe(section.question && 'answer');
+
+    const stepIndexes = slides.flatMap(({ stepIndex }) => stepIndex ?? []);
+    expect(stepIndexes).toEqual(stepIndexes.toSorted((a, b) => a - b));
+    const firstRunCount = section.script.filter((line) => line.includes(' => ')).length;
+    expect(slides.find(tellsAnswer)?.stepIndex ?? 0).toBeLessThan(firstRunCount);
   },
 );
 

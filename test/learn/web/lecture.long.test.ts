@@ -25,13 +25,9 @@ function readSlide(page: Page): Promise<{ fragment: string; sentence: string | u
   });
 }
 
-/** Returns the earlier slide whose picture a slide repeats. An answer may recall the step that its section names. */
+/** Returns the earlier slide whose picture a slide repeats. */
 function findPictureSource({ chapter, kind }: Slide, earlierSlides: readonly Slide[]): Slide | undefined {
-  if (kind === 'step') return undefined;
-  const chapterSlides = earlierSlides.filter((each) => each.chapter === chapter);
-  const steps = chapterSlides.filter((each) => each.kind === 'step');
-  const stepIndex = kind === 'answer' ? chapter.section?.answerStepIndex : undefined;
-  return steps.at(stepIndex ?? -1) ?? chapterSlides.at(-1);
+  return kind === 'step' ? undefined : earlierSlides.findLast((each) => each.chapter === chapter);
 }
 
 describe('the lecture', NEEDS_CHROMIUM, () => {

@@ -9,7 +9,7 @@ import { checkProgram } from '../../../src/lab/search/search.ts';
 import { ESSAY, SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
-import { ALL_SECTIONS, listCaptions } from '../../../src/learn/lessons/parts.ts';
+import { ALL_SECTIONS, findAnswerStepIndex, listCaptions } from '../../../src/learn/lessons/parts.ts';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../../lab/fixtures.ts';
@@ -107,6 +107,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
       const text = await section.innerText();
       expect(text).toContain(removeMarkup(explanation));
       expect(text.includes('Your prediction was right.')).toBe(choice !== undefined && i % 2 === 0);
+      expect(text).toContain(removeMarkup(at(listCaptions(content), findAnswerStepIndex(content))));
 
       const slider = section.getByRole('slider');
       await slider.press('Home');
@@ -178,6 +179,32 @@ describe('the page', NEEDS_CHROMIUM, () => {
     expect(await section.getByText('voted for n5').count()).toBe(4);
     expect(await section.locator('.is-leader, [data-solved=true]').count()).toBe(0);
   });
+
+  test.each(['reduce', 'no-preference'] as const)(
+    'waits at the failure with the verdict, with the motion setting %s',
+    async (reducedMotion) => {
+      const page = await openPage('no-op', { reducedMotion });
+      const section = page.locator('#no-op');
+      await section.locator('.figure[aria-busy=false]').waitFor();
+      await page.clock.install();
+      const readAtRest = async (): Promise<string> => {
+        await page.clock.fastForward(60_000);
+        return section.innerText();
+      };
+      const failure = /get x: 1.*Rule off.*Turn rule on.*The answer is: 1\./s;
+
+      await section.getByRole('button', { name: '2', exact: true }).click();
+      await expect.poll(readAtRest).toMatch(failure);
+      await section.getByRole('button', { name: 'Turn rule on' }).press('Enter');
+      await expect.poll(readAtRest).toMatch(/get x: 2.*Rule on.*With the rule off: 1\./s);
+
+      // The button has kept the focus, and now plays from the start.
+      await page.keyboard.press('Enter');
+      await expect.poll(readAtRest).toMatch(failure);
+      await page.reload();
+      await expect.poll(readAtRest).toMatch(failure);
+    },
+  );
 
   test('lets the reader stop and revive the cluster of five servers', async () => {
     const page = await openPage('five-servers');

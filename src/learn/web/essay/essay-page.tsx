@@ -196,6 +196,7 @@ function Experiment(props: ExperimentProps): ReactNode {
   const { section, vote, isUncovered, isWithheld, onVote, onUncover } = props;
   const { name, question, action, explanation } = section;
   const [hasActedInThisVisit, setActedInThisVisit] = useState(false);
+  const [isPastAnswer, setPastAnswer] = useState(false);
   const outcomeRef = useRef<HTMLDivElement>(null);
   // A reader who has skipped the prediction can still vote when a class comes to the question.
   const hasActed = vote !== undefined || (!isWithheld && (hasActedInThisVisit || isUncovered));
@@ -210,8 +211,6 @@ function Experiment(props: ExperimentProps): ReactNode {
     else onVote(name, key);
   };
 
-  const correctChoice = question?.choices.get(question.correctKey);
-  const verdict = vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${correctChoice}.`;
   const waitingText = isWithheld
     ? 'Your teacher will reveal the answer. You may change your vote until the run begins.'
     : 'Watch what happens.';
@@ -221,8 +220,9 @@ function Experiment(props: ExperimentProps): ReactNode {
       <Figure
         section={section}
         isOpen={hasActed && !isWithheld}
-        startsAtEnd={isUncovered && !hasActedInThisVisit}
-        onEnd={() => onUncover(name)}
+        startsAtAnswer={isUncovered && !hasActedInThisVisit}
+        onAnswer={() => onUncover(name)}
+        onPastAnswerChange={setPastAnswer}
       />
       {question === undefined ? (
         <button className={hasActed ? '' : 'primary'} disabled={hasActed} onClick={() => choose('')}>
@@ -240,7 +240,7 @@ function Experiment(props: ExperimentProps): ReactNode {
         aria-live="polite"
       >
         <div key={`${isDone}`}>
-          {question && <b>{isDone ? verdict : '…'}</b>}
+          {question && <b>{isDone ? formatVerdict(section, vote, isPastAnswer) : '…'}</b>}
           <p>{formatText(explanation)}</p>
         </div>
         {!isDone && (
@@ -252,6 +252,13 @@ function Experiment(props: ExperimentProps): ReactNode {
       </div>
     </>
   );
+}
+
+/** A later picture may show the opposite of the answer, so the verdict then says to which moment it belongs. */
+function formatVerdict({ question, rerun }: Section, vote: string | undefined, isPastAnswer: boolean): string {
+  const answer = question?.choices.get(question.correctKey);
+  if (isPastAnswer) return `${rerun === undefined ? 'Earlier in the run' : 'With the rule off'}: ${answer}.`;
+  return vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${answer}.`;
 }
 
 /** A question and its choices. The right one is marked on the screen after the run, and on paper unless it is withheld. */

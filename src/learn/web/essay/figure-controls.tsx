@@ -4,7 +4,7 @@ import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Frame } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/section.ts';
 import { CrashRun, describeAvailability } from './crash-run.ts';
-import { Icon } from '../common/glyphs.tsx';
+import { Icon, useMedia } from '../common/glyphs.tsx';
 import type { Playback } from './playback.tsx';
 import { computeReadingMs, type Step } from './recording.ts';
 
@@ -12,18 +12,19 @@ import { computeReadingMs, type Step } from './recording.ts';
 export function Transport(props: {
   section: Section;
   steps: readonly Step[];
+  /** The still at which playing stops for the answer. */
+  answerIndex: number;
   caption: string;
   playback: Playback;
   /** Is called before each move. */
   onUse: () => void;
   children: ReactNode;
 }): ReactNode {
-  const { section, steps, caption, playback, onUse } = props;
-  const { index, isPlaying } = playback;
+  const { section, steps, answerIndex, caption, playback, onUse } = props;
+  const { index } = playback;
   const lastIndex = steps.at(-1)?.restIndex ?? 0;
   const disabled = lastIndex === 0;
   const marks = disabled ? [] : [{ caption: section.caption, restIndex: 0 }, ...steps];
-  const pausedIcon = index > 0 && index === lastIndex ? 'restart' : 'play';
 
   const show = (newIndex: number): void => {
     onUse();
@@ -34,11 +35,6 @@ export function Transport(props: {
     onUse();
     const step = steps.find(({ restIndex }) => restIndex > index);
     if (step !== undefined) playback.playStep(step);
-  };
-  const toggle = (): void => {
-    onUse();
-    if (isPlaying) playback.show(index);
-    else playback.play(index === lastIndex ? 0 : index, lastIndex);
   };
   // A still is too small a step for a key, so the arrows move from rest to rest.
   const skip = (event: KeyboardEvent): void => {
@@ -53,9 +49,7 @@ export function Transport(props: {
       <button className="quiet" disabled={disabled} aria-label="Previous caption" onClick={showPrevious}>
         <Icon name="back" />
       </button>
-      <button className="quiet" disabled={disabled} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
-        <Icon name={isPlaying ? 'pause' : pausedIcon} />
-      </button>
+      <PlayButton {...{ section, playback, answerIndex, lastIndex, onUse }} />
       <button className="quiet" disabled={disabled} aria-label="Next caption" onClick={playNext}>
         <Icon name="step" />
       </button>
@@ -78,6 +72,43 @@ export function Transport(props: {
       </label>
       {props.children}
     </div>
+  );
+}
+
+/** Plays or pauses. If the figure waits at its answer and has more to show, the button says what comes next. */
+function PlayButton(props: {
+  section: Section;
+  playback: Playback;
+  answerIndex: number;
+  lastIndex: number;
+  onUse: () => void;
+}): ReactNode {
+  const { section, playback, answerIndex, lastIndex, onUse } = props;
+  const { index, isPlaying } = playback;
+  const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
+  const isWaiting = !isPlaying && index === answerIndex && index < lastIndex;
+
+  const toggle = (): void => {
+    onUse();
+    const fromIndex = index === lastIndex ? 0 : index;
+    if (isPlaying) playback.show(index);
+    else if (isWaiting && prefersReducedMotion) playback.show(lastIndex);
+    else playback.play(fromIndex, fromIndex < answerIndex ? answerIndex : lastIndex);
+  };
+
+  if (isWaiting) {
+    return (
+      <button className="primary" onClick={toggle}>
+        {section.rerun === undefined ? 'Go on' : 'Turn rule on'}
+      </button>
+    );
+  }
+
+  const pausedIcon = index > 0 && index === lastIndex ? 'restart' : 'play';
+  return (
+    <button className="quiet" disabled={lastIndex === 0} aria-label={isPlaying ? 'Pause' : 'Play'} onClick={toggle}>
+      <Icon name={isPlaying ? 'pause' : pausedIcon} />
+    </button>
   );
 }
 

@@ -3,6 +3,7 @@ import { type MouseEvent, type ReactNode, useEffect, useEffectEvent, useLayoutEf
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import type { Frame } from '../../../sim/trace/trace.ts';
+import { findAnswerStepIndex } from '../../lessons/parts.ts';
 import type { Section } from '../../lessons/section.ts';
 import { ServerSwitches, TakeOverLink, Transport, useCrashRun } from './figure-controls.tsx';
 import { useMedia } from '../common/glyphs.tsx';
@@ -16,28 +17,34 @@ import { StillPicture } from './still-picture.tsx';
 const departureIndexes = new Map<Section, number>();
 
 /**
- * Draws the state before the script until `isOpen` is set, and then plays the run once. The run is recorded when the
- * figure comes near the screen. `onEnd` is called when the reader has reached the end of the run, or has taken it over.
- * With `startsAtEnd`, it opens at the end of the run and does not play.
+ * Draws the state before the script until `isOpen` is set, and then plays the run up to the step that answers its
+ * question. The run is recorded when the figure comes near the screen. `onAnswer` is called when the reader has reached
+ * that step, or has taken the run over. With `startsAtAnswer`, the figure opens there and does not play.
  */
 export function Figure(props: {
   section: Section;
   isOpen: boolean;
-  startsAtEnd?: boolean;
-  onEnd?: () => void;
+  startsAtAnswer: boolean;
+  onAnswer: () => void;
+  /** Reports whether the picture has gone on from the answer, which then no longer describes it. */
+  onPastAnswerChange: (isPastAnswer: boolean) => void;
 }): ReactNode {
-  const { section, isOpen, startsAtEnd = false, onEnd } = props;
+  const { section, isOpen, startsAtAnswer, onAnswer, onPastAnswerChange } = props;
   const ref = useRef<HTMLElement>(null);
   // Figures are recorded in the order of the page, so one above the screen would delay those that the reader is looking
   // at.
-  const isWanted = useIsInView(ref, '0px 0px 50%') || (isOpen && !startsAtEnd);
+  const isWanted = useIsInView(ref, '0px 0px 50%') || (isOpen && !startsAtAnswer);
   const { recording, error } = useRecording(section, isWanted);
 
   const stills = recording?.stills ?? [];
-  const lastIndex = isOpen ? Math.max(0, stills.length - 1) : 0;
-  const playback = useAutoplay(section, lastIndex, useIsInView(ref, '0px'), startsAtEnd, onEnd);
+  const steps = isOpen ? (recording?.steps ?? []) : [];
+  const answerIndex = steps[findAnswerStepIndex(section)]?.restIndex ?? 0;
+  const playback = useAutoplay(section, answerIndex, useIsInView(ref, '0px'), startsAtAnswer, onAnswer);
   const { index } = playback;
   const fragment = recording && createStillFragment(recording, at(stills, index));
+
+  const isPastAnswer = index > answerIndex;
+  useLayoutEffect(() => onPastAnswerChange(isPastAnswer), [isPastAnswer, onPastAnswerChange]);
 
   // The reader's own run replaces the recording, until the section's button or the transport plays that again.
   const { discard, ...ownRun } = useCrashRun();
@@ -46,7 +53,7 @@ export function Figure(props: {
   }, [isOpen, discard]);
   const takeOver = (): void => {
     playback.show(index);
-    if (lastIndex > 0) onEnd?.();
+    if (answerIndex > 0) onAnswer();
   };
   const toggleServer = (id: number): void => {
     takeOver();
@@ -74,7 +81,7 @@ export function Figure(props: {
       />
       <figcaption aria-live={isOpen || hasSwitches ? 'polite' : 'off'}>{formatText(caption)}</figcaption>
       {hasSwitches && <ServerSwitches frame={shown?.recording.trace[shown.still.frameIndex]} onToggle={toggleServer} />}
-      <Transport steps={isOpen ? (recording?.steps ?? []) : []} {...{ section, caption, playback }} onUse={discard}>
+      <Transport {...{ section, steps, answerIndex, caption, playback }} onUse={discard}>
         {!hasSwitches && <TakeOverLink {...{ section, fragment }} onLeave={leave} />}
       </Transport>
     </figure>
@@ -123,33 +130,34 @@ export function useIsInView(ref: { readonly current: Element | null }, rootMargi
 }
 
 /**
- * Plays from 0 to `lastIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. It calls
- * `onEnd` whenever `lastIndex` is reached.
+ * Plays from 0 to `answerIndex` as soon as that is above 0, or jumps there if the reader prefers reduced motion. It
+ * calls `onAnswer` whenever `answerIndex` is reached or passed.
  */
 function useAutoplay(
   section: Section,
-  lastIndex: number,
+  answerIndex: number,
   isInView: boolean,
-  startsAtEnd: boolean,
-  onEnd: (() => void) | undefined,
+  startsAtAnswer: boolean,
+  onAnswer: () => void,
 ): Playback {
   const prefersReducedMotion = useMedia('(prefers-reduced-motion: reduce)');
   const playback = usePlayback(isInView);
 
   const begin = useEffectEvent(() => {
-    if (lastIndex === 0) return playback.show(0);
-    const restingIndex = departureIndexes.get(section) ?? (prefersReducedMotion || startsAtEnd ? lastIndex : undefined);
+    if (answerIndex === 0) return playback.show(0);
+    const restingIndex =
+      departureIndexes.get(section) ?? (prefersReducedMotion || startsAtAnswer ? answerIndex : undefined);
     departureIndexes.delete(section);
-    return restingIndex === undefined ? playback.play(0, lastIndex) : playback.show(restingIndex);
+    return restingIndex === undefined ? playback.play(0, answerIndex) : playback.show(restingIndex);
   });
   // This runs before the browser paints, or a figure that opens at a later still would flash its first one.
-  useLayoutEffect(() => begin(), [lastIndex]);
+  useLayoutEffect(() => begin(), [answerIndex]);
 
-  const isAtEnd = lastIndex > 0 && playback.index === lastIndex;
-  const end = useEffectEvent(() => onEnd?.());
+  const isAnswered = answerIndex > 0 && playback.index >= answerIndex;
+  const reportAnswer = useEffectEvent(onAnswer);
   useEffect(() => {
-    if (isAtEnd) end();
-  }, [isAtEnd]);
+    if (isAnswered) reportAnswer();
+  }, [isAnswered]);
 
-  return { ...playback, index: Math.min(playback.index, lastIndex) };
+  return { ...playback, index: answerIndex === 0 ? 0 : playback.index };
 }
