@@ -166,7 +166,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'serial-numbers',
     title: 'A client tries again',
-    text: 'A client has opened a session, and has sent `del x`. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send `del x` to the next leader, which treats it as new.',
+    text: 'A client has opened a session, and has sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send it to the next leader, which treats it as new.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'partition'],
     mutantName: 'applies-retries-twice',
     prelude: [
@@ -189,14 +189,14 @@ const CONTENTS: readonly SectionContent[] = [
       ruleName: 'serial numbers',
       skipped: ['run until n2 has entry 4 of term 2'],
       script: [
-        'run until ok => Again, with the rule on. Both have the same **serial number**, so n2 executes only the first.',
+        'run until ok => Again, with the rule on. Both have the **serial number** #1, so n2 repeats the first answer.',
       ],
     },
     explanation:
       'A retry can put a command into the log twice. That gave a wrong answer here, and could pay a bill twice elsewhere. So each command gets a **serial number**, which its retries keep. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
     slides: {
       situation:
-        'A client opened a session, and sent `del x`. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
+        'A client opened a session, and sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
       premise: 'The client sends `del x` again to the next leader, which treats it as new.',
       rule: 'A command keeps its **serial number** on retry. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
     },

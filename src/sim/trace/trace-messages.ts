@@ -2,6 +2,7 @@
  * Describes this store's messages and log entries in the terms of Figure 2 of the Raft paper. A note explains each
  * difference from the paper.
  */
+import { decodeCommand } from '../../kv/command-codec.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import { summarizeEntry } from '../../node/status.ts';
@@ -52,7 +53,13 @@ export function isSentForClient({ kind, note }: Message): boolean {
 export function describeEntry(entry: Entry): LogEntry {
   const { index, term } = entry;
   const config = entry.kind === 'config' ? decodeConfig(entry.payload) : undefined;
-  if (config === undefined) return { index, term, command: summarizeEntry(entry).replace(/^open session$/, 'session') };
+  if (config === undefined) {
+    const command = summarizeEntry(entry).replace(/^open session$/, 'session');
+    const decoded = entry.kind === 'command' && command !== 'unreadable' ? decodeCommand(entry.payload) : undefined;
+    const session = decoded?.kind === 'operation' ? decoded.session : undefined;
+    return { index, term, command, ...(session && { serialNumber: session.seq }) };
+  }
+
   if (isJoint(config)) return { index, term, command: 'C-old,new' };
   const learner = config.learners.find((id) => config.addedAtIndex.get(id) === index);
   return { index, term, command: learner === undefined ? 'C-new' : `add n${learner}` };

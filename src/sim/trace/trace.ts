@@ -14,6 +14,8 @@ export interface LogEntry {
   readonly term: number;
   /** The command in a few characters, such as `x=7` or `no-op`. */
   readonly command: string;
+  /** The number that the client has given the command (§8), if it has a session. */
+  readonly serialNumber?: number;
 }
 
 /** The state of one server (Figure 2, "State"). A crashed server shows what it has on stable storage. */

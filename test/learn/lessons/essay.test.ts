@@ -167,7 +167,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   ],
   'serial-numbers-rule-on': [
     'n2 log x=1@1 session@1 del x@1 del x@2, n2 state x=1, client waiting',
-    'n2 applied 4, n2 state , n2 said deleted',
+    'n2 applied 4, n2 serials 1 1, n2 state , n2 said deleted',
   ],
   linearizability: [
     'n1 log x=1@1 x=2@1, n2-3 log x=1@1, client waiting',
@@ -280,6 +280,7 @@ function listFacts(fromIndex: number): readonly string[] {
       [
         server.status === 'crashed' ? 'crashed' : `${server.role} ${server.currentTerm}`,
         `log ${server.log.map(({ command, term }) => `${command}@${term}`).join(' ')}`,
+        `serials ${server.log.flatMap(({ serialNumber }) => serialNumber ?? []).join(' ')}`,
         `commit ${server.commitIndex}`,
         `applied ${server.lastApplied}`,
         `state ${server.stateMachine}`,

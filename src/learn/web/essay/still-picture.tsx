@@ -1,7 +1,7 @@
 /** The picture of one still of a section's run. */
 import type { MouseEventHandler, ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
-import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
+import type { LogEntry, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/section.ts';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { LogFigure } from './log-figure.tsx';
@@ -58,9 +58,9 @@ function describeViolation(
   if (violation === undefined || frameIndex < violation.frameIndex) return undefined;
   const isTravelling = frameIndex === violation.frameIndex && clientProgress !== undefined;
   if (isTravelling) return undefined;
-  // Linearizability is defined by the history, so a figure without one does not use the word.
+  // Linearizability is defined by the history, so the figure of a retry, which has none, does not use the word.
   const isUndefined = violation.property === 'Linearizability' && !shows.includes('history');
-  return isUndefined ? 'No single server would answer like this' : `${violation.property} is violated`;
+  return isUndefined ? 'One command was executed twice' : `${violation.property} is violated`;
 }
 
 function RingFigure(props: { shows: Section['shows']; trace: Trace; still: Still; isWide: boolean }): ReactNode {
@@ -87,6 +87,10 @@ function describeVote({
   return votedFor === undefined ? [] : [`voted for n${votedFor}`];
 }
 
+function describeEntry({ command, term, serialNumber }: LogEntry): string {
+  return `${command}${serialNumber === undefined ? '' : ` #${serialNumber}`} of term ${term}`;
+}
+
 /** Gives a screen reader the facts that the picture shows. */
 function describeStill({ shows }: Section, { trace }: Recording, still: Still): string {
   const { frameIndex, nowMs } = still;
@@ -96,7 +100,7 @@ function describeStill({ shows }: Section, { trace }: Recording, still: Still): 
     shows.includes('ring') && shows.includes('RequestVote') && describeVote(server).join(),
     shows.includes('timers') && timer !== undefined && `${Math.round(timer.deadlineMs - nowMs)} ms left`,
     server.snapshot !== undefined && `snapshot up to index ${server.snapshot.lastIncludedIndex}`,
-    shows.includes('logs') && `log: ${log.map((each) => `${each.command} of term ${each.term}`).join(', ') || 'empty'}`,
+    shows.includes('logs') && `log: ${log.map(describeEntry).join(', ') || 'empty'}`,
     shows.includes('commitment') && `knows of ${server.commitIndex} committed`,
   ]);
   const configurations = shows.includes('configurations') ? findConfigurations(trace) : [];

@@ -276,7 +276,7 @@ function Snapshot(props: NonNullable<ServerState['snapshot']> & { state: string 
 
 /** Draws one log entry. A long command gets a smaller font, so that it fits the width of its cell. */
 function Entry({ entry, className, remark }: { entry: LogEntry; className: string; remark: string }): ReactNode {
-  const { index, term, command } = entry;
+  const { index, term, command, serialNumber } = entry;
   const Tag = className === 'removed' ? 'del' : 'div';
   const fontSize = `clamp(0.5rem, ${Math.floor(155 / Math.max(5, command.length))}cqw, var(--command))`;
   return (
@@ -287,6 +287,7 @@ function Entry({ entry, className, remark }: { entry: LogEntry; className: strin
     >
       <b>{term}</b>
       <span style={{ fontSize }}>{command}</span>
+      {serialNumber !== undefined && <i title="Serial number">{`#${serialNumber}`}</i>}
     </Tag>
   );
 }
