@@ -55,6 +55,7 @@ const EXPECTED_DETECTIONS: ReadonlyMap<string, { readonly script: string; readon
     'steps-down-when-all-disks-are-full',
     { script: 'storage/leader-stays-if-all-disks-are-full', detectedBy: 'expectation' },
   ],
+  ['reads-at-once', { script: 'reads/minority-does-not-confirm-a-read', detectedBy: 'linearizable read' }],
   ['trusts-one-peer', { script: 'reads/minority-does-not-confirm-a-read', detectedBy: 'linearizable read' }],
   ['never-steps-down', { script: 'elections/leader-without-majority-steps-down', detectedBy: 'availability' }],
   [

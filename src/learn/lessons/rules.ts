@@ -87,7 +87,7 @@ applies-retries-twice | serial numbers | §8
   Clients give each command a serial number, and the state machine does not execute the same number twice.
 reads-before-its-no-op | no-op before reads | §8
   A new leader commits a no-op entry of its own term before it answers reads. Only then does it know what is committed.
-trusts-one-peer | majority for reads | §8
+reads-at-once trusts-one-peer | majority for reads | §8
   A leader exchanges heartbeats with a majority of the cluster before it answers a read.
 reads-by-an-old-heartbeat follower-reads-by-an-old-heartbeat | fresh heartbeats for reads | thesis §6.4
   Only heartbeats that were sent after a read arrived can confirm that the leader may answer it.

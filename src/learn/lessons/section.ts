@@ -27,7 +27,7 @@ export interface SlideTexts {
 }
 
 /** The second run of a figure. The first one shows what fails while a rule is off, and this one has the rule on. */
-interface Rerun extends Partial<Pick<LessonSetup, 'prelude' | 'extensions' | 'leaseReads'>> {
+interface Rerun extends Partial<Pick<LessonSetup, 'prelude' | 'extensions'>> {
   /** The few words with which the picture marks the rule as off or on. */
   readonly ruleName: string;
   /** The first lines of the first run's script, if the rule makes no difference to them. They are not shown again. */

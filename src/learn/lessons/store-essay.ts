@@ -3,7 +3,6 @@
  * test checks its texts against the state of the servers. The beginning of a section must not give the previous answer
  * away.
  */
-import { EXTENSIONS } from '../../sim/virtual/api.ts';
 import { DEFAULTS, ELECTED, type Section, type SectionContent, WRITTEN } from './section.ts';
 import { createQuestion } from './lesson.ts';
 
@@ -232,15 +231,12 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'stale-read',
     title: 'Reading from a leader',
-    text: 'A read changes nothing, so it needs no log entry. Suppose that a leader simply answers from its state machine. n1 was cut off, and n2 has been elected and has acknowledged `x=2`. The links return, and at once a client asks n1 for x.',
+    text: 'A read changes nothing, so it needs no log entry. Suppose that a leader simply answers from its state machine. n1 was cut off, and n2 has been elected and has acknowledged `x=2`. Now a client asks n1 for x.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'history', 'partition'],
-    // A leader answers without heartbeats while it has a lease, and the slow clock makes that of n1 last.
-    extensions: EXTENSIONS,
-    leaseReads: true,
+    mutantName: 'reads-at-once',
     prelude: [
       ...WRITTEN,
       'run 10ms',
-      'clock n1 slow',
       'isolate n1',
       'run until leader n2',
       'run 15ms',
@@ -248,27 +244,25 @@ const CONTENTS: readonly SectionContent[] = [
       'run until ok',
     ],
     caption: 'n1 has heard nothing of term 2, and still acts as the leader.',
-    question: createQuestion('Will the history be linearizable?', 'Yes', 'No (right)'),
+    question: createQuestion('Since when is 1 a stale answer?', 'The cut', 'The election', 'The ok for x=2 (right)'),
     script: [
-      'heal',
       'get x via n1',
-      'run until ok => n1 answers 1, although the write `x=2` ended before the read began. That is a **stale read**.',
+      'run until ok => The read began after the ok for `x=2`, so it must return 2. But n1 answers 1: a **stale read**.',
     ],
     rerun: {
       ruleName: 'heartbeats for reads',
-      leaseReads: false,
       script: [
-        'heal',
         'get x via n1',
-        'run 2ms => Again, with the rule on. n1 holds the read back, and first sends a round of heartbeats.',
+        'run 2ms => Again, with the rule on. No majority answers the heartbeats of n1, so the read waits.',
+        'heal',
         'run until follower n1',
-        'run 3ms => The others are in term 2, and reject them. n1 steps down, and never answers with its old value.',
+        'run 3ms => The links return. n1 learns of term 2, steps down, and never answers with its old value.',
       ],
     },
     explanation:
-      'No instant inside that read had `x=1`. A leader cannot know by itself that it has been deposed. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8). A timed lease can replace that round, but only if clock drift is bounded. At first, n1 trusted one although its clock was slow.',
+      'Clients know nothing of cuts and elections, only that `x=2` was acknowledged. A leader cannot know by itself that it has been deposed. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8). A timed lease can replace that round, but only if clock drift is bounded.',
     slides: {
-      premise: 'Leaders answer reads at once. n1 rejoins, still in term 1, and is asked for x.',
+      premise: 'n1 was cut off, n2 was elected, and `x=2` got its ok. Leaders answer reads at once.',
       rule: 'A leader may have been deposed without knowing it. So after a read arrives, it **exchanges heartbeats with a majority** before it answers (§8).',
     },
   },

@@ -135,6 +135,9 @@ export const RULE_MUTANTS: readonly RuleMutant[] = [
     'A read at a follower is confirmed by replies to a heartbeat that the leader sent before the request.',
     { readRound: (lastSent, requester) => (requester === 'leader' ? lastSent + 1 : lastSent) },
   ),
+  defineMutant('reads-at-once', 'A leader answers a read without waiting for any reply to its heartbeats.', {
+    confirmedRound: () => Infinity,
+  }),
   // oxide-kv (Rust), node.rs:1152: the reply of any one peer is enough.
   defineMutant('trusts-one-peer', 'One reply confirms the leadership, whatever the size of the cluster.', {
     confirmedRound: (quorums, getAckedRound) => {

@@ -177,12 +177,12 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   ],
   'stale-read': [
     'n1 leader 1, n1 state x=1, n1>n2 cut, n2 leader 2, n2 state x=2, client ok',
-    '0 faulty links, n1 leader 1, n1 said x=1, 0 heartbeats fly',
+    'n1>n2 cut, n1 leader 1, n1 said x=1',
   ],
   'stale-read-rule-on': [
     'n1 leader 1, n1 state x=1, n1>n2 cut, n2 leader 2, n2 state x=2, client ok',
-    '2 heartbeats fly, client waiting',
-    'n2-3 received heartbeat, n1 follower 2, client waiting',
+    'n1>n2 cut, n1 leader 1, client waiting',
+    '0 faulty links, n1 follower 2, client waiting',
   ],
   'no-op': [
     'n1 crashed, n2 leader 2, n2 log no-op@1 x=1@1 x=2@1 no-op@2, n3 log no-op@1 x=1@1 x=2@1, n2 commit 2, client ok',
@@ -259,7 +259,7 @@ const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
   timing: 'None',
   'serial-numbers': 'Not found',
   linearizability: 'Yes',
-  'stale-read': 'No',
+  'stale-read': 'The ok for x=2',
   'no-op': '1',
   snapshots: 'Its snapshot',
   'disjoint-majorities': 'Both',
@@ -342,6 +342,8 @@ test.each(ALL_SECTIONS.flatMap(listRuns))(
     }
     expect(captionFacts).toEqual([]);
     expect(executor.time.violation()?.property).toBe(VIOLATIONS[section.name]);
+    // A violation needs a rule that is off, or the page would show a correct Raft that fails.
+    expect(section.name in VIOLATIONS).toBe(section.mutantName !== undefined);
   },
 );
 
