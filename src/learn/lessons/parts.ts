@@ -47,13 +47,13 @@ export function findPart(name: string | undefined): Part | undefined {
 /** Returns the second run of a section as a section of its own, which free play can open by its name. */
 function createRerun({ rerun, ...section }: Section): Section | undefined {
   if (rerun === undefined) return undefined;
-  const { ruleName: _, prelude = section.prelude, skipped = [], ...changes } = rerun;
+  const { ruleName: _, skipped = [], ...changes } = rerun;
   return {
     ...section,
     ...changes,
     name: `${section.name}-rule-on`,
     mutantName: undefined,
-    prelude: [...prelude, ...skipped],
+    prelude: [...section.prelude, ...skipped],
   };
 }
 

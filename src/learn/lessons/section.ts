@@ -27,10 +27,10 @@ export interface SlideTexts {
 }
 
 /** The second run of a figure. The first one shows what fails while a rule is off, and this one has the rule on. */
-interface Rerun extends Partial<Pick<LessonSetup, 'prelude' | 'extensions'>> {
+interface Rerun extends Partial<Pick<LessonSetup, 'extensions' | 'electionMsMin'>> {
   /** The few words with which the picture marks the rule as off or on. */
   readonly ruleName: string;
-  /** The first lines of the first run's script, if the rule makes no difference to them. They are not shown again. */
+  /** The lines that run after the prelude and are not shown: steps that the rule does not change, or a long wait. */
   readonly skipped?: readonly string[];
   readonly script: readonly string[];
 }

@@ -152,8 +152,11 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     rerun: {
       ruleName: 'timeout ≫ round trip',
-      prelude: ['run 50ms'],
-      script: ['run until leader n3 => Again, with a round trip of under 10 ms. n3 wins long before another timeout.'],
+      electionMsMin: 6000,
+      skipped: ['run 6s'],
+      script: [
+        'run until leader n3 => Again, on the same slow links, with timeouts of 6 to 12 s. n3 wins before another one elapses.',
+      ],
     },
     explanation:
       'Bad timing never breaks safety, but it can stop progress. Raft needs **broadcast time ≪ election timeout ≪ time between failures** of a server. The paper expects 0.5 to 20 ms for a round trip with its disk write, 10 to 500 ms for the timeout, and months between failures (§5.6).',

@@ -83,6 +83,8 @@ export interface RunSetup {
   readonly oneEntryPerAppend?: true | undefined;
   /** If set, a new leader appends no no-op entry, as in the figures of the paper. */
   readonly omitsNoop?: true | undefined;
+  /** The minimum election timeout. Default: 250. */
+  readonly electionMsMin?: number | undefined;
   /** Whether a leader serves reads under its lease. It requires all extensions. Default: false. */
   readonly leaseReads?: boolean | undefined;
 }

@@ -28,7 +28,7 @@ export interface RunSettings extends Omit<RunSetup, 'nodes'> {
   readonly memoryBytesMax?: number | undefined;
 }
 
-/** The minimum election timeout. */
+/** The minimum election timeout, unless a lesson chooses another. */
 export const ELECTION_MS = 250;
 
 /** A simulated link has a higher latency than the channel between the threads of a real cluster. */
@@ -128,7 +128,7 @@ export function buildSchedulerOptions(settings: RunSettings): SchedulerOptions {
       voters: initialMembers,
       seed: deriveRunSeed(seed),
       raft: {
-        electionMs: ELECTION_MS,
+        electionMs: settings.electionMsMin ?? ELECTION_MS,
         // The test server (`isInstant`) uses etcd's default of 100 ms, because the longer interval saves CPU. While one
         // node is down, the others never quiesce, so the cost of advancing the clock depends on the number of
         // heartbeats.
@@ -166,6 +166,15 @@ type SelectableSettings = Omit<RunSetup, 'nodes' | 'isTraced'>;
 export function pickSelectableSettings(
   source: Pick<SelectableSettings, 'seed'> & Partial<SelectableSettings>,
 ): SelectableSettings {
-  const { seed, timeoutOrder = [], mutantName, oneEntryPerAppend, omitsNoop, extensions, leaseReads } = source;
-  return { seed, timeoutOrder, mutantName, oneEntryPerAppend, omitsNoop, extensions, leaseReads };
+  const {
+    seed,
+    timeoutOrder = [],
+    mutantName,
+    oneEntryPerAppend,
+    omitsNoop,
+    extensions,
+    leaseReads,
+    electionMsMin,
+  } = source;
+  return { seed, timeoutOrder, mutantName, oneEntryPerAppend, omitsNoop, extensions, leaseReads, electionMsMin };
 }

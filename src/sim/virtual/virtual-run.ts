@@ -167,7 +167,8 @@ export class VirtualRun {
     };
 
     const scheduler = new Scheduler({ ...options, observer: recordingObserver });
-    this.#recorder = new TraceRecorder(scheduler, host, ELECTION_MS, () => this.#networkFaults.faultyLinks);
+    const { electionMsMin = ELECTION_MS } = this.settings;
+    this.#recorder = new TraceRecorder(scheduler, host, electionMsMin, () => this.#networkFaults.faultyLinks);
     return scheduler;
   }
 

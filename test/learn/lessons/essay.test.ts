@@ -159,7 +159,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1-3 candidate 1, 6 RequestVotes fly',
     'n1-2 candidate 2, n3 candidate 3, n1-3 received 0 votes',
   ],
-  'timing-rule-on': ['n1-3 follower 0, 0 faulty links', 'n3 leader 1, n1-2 follower 1'],
+  'timing-rule-on': ['n1-3 follower 0, 6 faulty links', '6 faulty links, n3 leader 1, n1-2 follower 1'],
   'serial-numbers': [
     'n1-3 log x=1@1 session@1 del x@1, n1 commit 2, n1-3 state x=1, n1>n2 cut, client waiting',
     'n2 leader 2, n2 log x=1@1 session@1 del x@1 del x@2, n2 state x=1',
