@@ -1,6 +1,8 @@
 /** The two parts of the essay and the lecture. Each can be read or given alone. */
+import { defined } from '../../lib/assert.ts';
 import { ESSAY, SECTIONS } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';
+import { describeRule } from './rules.ts';
 import type { Section } from './section.ts';
 import { STORE_SECTIONS } from './store-essay.ts';
 
@@ -44,23 +46,21 @@ export function findPart(name: string | undefined): Part | undefined {
   return PARTS.find(({ lessons }) => lessons.some((lesson) => lesson.name === name));
 }
 
-/** Returns the second run of a section as a section of its own, which free play can open by its name. */
-function createRerun({ rerun, ...section }: Section): Section | undefined {
-  if (rerun === undefined) return undefined;
-  const { ruleName: _, skipped = [], ...changes } = rerun;
-  return {
+/** Lists the one or two runs of a figure, each as a section of its own, which free play can open by its name. */
+export function listRuns({ rerun, ...section }: Section): readonly Section[] {
+  if (rerun === undefined) return [section];
+
+  const { ruleName: ownRuleName, skipped = [], ...changes } = rerun;
+  const ruleName = ownRuleName ?? describeRule(defined(section.mutantName, 'mutant')).name;
+  const secondRun = {
     ...section,
     ...changes,
     name: `${section.name}-rule-on`,
+    badge: `Rule on: ${ruleName}`,
     mutantName: undefined,
     prelude: [...section.prelude, ...skipped],
   };
-}
-
-/** Lists the one or two runs that the figure of a section plays. */
-export function listRuns(section: Section): readonly Section[] {
-  const rerun = createRerun(section);
-  return rerun === undefined ? [section] : [section, rerun];
+  return [{ ...section, badge: `Rule off: ${ruleName}` }, secondRun];
 }
 
 /** Lists the captions of all steps of a section's figure. */

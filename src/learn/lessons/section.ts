@@ -28,8 +28,8 @@ export interface SlideTexts {
 
 /** The second run of a figure. The first one shows what fails while a rule is off, and this one has the rule on. */
 interface Rerun extends Partial<Pick<LessonSetup, 'extensions' | 'electionMsMin'>> {
-  /** The few words with which the picture marks the rule as off or on. */
-  readonly ruleName: string;
+  /** The few words with which the picture marks the rule as off or on. Default: the name of the mutant's rule. */
+  readonly ruleName?: string;
   /** The lines that run after the prelude and are not shown: steps that the rule does not change, or a long wait. */
   readonly skipped?: readonly string[];
   readonly script: readonly string[];
@@ -41,6 +41,8 @@ export interface Section extends LessonSetup {
   readonly shows: readonly (RingPart | LogPart | 'terms' | Message['rpc'])[];
   /** The line under the picture before the script has been played. */
   readonly caption: string;
+  /** Says how a run differs from Raft, in its figure and in free play. `listRuns` sets it for a figure with two runs. */
+  readonly badge?: string;
   /** The label of the button that plays the script, if there is no question. */
   readonly action?: string;
   /** Whether the reader can crash and restart servers in the figure itself. Other figures link to free play. */
@@ -52,7 +54,7 @@ export interface Section extends LessonSetup {
   readonly script: readonly string[];
   /** The step of `script` that decides the question. The figure stops there for the answer. Default: the last. */
   readonly answerStepIndex?: number;
-  readonly rerun?: Rerun | undefined;
+  readonly rerun?: Rerun;
   readonly slides: SlideTexts;
 }
 

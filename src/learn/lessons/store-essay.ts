@@ -67,7 +67,6 @@ const CONTENTS: readonly SectionContent[] = [
       'run 2ms => n5 is elected without two committed entries, `z=6` and `z=7`. `z=8` was never committed.',
     ],
     rerun: {
-      ruleName: 'last term before length',
       script: [
         'timeout n5',
         'run 15ms => Again, with the rule on. The log of n5 ends in term 2, the others in term 3. All refuse.',
@@ -116,7 +115,6 @@ const CONTENTS: readonly SectionContent[] = [
       'run until leader n3 in term 1 => The request of n3 arrives, and n2 votes again. Now term 1 has two leaders.',
     ],
     rerun: {
-      ruleName: 'votedFor on disk',
       skipped: FIRST_VOTE,
       script: [
         'crash n2',
@@ -188,7 +186,6 @@ const CONTENTS: readonly SectionContent[] = [
       'run until ok => n2 commits and applies both. The first deletes x, so the second tells the client “not found”.',
     ],
     rerun: {
-      ruleName: 'serial numbers',
       skipped: ['run until n2 has entry 4 of term 2'],
       script: [
         'run until ok => Again, with the rule on. Both have the **serial number** #1, so n2 repeats the first answer.',
@@ -253,7 +250,6 @@ const CONTENTS: readonly SectionContent[] = [
       'run until ok => The read began after the ok for `x=2`, so it must return 2. But n1 answers 1: a **stale read**.',
     ],
     rerun: {
-      ruleName: 'heartbeats for reads',
       script: [
         'get x via n1',
         'run 2ms => Again, with the rule on. No majority answers the heartbeats of n1, so the read waits.',
@@ -293,7 +289,6 @@ const CONTENTS: readonly SectionContent[] = [
       'run until ok => n3 confirms that n2 leads. But n2 has not applied `x=2`, and answers 1: a stale read.',
     ],
     rerun: {
-      ruleName: 'no-op before reads',
       script: [
         'get x via n2',
         'run until n3 has entry 4 of term 2 => Again, with the rule on. The read waits, while n2 sends its no-op once more.',
@@ -354,7 +349,6 @@ const CONTENTS: readonly SectionContent[] = [
       'run until leader n4 in term 2 => n4 uses C-new. With n3 it has two of those three votes, and wins term 2 as well.',
     ],
     rerun: {
-      ruleName: 'joint consensus',
       skipped: ['timeout n1', 'run until leader n1'],
       script: [
         'timeout n4',

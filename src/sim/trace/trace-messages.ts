@@ -66,6 +66,14 @@ export function describeEntry(entry: Entry): LogEntry {
 }
 
 /**
+ * Names an entry as servers without joint consensus read it. Their leader still writes both configurations into the
+ * entry, but they use only the new one, so to them it is C-new.
+ */
+export function omitOldConfiguration(entry: LogEntry): LogEntry {
+  return entry.command === 'C-old,new' ? { ...entry, command: 'C-new' } : entry;
+}
+
+/**
  * Describes a message, or returns undefined for handshakes and other housekeeping.
  *
  * @param sender the sending node, whose term is used for a message that has none, and the leader that it follows

@@ -42,17 +42,16 @@ export class TraceRecorder {
   #links: Frame['links'] = [];
   #lastRecordedStep = 0;
 
-  /** @param electionMs the minimum election timeout of the servers */
   constructor(
     scheduler: Scheduler,
     host: InProcessHost,
-    electionMs: number,
+    { electionMsMin, hasJointConsensus }: { electionMsMin: number; hasJointConsensus: boolean },
     listFaultyLinks: () => readonly LinkView[],
   ) {
     this.#scheduler = scheduler;
     this.#listFaultyLinks = listFaultyLinks;
-    this.#servers = new ServerTracer(scheduler, host, electionMs);
-    this.#traffic = new MessageTracer(scheduler, host);
+    this.#servers = new ServerTracer(scheduler, host, electionMsMin, hasJointConsensus);
+    this.#traffic = new MessageTracer(scheduler, host, hasJointConsensus);
     this.#clients = new ClientTracer({ nowMs: () => scheduler.nowMs });
   }
 

@@ -6,7 +6,7 @@ import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import { isSameEntry } from './safety.ts';
-import { describeEntry } from './trace-messages.ts';
+import { describeEntry, omitOldConfiguration } from './trace-messages.ts';
 import type { LogEntry, Message, ServerState } from './trace.ts';
 
 interface CachedState {
@@ -37,14 +37,16 @@ export class ServerTracer {
   readonly #host: InProcessHost;
   /** The minimum election timeout. */
   readonly #electionMs: number;
+  readonly #hasJointConsensus: boolean;
   readonly #cachedStates: Map<number, CachedState> = new Map();
   /** When each follower last heard from its current leader, measured on the follower's clock. */
   readonly #leaderContactMs: Map<number, number> = new Map();
 
-  constructor(scheduler: Scheduler, host: InProcessHost, electionMs: number) {
+  constructor(scheduler: Scheduler, host: InProcessHost, electionMs: number, hasJointConsensus: boolean) {
     this.#scheduler = scheduler;
     this.#host = host;
     this.#electionMs = electionMs;
+    this.#hasJointConsensus = hasJointConsensus;
   }
 
   /** Must be called after every turn, because an observation contains only the log changes of that turn. */
@@ -68,7 +70,7 @@ export class ServerTracer {
         stateMachine: this.#host.node(id).peekKeyValues(STATE_MACHINE_KEYS_MAX),
         ...this.#readRaftState(node, cached, received),
       } as const;
-      const state = reuseUnchanged(cached?.state, newState);
+      const state = reuseUnchanged(cached?.state, this.#hasJointConsensus ? newState : keepNewConfiguration(newState));
       this.#cachedStates.set(id, { state, dependencies, lastObservation: observation });
       return state;
     });
@@ -125,6 +127,10 @@ export class ServerTracer {
       lostLog: observation.lostLog,
     };
   }
+}
+
+function keepNewConfiguration(server: ServerState): ServerState {
+  return { ...server, voterGroups: server.voterGroups?.slice(-1) ?? [], log: server.log.map(omitOldConfiguration) };
 }
 
 function convertRaftState({

@@ -7,12 +7,13 @@ import { type InFlightMessage, decodeFrameMessages } from '../engine/in-flight-m
 import type { InProcessHost } from '../engine/in-process-host.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
 import { getEnvelopeKindName, formatOrdinal } from '../engine/selectors.ts';
-import { describeEnvelope } from './trace-messages.ts';
+import { describeEnvelope, omitOldConfiguration } from './trace-messages.ts';
 import type { Frame, Message, PendingMessage } from './trace.ts';
 
 export class MessageTracer {
   readonly #scheduler: Scheduler;
   readonly #host: InProcessHost;
+  readonly #hasJointConsensus: boolean;
   /** The latest description of every message that is shown. */
   readonly #messages: WeakMap<Envelope, Message> = new WeakMap();
   /**
@@ -25,9 +26,10 @@ export class MessageTracer {
   #arrivedIds: ReadonlySet<number> = new Set();
   #lastId = 0;
 
-  constructor(scheduler: Scheduler, host: InProcessHost) {
+  constructor(scheduler: Scheduler, host: InProcessHost, hasJointConsensus: boolean) {
     this.#host = host;
     this.#scheduler = scheduler;
+    this.#hasJointConsensus = hasJointConsensus;
   }
 
   /**
@@ -108,7 +110,8 @@ export class MessageTracer {
       const sentMs = this.#sentMs.get(original) ?? this.#scheduler.nowMs;
       this.#sentMs.set(original, sentMs);
       this.#lastId += 1;
-      message = { id: this.#lastId, from, to, ...content, sentMs, dueMs };
+      const entries = this.#hasJointConsensus ? content.entries : content.entries.map(omitOldConfiguration);
+      message = { id: this.#lastId, from, to, ...content, entries, sentMs, dueMs };
     } else if (message.dueMs !== dueMs) {
       message = { ...message, dueMs };
     }

@@ -167,8 +167,9 @@ export class VirtualRun {
     };
 
     const scheduler = new Scheduler({ ...options, observer: recordingObserver });
-    const { electionMsMin = ELECTION_MS } = this.settings;
-    this.#recorder = new TraceRecorder(scheduler, host, electionMsMin, () => this.#networkFaults.faultyLinks);
+    const { electionMsMin = ELECTION_MS, mutantName } = this.settings;
+    const settings = { electionMsMin, hasJointConsensus: mutantName !== 'new-voters-decide-alone' };
+    this.#recorder = new TraceRecorder(scheduler, host, settings, () => this.#networkFaults.faultyLinks);
     return scheduler;
   }
 

@@ -201,7 +201,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n3 was to continue after 3@1, n3 log y=4@1',
   ],
   'disjoint-majorities': [
-    'n1-4 follower 1, n1-2 log x=1@1 add n4@1, n3-4 log x=1@1 add n4@1 C-old,new@1, n2>n3 cut',
+    'n1-4 follower 1, n1-2 log x=1@1 add n4@1, n3-4 log x=1@1 add n4@1 C-new@1, n2>n3 cut',
     'n1 leader 2, n2 voted n1, n1 uses 123',
     'n1 leader 2, n4 leader 2, n3 voted n4',
   ],

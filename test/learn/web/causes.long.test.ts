@@ -8,7 +8,7 @@ import { at, defined } from '../../../src/lib/assert.ts';
 import type { ServerState } from '../../../src/sim/trace/trace.ts';
 
 /** Each run of each figure, as a figure of its own. */
-const RUNS = ALL_SECTIONS.flatMap(listRuns).map((run) => ({ ...run, rerun: undefined }));
+const RUNS = ALL_SECTIONS.flatMap(listRuns);
 const LOG_SECTIONS = RUNS.filter(({ shows }) => shows.includes('logs'));
 
 /** Returns what each still of a section draws. */

@@ -149,6 +149,16 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
     await page.locator('.app:not(.projected)').waitFor();
   });
 
+  test.each([
+    ['stale-read/answer-1', 'Rule off: majority for reads'],
+    ['timing/rule-1', 'Rule on: timeout ≫ round trip'],
+  ])('"Take over" keeps the badge of %s', async (place, badge) => {
+    const page = await openPage(`${FILE_URL}#lecture/${place}`, 'reduce');
+    await page.locator('.rule-mark', { hasText: badge }).waitFor();
+    await page.getByRole('link', { name: 'Take over' }).click();
+    expect(await page.locator('.differences').innerText()).toBe(badge);
+  });
+
   test('it works from the file, plays a step, and keeps its place after a reload and "Take over"', async () => {
     const page = await openPage(FILE_URL, 'no-preference');
     await page.context().setOffline(true);

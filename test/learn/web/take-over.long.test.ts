@@ -2,7 +2,6 @@
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
-import { omitOldConfiguration } from '../../../src/learn/web/essay/configurations.tsx';
 import { CrashRun, describeAvailability } from '../../../src/learn/web/essay/crash-run.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
@@ -12,7 +11,7 @@ import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { closePlayers, openPlayer } from './players.ts';
 
 /** Each run of each figure, as a figure of its own. */
-const RUNS = ALL_SECTIONS.flatMap(listRuns).map((run) => ({ ...run, rerun: undefined }));
+const RUNS = ALL_SECTIONS.flatMap(listRuns);
 
 afterEach(closePlayers);
 
@@ -54,10 +53,8 @@ test.each(RUNS)('free play opens in the state of a caption of $name', async (sec
   const captionStills = stills.filter(({ caption }, i) => caption !== stills[i - 1]?.caption);
   const still = at(captionStills, Math.floor(captionStills.length / 2));
   const player = await openPlayer(defined(createStillFragment(recording, still), 'fragment'));
-  expect(player.view).toMatchObject({ notice: '', isPlaying: false, scene: { kind: 'free' } });
-  // Free play shows the entry that was written, and this figure the part of it that its servers use.
-  const frames = section.name === 'disjoint-majorities' ? omitOldConfiguration([getFrame(player)]) : [getFrame(player)];
-  expect(frames.map(pickState)).toEqual([pickState(at(trace, still.frameIndex))]);
+  expect(player.view).toMatchObject({ notice: '', isPlaying: false, scene: { kind: 'free', badge: section.badge } });
+  expect(pickState(getFrame(player))).toEqual(pickState(at(trace, still.frameIndex)));
 
   const id = Math.min(3, section.nodes);
   await player.runCommand(`crash n${id}`);

@@ -28,22 +28,6 @@ export function findConfigurations(trace: Trace): readonly Configuration[] {
   ];
 }
 
-/**
- * Returns a trace of servers without joint consensus as those servers read it. Their leader still writes both
- * configurations into the entry, but they use only the new one, so to them the entry is C-new.
- */
-export function omitOldConfiguration(trace: Trace): Trace {
-  return trace.map((frame) => ({ ...frame, servers: frame.servers.map(keepNewConfiguration) }));
-}
-
-function keepNewConfiguration(server: ServerState): ServerState {
-  return {
-    ...server,
-    voterGroups: server.voterGroups?.slice(-1) ?? [],
-    log: server.log.map((entry) => (entry.command === 'C-old,new' ? { ...entry, command: 'C-new' } : entry)),
-  };
-}
-
 function listContenders({ servers }: Frame): readonly ServerState[] {
   return servers.filter(({ role, status }) => role !== 'follower' && status === 'running');
 }

@@ -8,7 +8,6 @@ import type { Frame, Trace, Violation } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/section.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { listRuns } from '../../lessons/parts.ts';
-import { omitOldConfiguration } from './configurations.tsx';
 import { type Exchange, listExchanges, type Moment } from '../pictures/causes.ts';
 import { listLogMoments } from './log-moments.ts';
 import { Run } from '../play/run.ts';
@@ -147,8 +146,7 @@ async function simulate(section: Section): Promise<Simulation> {
     await waitForNextLine(action, run.executor.perform(action));
     if (caption !== undefined) stepEnds.push({ end: findPresent(), caption });
   }
-  const trace =
-    section.mutantName === 'new-voters-decide-alone' ? omitOldConfiguration(time.trace()) : [...time.trace()];
+  const trace = time.trace();
   const violation = time.violation();
   const sharedText = time.share();
   await run.close();

@@ -2,6 +2,7 @@
 import type { MouseEventHandler, ReactNode } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { LogEntry, ServerState, Trace } from '../../../sim/trace/trace.ts';
+import { listRuns } from '../../lessons/parts.ts';
 import type { Section } from '../../lessons/section.ts';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { LogFigure } from './log-figure.tsx';
@@ -28,7 +29,7 @@ export function StillPicture(props: {
   if (recording === undefined || still === undefined) return <div {...attributes} aria-label="Loading" />;
 
   const run = selectRun(recording, still);
-  const ruleMark = section.rerun && `Rule ${still.isRerun ? 'on' : 'off'}: ${section.rerun.ruleName}`;
+  const ruleMark = at(listRuns(section), still.isRerun ? 1 : 0).badge;
   const verdict = describeViolation(shows, run, still);
   const label = [ruleMark, describeStill(section, run, still), verdict].filter(Boolean).join('. ');
   return (

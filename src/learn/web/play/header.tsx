@@ -14,6 +14,8 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
   const { mutantName, extensions = EXTENSIONS } = scene.lesson;
   const showSafety = (): void => onDialogChange('safety');
   const disabledRule = mutantName === undefined ? undefined : describeRule(mutantName);
+  const badge = scene.badge ?? (disabledRule && `Rule off: ${disabledRule.name}`);
+  const otherExtensions = extensions.filter((name) => badge !== `Rule on: ${name}`);
   const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
 
   return (
@@ -21,15 +23,15 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
       <Navigation current={scene.kind} levelNumber={levelNumber} onShowLevels={() => onDialogChange('levels')} />
       <div className="differences">
         <small>Simulated</small>
-        {disabledRule !== undefined && (
+        {badge !== undefined && (
           <button className="verdict off" onClick={showSafety}>
-            Rule off: {disabledRule.name}
-            {violation === undefined && ` (${disabledRule.section})`}
+            {badge}
+            {disabledRule !== undefined && violation === undefined && ` (${disabledRule.section})`}
           </button>
         )}
-        {extensions.length > 0 && (
+        {otherExtensions.length > 0 && (
           <button className="verdict off" onClick={showSafety}>
-            On: {extensions.join(', ')}
+            On: {otherExtensions.join(', ')}
           </button>
         )}
       </div>

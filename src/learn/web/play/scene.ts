@@ -18,6 +18,8 @@ export interface Scene {
   readonly urlFragment: string;
   /** Whether this scene replays a solved level with its disabled Raft rule enabled again. */
   readonly isRuleRestored?: true;
+  /** The badge of the figure that the reader has taken over. */
+  readonly badge?: string | undefined;
   readonly lesson: LessonSetup;
 }
 
@@ -102,7 +104,7 @@ export function listHiddenParts({ kind, name }: Scene): readonly string[] {
 /** Returns the same scene with all Raft rules enabled. */
 export function restoreDisabledRule(scene: Scene): Scene {
   const { mutantName, ...lesson } = scene.lesson;
-  return mutantName === undefined ? scene : { ...scene, lesson, isRuleRestored: true };
+  return mutantName === undefined ? scene : { ...scene, lesson, badge: undefined, isRuleRestored: true };
 }
 
 async function findScene(urlFragment: string): Promise<Scene> {
@@ -113,10 +115,10 @@ async function findScene(urlFragment: string): Promise<Scene> {
 
   const section = ALL_SECTIONS.flatMap(listRuns).find(({ name }) => name === urlFragment);
   if (section !== undefined) {
-    const { question: _, ...setup } = section;
+    const { question: _, badge, ...setup } = section;
     const text = `This is the cluster of “${section.title}”. ${FREE_PLAY.text}`;
     const lesson = { ...setup, ...NO_TASK, title: FREE_PLAY.title, text };
-    return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, lesson };
+    return { kind: 'free', name: FREE_PLAY_NAME, urlFragment, badge, lesson };
   }
 
   const lesson = LEVELS.find(({ name }) => name === urlFragment);
