@@ -7,6 +7,9 @@ import { createQuestion, type LessonSetup } from './lesson.ts';
 import { SAFETY_CONTENTS } from './safety-essay.ts';
 import { DEFAULTS, ELECTED, type Section, type SectionContent, WRITTEN } from './section.ts';
 
+/** The naive design and Raft face the same partition. */
+const N1_IS_REPLACED = [...ELECTED, 'isolate n1', 'run until leader n2', 'run 20ms'];
+
 const CONTENTS: readonly SectionContent[] = [
   {
     name: 'one-server',
@@ -39,7 +42,8 @@ const CONTENTS: readonly SectionContent[] = [
     shows: ['logs', 'stateMachine', 'partition'],
     nodes: 3,
     mutantName: 'commits-without-majority',
-    prelude: [...ELECTED, 'isolate n1', 'run until leader n2', 'run 20ms'],
+    badge: 'Not Raft',
+    prelude: N1_IS_REPLACED,
     caption: 'No message crosses the red line. n1 does not know that it has been replaced.',
     question: createQuestion(
       'n1 gets `x=1`, then n2 gets `x=2`. What will a read return?',
@@ -49,7 +53,7 @@ const CONTENTS: readonly SectionContent[] = [
     ),
     script: [
       'set x 1 via n1',
-      'run until ok => Not Raft: a client writes `x=1` to n1, which executes it and answers.',
+      'run until ok => A client writes `x=1` to n1, which executes it and answers.',
       'set x 2 via n2',
       'run until ok',
       'run 60ms => Another writes `x=2` to n2. That reaches n3, but not n1.',
@@ -66,24 +70,27 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'one-log',
     title: 'One log for all',
-    text: 'Now the servers run Raft, and all links work. The same two writes arrive. This time a server executes a write only when its place in the log has been agreed.',
-    shows: ['logs', 'stateMachine'],
+    text: 'Now the servers run Raft. Again n1 is cut off, and the same two writes arrive. This time a server executes a write only when its place in the log has been agreed.',
+    shows: ['logs', 'stateMachine', 'partition'],
     nodes: 3,
-    prelude: ELECTED,
-    caption: 'Three servers, each with a log and a state machine.',
+    prelude: N1_IS_REPLACED,
+    caption: 'The same cut, and the same two leaders.',
     action: 'Write x=1 and x=2',
     script: [
       'set x 1 via n1',
-      'run until ok => `x=1` gets index 1. The leader waits for a copy, and then executes it and answers.',
-      'set x 2 via n1',
+      'run 10ms => n1 logs `x=1`, but cannot copy it to anybody. So it neither executes it nor answers.',
+      'set x 2 via n2',
       'run until ok',
-      'run 60ms => `x=2` gets index 2 in every log. On the leader’s word, all execute both, in order.',
+      'run 60ms => n2 copies `x=2` to n3. Two of three agree, so n2 executes it and answers. n3 follows.',
+      'heal',
+      'run until equal',
+      'run 5ms => The links return, and n1 takes the agreed log. The client of `x=1` never got an “ok”.',
     ],
     explanation:
       'On deterministic machines, equal logs give equal states: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
     slides: {
       situation:
-        'The same two writes, with Raft and working links. A server executes a write only when its place in the log is agreed, so a leader that is cut off would have to wait.',
+        'The same cut and the same two writes, now with Raft. A server executes a write only when its place in the log is agreed.',
       rule: 'On deterministic machines, equal logs give equal states: a **replicated state machine** (§2). **Consensus** is agreeing on that one log, although servers crash and links fail.',
     },
   },

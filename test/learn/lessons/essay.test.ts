@@ -33,9 +33,10 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 state x=1, n2-3 state x=2, n2 said ok',
   ],
   'one-log': [
-    'n1 leader 1, n1-3 log , 0 faulty links',
-    'n1-3 log x=1@1, n1 state x=1, client ok',
-    'n1-3 log x=1@1 x=2@1, n1-3 applied 2, n1-3 state x=2',
+    'n1 leader 1, n2 leader 2, n1>n2 cut, n1>n3 cut, n1-3 log ',
+    'n1 log x=1@1, n2-3 log , n1 applied 0, client waiting',
+    'n2-3 log x=2@2, n2-3 state x=2, n2 said ok, n1 applied 0',
+    '0 faulty links, n1-3 log x=2@2, n1-3 state x=2, n1 answered unknown',
   ],
   'five-servers': ['n1 leader 1', 'n1 crashed, n2-5 follower 1', 'n2 leader 2'],
   'election-timeout': ['n1-5 follower 0, n1 times out next', 'n1 candidate 1, n1 voted n1, n2-5 follower 0'],
