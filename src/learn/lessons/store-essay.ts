@@ -392,17 +392,19 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'pre-vote',
     title: 'Beyond the paper: pre-vote',
-    text: 'One more rule is **not in the paper**, but you will meet it in the dashboard of a real cluster. n4 was cut off, has missed a write, and has raised its term in vain. Its links return just as it times out again.',
-    shows: ['ring', 'terms', 'timers', 'RequestVote', 'PreVote'],
+    text: 'n4 was cut off, and has raised its term in vain. Its links return just as it times out again. By §6, servers that hear from a leader ignore a RequestVote, and so does the leader. Is that enough?',
+    shows: ['ring', 'terms', 'timers', 'RequestVote', 'PreVote', 'heartbeat', 'AppendEntries'],
     nodes: 5,
+    extensions: ['stickiness'],
     prelude: N4_IS_ISOLATED,
-    caption: 'n1 leads the other three without any trouble. Heartbeats are not drawn.',
-    question: createQuestion('n4 cannot win. Does n1 stay leader?', 'Yes', 'No (right)'),
+    caption: 'n1 leads the other three without any trouble.',
+    question: createQuestion('When does n1 step down?', 'At once', 'After a heartbeat (right)', 'Never'),
     script: [
       'heal',
       'run until n4 in term 3',
-      'run 1.5ms => The links return. n4 times out, and asks for votes in term 3.',
-      'run 12ms => All refuse, but all adopt term 3. n1 steps down, and the cluster has no leader.',
+      'run 6ms => The links return. n4 asks for votes in term 3. All ignore it, and stay in term 1.',
+      'run until follower n1',
+      'run 3ms => n4 rejects the next heartbeat. Its reply carries term 3, so n1 steps down.',
     ],
     rerun: {
       ruleName: 'pre-vote',
@@ -414,9 +416,11 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'With **pre-vote**, a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader. That prevents needless elections (thesis §9.6). The paper has both checks, but only in RequestVote (§5.4.1, §6).',
+      'The rule of §6, **stickiness**, keeps removed servers from deposing a leader. But n4 is a member, so n1 calls it, and learns its term from the reply. **Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader (thesis §9.6).',
     slides: {
-      premise: 'n4 was cut off, and has missed a write. Its links return just as it times out again.',
+      situation:
+        'A server that is removed or cut off gets no heartbeats, and keeps raising its term. So servers ignore a RequestVote while they believe that a leader exists: **stickiness** (§6).',
+      premise: 'The links of n4 return just as it times out again. All will ignore its RequestVote.',
       rule: '**Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
     },
   },
