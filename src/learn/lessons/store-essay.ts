@@ -103,7 +103,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run 10ms',
     ],
     caption: 'Two of three votes win. Both requests to n2 are delayed.',
-    question: createQuestion('Who leads term 1 in the end?', 'n1', 'n3', 'Both (right)'),
+    question: createQuestion('How many votes are cast in term 1?', 'Three', 'Four (right)', 'Five'),
     script: [
       'deliver vote n1>n2',
       'run until leader n1 => n2 votes for n1, which becomes the leader of term 1.',
@@ -112,7 +112,7 @@ const CONTENTS: readonly SectionContent[] = [
       'restart n2',
       'run 60ms => n2 crashes and restarts. It is still in term 1, but has forgotten its vote.',
       'deliver vote n3>n2',
-      'run until leader n3 in term 1 => The request of n3 arrives, and n2 votes again. Now term 1 has two leaders.',
+      'run until leader n3 in term 1 => n2 votes again, for n3. With the candidates’ own, that makes four votes, and two leaders of term 1.',
     ],
     rerun: {
       skipped: FIRST_VOTE,

@@ -149,7 +149,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 candidate 1, n3 candidate 1, n1>n3 cut, n3>n1 cut, n2 follower 0',
     'n2 voted n1, n1 leader 1',
     'n2 follower 1, n2 voted nobody',
-    'n2 voted n3, n1 leader 1, n3 leader 1',
+    'n1 voted n1, n2-3 voted n3, n1 leader 1, n3 leader 1',
   ],
   'persistent-state-rule-on': [
     'n2 voted n1, n1 leader 1, n3 candidate 1',
@@ -256,7 +256,7 @@ const CORRECT_ANSWERS: Readonly<Record<string, string>> = {
   'election-restriction': 'No',
   'figure-8-overwritten': 'Yes',
   'figure-7': 'Two',
-  'persistent-state': 'Both',
+  'persistent-state': 'Four',
   timing: 'None',
   'serial-numbers': 'Not found',
   linearizability: 'Yes',
