@@ -3,7 +3,7 @@
  * that the teacher has revealed, and the section on the projector.
  */
 import { FREE_PLAY_NAME, LESSONS_BY_NAME } from './lesson-names.ts';
-import { ALL_SECTIONS } from './parts.ts';
+import { ALL_SECTIONS, FIRST_PART, findPart, type Part, PARTS, SECOND_PART } from './parts.ts';
 
 /** The progress of one student. Sections and levels are identified by the names that they have in URLs. */
 export interface ProgressReport {
@@ -75,6 +75,10 @@ export function parseReport(query: URLSearchParams): ProgressReport {
   return { currentLesson: LESSONS_BY_NAME.has(place) ? place : FREE_PLAY_NAME, solvedLessons, answers };
 }
 
+function isInSecondPart(name: string): boolean {
+  return findPart(name) === SECOND_PART;
+}
+
 function isValidChoice(name: string, key: string): boolean {
   return LESSONS_BY_NAME.get(name)?.question?.choices.has(key) ?? false;
 }
@@ -90,6 +94,7 @@ export class Classroom {
   /** The lessons whose runs have begun on the projector, so that a vote would no longer be a prediction. */
   readonly #closedLessons: Set<string> = new Set();
   #teacherSection: string | undefined;
+  #teacherPart: Part = FIRST_PART;
   #withheldLessons: readonly string[] = ALL_SECTIONS.flatMap(({ name, question }) => (question ? [name] : []));
 
   /**
@@ -99,11 +104,15 @@ export class Classroom {
     this.#teacherIds.add(id);
     this.#students.delete(id);
     this.#withheldLessons = this.#withheldLessons.filter((name) => !revealedLessons.includes(name));
+
+    // A class that is told an answer of the second part has had the first, perhaps from an earlier server.
+    if (revealedLessons.some(isInSecondPart)) this.#withheldLessons = this.#withheldLessons.filter(isInSecondPart);
   }
 
-  /** Records the lesson on the projector. Any other name changes nothing. */
+  /** Records the lesson, or the first slide of a part, that is on the projector. Any other name changes nothing. */
   recordTeacherSection(name: string): void {
     if (LESSONS_BY_NAME.has(name)) this.#teacherSection = name;
+    this.#teacherPart = findPart(name) ?? PARTS.find((part) => part.name === name) ?? this.#teacherPart;
   }
 
   /** Lets a vote go on, for a teacher who has gone back to its question. A revealed answer stays revealed. */
@@ -123,7 +132,11 @@ export class Classroom {
   getState(id: string): ClassState {
     const isClassRunning = this.#teacherIds.size > 0 && this.#withheldLessons.length > 0;
     if (!isClassRunning || this.#teacherIds.has(id)) return { withheldLessons: [] };
-    return { withheldLessons: this.#withheldLessons, teacherSection: this.#teacherSection };
+
+    // This reveals nothing for good, because the teacher may only be looking ahead.
+    const withheldLessons =
+      this.#teacherPart === SECOND_PART ? this.#withheldLessons.filter(isInSecondPart) : this.#withheldLessons;
+    return { withheldLessons, teacherSection: this.#teacherSection };
   }
 
   /**

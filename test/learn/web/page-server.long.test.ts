@@ -6,7 +6,7 @@ import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
+import { ALL_SECTIONS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
@@ -138,6 +138,19 @@ test("tells students the teacher's section, until the teacher stops withholding 
 
   await readSummary(QUESTIONS.map(({ name }) => `&reveal=${name}`).join(''));
   expect(await put(`report?student=${ANN}`)).toEqual({ withheldLessons: [] });
+});
+
+test('withholds nothing of the first part during the second, unless the teacher has only looked ahead', async () => {
+  const secondNames = SECOND_PART.sections.map(({ name }) => name);
+  for (const name of [SECOND_PART.name, 'timing']) {
+    await readSummary(`&section=${name}`);
+    expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: secondNames });
+    await readSummary('&section=start');
+    expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: QUESTIONS.map((each) => each.name) });
+  }
+
+  await readSummary(`&reveal=${secondNames[0]}&section=${SECTION_NAME}`);
+  expect(await put(`report?student=${ANN}`)).toMatchObject({ withheldLessons: secondNames.slice(1) });
 });
 
 test("does not count the teacher's browser, whether it reports before or after it opens the teacher's link", async () => {

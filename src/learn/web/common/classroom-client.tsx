@@ -65,11 +65,11 @@ export function usePolling<T>(url: string | undefined, shouldRepeat: (body: T) =
 
 /**
  * Tells the server which section is on the projector, so that the students' pages follow. The request is sent once for
- * each change, because two open views of the teacher would otherwise pull the class back and forth. While `sectionName`
- * is undefined, the class stays where it is.
+ * each change, because two open views of the teacher would otherwise pull the class back and forth. On a slide outside
+ * the sections, the class stays where it is.
  */
-export function useSectionAnnouncement(token: string, sectionName: string | undefined): void {
-  const isAnnounced = hasServer() && token !== '' && sectionName !== undefined;
+export function useSectionAnnouncement(token: string, sectionName: string): void {
+  const isAnnounced = hasServer() && token !== '';
   usePolling(isAnnounced ? `class?token=${token}&section=${sectionName}` : undefined, () => false);
 }
 

@@ -20,14 +20,14 @@ export interface LectureClass {
 /** Keeps the class in step with the slide: phones follow its section, and get an answer once a slide has told it. */
 export function useLectureClass(token: string, part: Part, slide: Slide): LectureClass {
   const [revealedLessons, setRevealedLessons] = useState<readonly string[]>([]);
-  const { name, lesson } = slide.chapter;
+  const { name } = slide.chapter;
   if (tellsAnswer(slide) && !revealedLessons.includes(name)) setRevealedLessons([...revealedLessons, name]);
 
   const viewUrl = encodeURIComponent(location.origin + location.pathname);
   const url = [`class?token=${token}&view=${viewUrl}${formatVoteQuery(slide)}`, ...revealedLessons].join('&reveal=');
   const isClaimed = hasServer() && token !== '';
   const { body: summary, failureCount, isDenied } = usePolling<ClassSummary>(isClaimed ? url : undefined, () => true);
-  useSectionAnnouncement(summary === undefined ? '' : token, lesson?.name);
+  useSectionAnnouncement(summary === undefined ? '' : token, name);
 
   // Everybody else counts as a student, and keeps asking, because a class may begin while the lecture is open.
   const currentLesson = summary === undefined ? FREE_PLAY_NAME : '';
