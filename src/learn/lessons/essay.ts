@@ -261,10 +261,18 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'The leader appends the command to its own log, and sends it to each follower in an **AppendEntries** message. Entries flow only from the leader to the followers (§5.3). A heartbeat is simply an AppendEntries without entries.',
+    details: [
+      '**Terms never fall within a log**: a leader appends with its current term, which is at least that of every entry it has, and followers copy its log. A log has no holes either, because a server adds an entry only after the one before it (§5.3).',
+    ],
     slides: {
       situation:
         'Every server keeps a **log** on disk, drawn as a row. Each **entry** has an **index**, and holds a command and the term in which a leader received it.',
       rule: 'The leader appends a command to its log, and sends it to each follower in an **AppendEntries**. Entries flow only from the leader. A heartbeat is an AppendEntries without entries (§5.3).',
+      notes: [
+        {
+          text: '**Terms never fall within a log**, and it has no holes: a leader appends at the end, with the latest term that it has seen, and followers copy its log in order (§5.3).',
+        },
+      ],
     },
   },
   {
@@ -394,11 +402,20 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones (§5.3).',
+    details: [
+      'That is **Log Matching**. Index and term identify an entry, because a term has at most one leader, which creates at most one entry for each index. The check then carries the agreement from each entry to the next (§5.3).',
+      'A request that gets no reply is sent again, so a crashed follower or candidate needs no rule of its own. **A repeated RPC is harmless**: a follower ignores entries that it already has, and deletes only at a conflict, and a voter may confirm its vote to the same candidate (§5.5). So even a wrong `nextIndex` is safe: if it is too low, entries are repeated, and if it is too high, the check fails.',
+    ],
     slides: {
       situation:
         'n5 has missed `y=2`, and the new leader n2 does not know that. Its `nextIndex` for n5, the next entry to send there, is 3.',
       premise: 'n2 tells n5: “Continue after index 2, which has term 1.”',
       rule: 'The **consistency check**: a follower accepts an AppendEntries only if it has the preceding entry, with the same index and term. If not, the leader lowers `nextIndex` and retries (§5.3).',
+      notes: [
+        {
+          text: 'A request without a reply is sent again. **A repeated RPC is harmless**, and so is a `nextIndex` that is too low: a follower ignores entries that it has, and deletes only at a conflict (§5.5).',
+        },
+      ],
     },
   },
   ...SAFETY_CONTENTS,

@@ -104,6 +104,9 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'The log of n5 ends in term 3, so it is more up-to-date than logs that end in term 2. Had n1 committed `x=7`, a committed entry would now be gone. Hence the last rule: a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
+    details: [
+      'An entry keeps its term when a later leader copies it, so `x=7` still lost against term 3. To see whether an entry may be applied, ask who could still win an election: if a server without the entry could, it may yet be overwritten.',
+    ],
     slides: {
       premise: '**(c)** `x=7` is on a majority. Next, n1 crashes, and n5 comes back.',
       rule: 'Had n1 committed `x=7`, a committed entry would now be gone. So a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',

@@ -24,6 +24,8 @@ export interface SlideTexts {
   readonly premise?: string;
   /** The whole rule that the run has shown, in at most three lines. */
   readonly rule: string;
+  /** Further facts, in at most three lines each. One follows the step at `stepIndex`, or else the rule. */
+  readonly notes?: readonly { readonly text: string; readonly stepIndex?: number }[];
 }
 
 /** The second run of a figure. The first one shows what fails while a rule is off, and this one has the rule on. */
@@ -55,6 +57,8 @@ export interface Section extends LessonSetup {
   /** The step of `script` that decides the question. The figure stops there for the answer. Default: the last. */
   readonly answerStepIndex?: number;
   readonly rerun?: Rerun;
+  /** The paragraphs that follow the explanation in the essay: facts and reasons that the run does not show. */
+  readonly details?: readonly string[];
   readonly slides: SlideTexts;
 }
 

@@ -30,6 +30,11 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
         text: 'A server applies the entries up to its `commitIndex` to its state machine, once each and in order (§5.3).',
         sectionName: 'applying',
       },
+      {
+        name: 'Retries',
+        text: 'A request without a reply is sent again. A repeated RPC is harmless, because a follower ignores entries that it already has (§5.5).',
+        sectionName: 'consistency-check',
+      },
     ],
   },
   {
@@ -73,6 +78,11 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
       {
         name: 'Appending',
         text: 'The leader appends a client’s command with its current term; the first index is 1. It sends each follower the entries from that follower’s `nextIndex` on, and responds to the client once it has applied the entry (§5.3).',
+        sectionName: 'replicated-log',
+      },
+      {
+        name: 'Possible logs',
+        text: 'Terms never fall within a log, and it has no holes: a leader appends at the end with the latest term that it has seen, and followers copy in order (§5.3).',
         sectionName: 'replicated-log',
       },
       {
@@ -125,13 +135,18 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
         sectionName: 'figure-7',
       },
       {
+        name: 'Fast backtracking',
+        text: 'A rejection may name the conflicting term and the follower’s first index of it. The leader then needs one retry for each term, not for each entry (§5.3).',
+        sectionName: 'figure-7',
+      },
+      {
         name: 'Persistent state',
-        text: '`currentTerm`, `votedFor` and the log are on stable storage before a server responds. A server that forgot its vote could elect two leaders in one term (Figure 2).',
+        text: '`currentTerm`, `votedFor` and the log are on stable storage before a server responds. A server that forgot its vote could elect two leaders in one term. One that lost its log could help elect a leader without a committed entry (Figure 2).',
         sectionName: 'persistent-state',
       },
       {
         name: 'Timing',
-        text: 'Safety does not depend on timing. Progress needs broadcast time (0.5 to 20 ms) ≪ election timeout (10 to 500 ms) ≪ mean time between failures of one server (months) (§5.6).',
+        text: 'Safety does not depend on timing. Progress needs broadcast time (0.5 to 20 ms) ≪ election timeout (10 to 500 ms) ≪ mean time between failures of one server (months). So a slower network needs a longer timeout, and a leader’s crash costs about one timeout (§5.6).',
         sectionName: 'timing',
       },
     ],
@@ -139,6 +154,11 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
   {
     title: 'Clients',
     rules: [
+      {
+        name: 'Finding the leader',
+        text: 'A client asks any server. A follower rejects it, and names the leader, which it knows from AppendEntries. After a timeout, the client tries a random server (§8).',
+        sectionName: 'serial-numbers',
+      },
       {
         name: 'Linearizability',
         text: 'Each operation seems to take effect exactly once, at one instant between its request and its response. Operations that overlap may take effect in either order (§8).',
@@ -170,8 +190,18 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
         sectionName: 'snapshots',
       },
       {
+        name: 'Serial numbers in snapshots',
+        text: 'A snapshot includes each client’s latest number and response, or a server that starts from it would execute a retry again (thesis §5.1).',
+        sectionName: 'snapshots',
+      },
+      {
         name: 'Sending a snapshot',
-        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the last included index and term match, the follower keeps later entries. Otherwise it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
+        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. A follower without the last included entry discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
+        sectionName: 'snapshots',
+      },
+      {
+        name: 'A late InstallSnapshot',
+        text: 'If the follower has an entry of the last included index and term, it keeps the entries after it, which the leader may have counted. It never sets its state machine back (§7, Figure 13).',
         sectionName: 'snapshots',
       },
     ],
@@ -191,19 +221,34 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Which configuration',
-        text: 'A server uses the latest configuration in its log, committed or not (§6).',
+        text: 'A server uses the latest configuration in its log, committed or not. So a commit tells the leader that a majority already obeys it (§6, thesis §4.1).',
         sectionName: 'membership-change',
       },
       {
         name: 'Joining and leaving',
-        text: 'A new server first catches up without a vote. Once C-new is committed, servers outside it can be switched off, and a leader outside it steps down (§6).',
+        text: 'A new server first catches up without a vote, so that it holds up no commit. Once C-new is committed, servers outside it can be switched off (§6).',
         sectionName: 'membership-change',
+      },
+      {
+        name: 'A leader outside C-new',
+        text: 'It leads without counting itself, and steps down once C-new is committed. Before that, it may be that only a server of C-old can win (§6).',
+        sectionName: 'membership-change',
+      },
+      {
+        name: 'Removed servers',
+        text: 'They get no heartbeats, and start elections. So a server ignores RequestVote within the minimum election timeout of hearing from a leader (§6).',
+        sectionName: 'pre-vote',
       },
     ],
   },
   {
     title: 'Not in the paper',
     rules: [
+      {
+        name: 'Single-server changes',
+        text: 'Adding or removing one server needs no joint consensus, because all old and new majorities overlap. The next change waits until this one is committed (thesis §4.1).',
+        sectionName: 'disjoint-majorities',
+      },
       {
         name: 'Pre-vote',
         text: 'A server raises its term only after a majority has said that it would vote for it. So a server that was cut off does not depose a working leader when it returns (thesis §9.6).',

@@ -19,7 +19,17 @@ export interface Chapter {
 
 export interface Slide {
   readonly chapter: Chapter;
-  readonly kind: 'start' | 'situation' | 'question' | 'tally' | 'step' | 'answer' | 'rule' | 'property' | 'end';
+  readonly kind:
+    | 'start'
+    | 'situation'
+    | 'question'
+    | 'tally'
+    | 'step'
+    | 'answer'
+    | 'rule'
+    | 'note'
+    | 'property'
+    | 'end';
   /** The position among the slides of this kind in the chapter. */
   readonly index: number;
   readonly text: string;
@@ -61,7 +71,7 @@ export function listSlides(hasClassroom: boolean, part: Part = FIRST_PART): read
 
 function listSectionSlides(lessonChapter: Chapter, section: Section): readonly Slide[] {
   const chapter = { ...lessonChapter, section };
-  const { situation, rule } = section.slides;
+  const { situation, rule, notes = [] } = section.slides;
   const question = section.question === undefined ? [] : [section.question.text];
   const steps = createSlides(chapter, 'step', listCaptions(section));
   const lastStepIndex = steps.length - 1;
@@ -74,6 +84,13 @@ function listSectionSlides(lessonChapter: Chapter, section: Section): readonly S
       stepIndex: findAnswerStepIndex(section),
     })),
     ...createSlides(chapter, 'rule', [rule]).map((slide) => ({ ...slide, stepIndex: lastStepIndex })),
+    ...notes.map(({ text, stepIndex = lastStepIndex }, index) => ({
+      chapter,
+      kind: 'note' as const,
+      index,
+      text,
+      stepIndex,
+    })),
   ].toSorted((a, b) => a.stepIndex - b.stepIndex);
 
   return [

@@ -8,7 +8,7 @@ test.each(ALL_SECTIONS)(
   '$name sets the scene before its run, answers before the rule is on, and never goes back in time',
   (section) => {
     const slides = SLIDES.filter(({ chapter }) => chapter.name === section.name);
-    const order = slides.map(({ kind }) => kind).join(' ');
+    const order = slides.flatMap(({ kind }) => (kind === 'note' ? [] : kind)).join(' ');
 
     expect(order).toMatch(
       section.question ? /^(situation )?question tally (step )+answer (step )*rule$/ : /^situation (step )+rule$/,

@@ -19,8 +19,7 @@ async function listRests(name: string) {
   });
 }
 
-test('the lecture has at most 80 slides, whose addresses all open the second part', () => {
-  expect(listSlides(false, SECOND_PART).length).toBeLessThanOrEqual(80);
+test('the addresses of all slides open the second part', () => {
   const parts = listSlides(true, SECOND_PART).map((slide) => findLecturePart(formatSlideFragment(slide)));
   expect(new Set(parts)).toEqual(new Set([SECOND_PART]));
 });

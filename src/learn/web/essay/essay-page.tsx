@@ -13,7 +13,7 @@ import { FollowTeacher, isSectionCentered } from '../common/follow-teacher.tsx';
 import { Icon } from '../common/glyphs.tsx';
 import { Navigation, ThemeButton } from '../play/header.tsx';
 import { recordProgress, recordVote } from '../common/progress.ts';
-import { formatText, PaperReference, SafetyProperties } from '../common/prose.tsx';
+import { formatText, PaperReference, Paragraphs, SafetyProperties } from '../common/prose.tsx';
 import { useRecordingAhead } from './printing.tsx';
 import { Rules } from './sheet-page.tsx';
 
@@ -194,7 +194,7 @@ interface ExperimentProps {
 /** The figure of a section, its question or button, and the explanation, whose room is reserved from the start. */
 function Experiment(props: ExperimentProps): ReactNode {
   const { section, vote, isUncovered, isWithheld, onVote, onUncover } = props;
-  const { name, question, action, explanation } = section;
+  const { name, question, action, explanation, details = [] } = section;
   const [hasActedInThisVisit, setActedInThisVisit] = useState(false);
   const [isPastAnswer, setPastAnswer] = useState(false);
   const outcomeRef = useRef<HTMLDivElement>(null);
@@ -241,7 +241,7 @@ function Experiment(props: ExperimentProps): ReactNode {
       >
         <div key={`${isDone}`}>
           {question && <b>{isDone ? formatVerdict(section, vote, isPastAnswer) : '…'}</b>}
-          <p>{formatText(explanation)}</p>
+          <Paragraphs texts={[explanation, ...details]} />
         </div>
         {!isDone && (
           <small>
