@@ -410,7 +410,7 @@ const CONTENTS: readonly SectionContent[] = [
       situation:
         'n5 has missed `y=2`, and the new leader n2 does not know that. Its `nextIndex` for n5, the next entry to send there, is 3.',
       premise: 'n2 tells n5: “Continue after index 2, which has term 1.”',
-      rule: 'The **consistency check**: a follower accepts an AppendEntries only if it has the preceding entry, with the same index and term. If not, the leader lowers `nextIndex` and retries (§5.3).',
+      rule: 'The **consistency check**: a follower accepts entries only if it has the preceding one, by index and term. So logs that share an entry share all earlier ones: **Log Matching** (§5.3).',
       notes: [
         {
           text: 'A request without a reply is sent again. **A repeated RPC is harmless**, and so is a `nextIndex` that is too low: a follower ignores entries that it has, and deletes only at a conflict (§5.5).',

@@ -2,6 +2,16 @@
 import { createQuestion } from './lesson.ts';
 import { ELECTED, type SectionContent, WRITTEN } from './section.ts';
 
+/** n1 has committed `y=2` with n2 and n3, and has crashed. */
+const N4_AND_N5_ARE_BEHIND = [
+  ...WRITTEN,
+  'partition n1 n2 n3 | n4 n5',
+  'set y 2 via n1',
+  'run 100ms',
+  'crash n1',
+  'heal',
+];
+
 const FIGURE_8_A = [
   'run until leader n5',
   'set y 5 via n5',
@@ -41,7 +51,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
     title: 'Who can be elected',
     text: 'Followers copy the log of their leader, so it matters who leads. In this run, `y=2` is committed, but n4 and n5 have missed it. Now n1 has crashed, and n5 is about to time out.',
     shows: ['logs', 'terms', 'commitment', 'commitIndex', 'RequestVote'],
-    prelude: [...WRITTEN, 'partition n1 n2 n3 | n4 n5', 'set y 2 via n1', 'run 100ms', 'crash n1', 'heal'],
+    prelude: N4_AND_N5_ARE_BEHIND,
     caption: 'n1 has lost its `commitIndex` in the crash. Four servers are running, and n5 needs three votes.',
     question: createQuestion('Will n5 win this election?', 'Yes', 'No (right)'),
     script: [
@@ -133,6 +143,65 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       situation:
         'Back to **(c)**. This time n1 stays up a little longer, and a client sends it a write. That gives n1 an entry of its own term.',
       rule: 'Once an entry of the leader’s **own term** is on a majority, it is committed with all before it: n5 can no longer win (§5.4.2). So a real leader begins its term with an empty **no-op** entry (§8).',
+    },
+  },
+  {
+    name: 'leader-completeness',
+    title: 'Why a commit is never lost',
+    text: 'Do these rules suffice? n1 committed `y=2` **in its own term**. Suppose that some later leader lacks it, and that n5 is to be the **first**. The majority that stored it and the majority that votes share a server: here n3.',
+    shows: ['logs', 'terms', 'commitment', 'partition', 'RequestVote'],
+    brackets: [
+      { label: 'stored y=2', firstId: 1, lastId: 3 },
+      { label: 'n5 needs these votes', firstId: 3, lastId: 5 },
+    ],
+    prelude: [...N4_AND_N5_ARE_BEHIND, 'partition n1 n2 | n3 n4 n5'],
+    caption: 'As in Figure 9, n3 belongs to both majorities.',
+    action: 'Try to elect n5 without y=2',
+    script: [
+      'timeout n5',
+      'run until candidate n5',
+      'run 1ms => n5 asks for votes. n3 stored `y=2` before it was asked, and has kept it.',
+      'run 15ms => **Equal last term:** only a log as long as that of n3 would do, and it would hold `y=2`. n3 refuses.',
+      'timeout n2',
+      'run 8ms',
+      'heal',
+      'timeout n2',
+      'run until leader n2',
+      'cut n2>n3',
+      'cut n2>n4',
+      'set z 3 via n2',
+      'run until n5 has entry 3 of term 3',
+      'run 6ms => n2 wins term 3, and has `y=2`, like any leader before n5. So n5 gets its `z=3` only with `y=2`.',
+      'crash n2',
+      'timeout n5',
+      'run until leader n5 => **Higher last term:** n2 crashes, and n3 votes for n5. But that term came with `y=2`, by Log Matching.',
+    ],
+    explanation:
+      'In both cases, n3 votes only for a log with `y=2`. So no later leader is the first to lack it, and all have it: **Leader Completeness** (§5.4.3).',
+    details: [
+      '**The shared server has the entry.** n3 stored it before it was asked, since afterwards its higher term would have made it reject n1. It has kept it, since only a conflict with a leader deletes an entry, and every leader between n1 and n5 has this one.',
+      '**So the winner has it too**, as its log is at least as up-to-date. With an **equal last term**, that log is at least as long, and holds all that n3 has. With a **higher last term**, its last entry came from a leader between n1 and n5. That leader had `y=2`, so by Log Matching the winner has it.',
+      'Log Matching also covers all earlier entries, such as `x=1`. Servers apply only committed entries, so no two apply different ones at one index.',
+      '**Figure 8 differs**, because `x=7` of term 2 reached n3 only in term 4, after n3 had voted for n5. So term 3 had a leader without `x=7`, whose log ended in a higher term.',
+      '**A deposed leader may still commit** an entry of its term on late replies. Each success means that a server stored the entry before it voted in any later term. The argument needs no more than that, so the new leader has the entry too.',
+    ],
+    slides: {
+      situation:
+        'n1 committed `y=2` **in its own term**. Suppose that n5 is to be the **first** later leader without it. The majority that stored it and the majority that votes share a server: n3 (Figure 9).',
+      rule: 'Either way, the winner has `y=2`. No later leader is the first to lack it, so **a committed entry is never lost**. All earlier entries follow by Log Matching (§5.4.3).',
+      notes: [
+        {
+          stepIndex: 0,
+          text: 'n3 stored it **before**, since a higher term would make it reject n1. It has **kept** it, since only a conflict with a leader deletes an entry, and every leader between n1 and n5 has this one.',
+        },
+        {
+          stepIndex: 0,
+          text: '**Figure 8 differs** here: its `x=7` of term 2 reached n3 only in term 4, after n3 had voted for n5. So term 3 had a leader without that entry.',
+        },
+        {
+          text: '**A deposed leader may still commit** an entry of its term on late replies. Those servers stored it before they voted in any later term, so the new leader has it too.',
+        },
+      ],
     },
   },
 ];

@@ -41,6 +41,8 @@ interface Rerun extends Partial<Pick<LessonSetup, 'extensions' | 'electionMsMin'
 export interface Section extends LessonSetup {
   /** The picture (`ring` or `logs`), and those of its parts and RPCs that the text has introduced. */
   readonly shows: readonly (RingPart | LogPart | 'terms' | Message['rpc'])[];
+  /** The groups of neighbouring servers that the text speaks of. They are drawn beside the logs. */
+  readonly brackets?: readonly { readonly label: string; readonly firstId: number; readonly lastId: number }[];
   /** The line under the picture before the script has been played. */
   readonly caption: string;
   /** Says how a run differs from Raft, in its figure and in free play. `listRuns` sets it for a figure with two runs. */

@@ -120,6 +120,11 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
         text: 'AppendEntries carries the leader’s `commitIndex` as `leaderCommit`. A follower that accepts the request raises its own to that, but not beyond the last index that the request covered, and never lowers it (Figure 2).',
         sectionName: 'applying',
       },
+      {
+        name: 'Why a commit is never lost',
+        text: 'Take an entry that was committed in its own term, and the first later leader without it. One of its voters stored the entry before it voted, and kept it. With an equal last term, the winner’s log is at least as long, so it has the entry. A higher last term came from a leader in between, which had the entry, so by Log Matching the winner has it, and all before it. This also holds if a deposed leader commits on late replies (§5.4.3, Figure 9).',
+        sectionName: 'leader-completeness',
+      },
     ],
   },
 ];

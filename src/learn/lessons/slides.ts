@@ -47,7 +47,7 @@ const SECTION_NAME_BY_PROPERTY: Readonly<Record<string, string>> = {
   'Election Safety': 'two-candidates',
   'Leader Append-Only': 'conflicting-entries',
   'Log Matching': 'consistency-check',
-  'Leader Completeness': 'election-restriction',
+  'Leader Completeness': 'leader-completeness',
   'State Machine Safety': 'applying',
 };
 

@@ -135,6 +135,13 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1-3 log y=5@1 x=7@2 z=1@4, n1 commit 0',
     'n1 commit 3, client ok',
   ],
+  'leader-completeness': [
+    'n1 crashed, n1-3 log x=1@1 y=2@1, n2-3 commit 2, n4-5 log x=1@1, n5>n2 cut',
+    'n5 candidate 2, n3 follower 1, n3 log x=1@1 y=2@1',
+    'n3 rejected n5, n4 voted n5, n5 candidate 2, n5 has 2 votes',
+    'n2 leader 3, n2 log x=1@1 y=2@1 z=3@3, n5 log x=1@1 y=2@1 z=3@3, n3 log x=1@1 y=2@1',
+    'n1-2 crashed, n3-5 voted n5, n5 leader 4, n5 log x=1@1 y=2@1 z=3@3, n3 log x=1@1 y=2@1',
+  ],
   'figure-7': [
     'n1 log x=1@1 z=6@3 z=7@3 z=8@3, n2-3 log x=1@1 z=6@3 z=7@3, n2 commit 3, n4 log x=1@1 z=6@3, n5 log x=1@1 y=2@2 y=3@2 y=4@2 y=5@2, n1-5 follower 3',
     'n5 leader 4, n5 log x=1@1 y=2@2 y=3@2 y=4@2 y=5@2',

@@ -142,3 +142,11 @@ test('a vote compares the last entries, unless the voter has already voted', asy
   const outlined = (await listDrawings('figure-8-overwritten')).find(({ comparedCells }) => comparedCells.length > 0);
   expect(outlined?.caption).toContain('wins term 5');
 });
+
+test('both cases of the safety argument compare the candidate with the server that the majorities share', async () => {
+  const drawings = await listDrawings('leader-completeness');
+  for (const name of ['Equal last term', 'Higher last term']) {
+    const rest = drawings.findLast(({ caption }) => caption.includes(name));
+    expect(rest?.comparedCells.map(({ server }) => server)).toEqual([5, 3]);
+  }
+});

@@ -53,12 +53,13 @@ import { findStepStart, type Recording, type Still } from './recording.ts';
 
 /** Draws one still. If the reader prefers reduced motion, each message stands in the middle of its arrow. */
 export function LogFigure(props: {
-  shows: Section['shows'];
+  section: Section;
   recording: Recording;
   still: Still;
   hasFailed: boolean;
 }): ReactNode {
-  const { shows, recording, still, hasFailed } = props;
+  const { section, recording, still, hasFailed } = props;
+  const { shows, brackets } = section;
   const { trace, stills, exchanges } = recording;
   const isStatic = useMedia('(prefers-reduced-motion: reduce)');
   const frame = at(trace, still.frameIndex);
@@ -112,6 +113,7 @@ export function LogFigure(props: {
         </Heading>
         <tbody>{rows}</tbody>
       </table>
+      {brackets && <Brackets brackets={brackets} />}
       {call && <Client call={call} progress={isStatic ? 0.5 : (still.clientProgress ?? 0)} />}
       {partitionRow !== undefined && <hr className="partition" />}
       {shows.includes('history') && <History intervals={listIntervals(trace, still)} hasFailed={hasFailed} />}
@@ -159,6 +161,19 @@ function Server({ server, causes }: { server: ServerState; causes: Causes }): Re
         {reply && <Icon name={reply.kind === 'accepted' ? 'check' : 'cross'} />}
         {reply ? describeReply(reply) : state}
       </div>
+    </div>
+  );
+}
+
+/** Draws each group of servers in a column of its own, so that the rows which they share can be seen. */
+function Brackets({ brackets }: Required<Pick<Section, 'brackets'>>): ReactNode {
+  return (
+    <div className="brackets">
+      {brackets.map(({ label, firstId, lastId }) => (
+        <span key={label} style={{ gridRow: `${firstId} / ${lastId + 1}` }}>
+          {label}
+        </span>
+      ))}
     </div>
   );
 }

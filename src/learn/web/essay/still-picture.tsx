@@ -37,7 +37,7 @@ export function StillPicture(props: {
       {shows.includes('ring') ? (
         <RingFigure {...{ shows, still, isWide }} trace={run.trace} />
       ) : (
-        <LogFigure {...{ shows, still }} recording={run} hasFailed={verdict !== undefined} />
+        <LogFigure {...{ section, still }} recording={run} hasFailed={verdict !== undefined} />
       )}
       {ruleMark !== undefined && <b className={`rule-mark ${still.isRerun ? 'on' : 'off'}`}>{ruleMark}</b>}
       {verdict !== undefined && (
@@ -93,7 +93,7 @@ function describeEntry({ command, term, serialNumber }: LogEntry): string {
 }
 
 /** Gives a screen reader the facts that the picture shows. */
-function describeStill({ shows }: Section, { trace }: Recording, still: Still): string {
+function describeStill({ shows, brackets = [] }: Section, { trace }: Recording, still: Still): string {
   const { frameIndex, nowMs } = still;
   const facts = at(trace, frameIndex).servers.map(({ electionTimer: timer, log, ...server }) => [
     `n${server.id} ${server.status === 'crashed' ? 'crashed' : server.role}`,
@@ -108,6 +108,7 @@ function describeStill({ shows }: Section, { trace }: Recording, still: Still): 
   const counting = { configurations, frame: at(trace, frameIndex), countsVotes: shows.includes('RequestVote') };
   return [
     ...facts.map((each) => each.filter(Boolean).join(', ')),
+    ...brackets.map(({ label, firstId, lastId }) => `n${firstId} to n${lastId}: ${label}`),
     ...configurations.map(({ name, voters }) => `${name} is n${voters.join(', n')}`),
     ...(configurations.length > 0 ? listTallies(counting) : []),
     ...(shows.includes('history') ? listIntervals(trace, still).map(({ label }) => label) : []),
