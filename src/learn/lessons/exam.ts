@@ -1,4 +1,4 @@
-/** The exam questions on the second page of the sheet. */
+/** The exam questions on the last page of the sheet. */
 
 export interface ExamQuestion {
   /** The level in which a student can try the answer out. */
