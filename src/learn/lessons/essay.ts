@@ -74,7 +74,7 @@ const CONTENTS: readonly SectionContent[] = [
     shows: ['logs', 'stateMachine', 'partition'],
     nodes: 3,
     prelude: N1_IS_REPLACED,
-    caption: 'The same cut, and the same two leaders.',
+    caption: 'The same cut. n1 still believes that it leads.',
     action: 'Write x=1 and x=2',
     script: [
       'set x 1 via n1',
@@ -84,7 +84,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run 60ms => n2 copies `x=2` to n3. Two of three agree, so n2 executes it and answers. n3 follows.',
       'heal',
       'run until equal',
-      'run 5ms => The links return, and n1 takes the agreed log. The client of `x=1` never got an “ok”.',
+      'run 5ms => The links return. n1 replaces `x=1`, which never got an “ok”, with `x=2`.',
     ],
     explanation:
       'On deterministic machines, equal logs give equal states: this is a **replicated state machine** (§2). **Consensus** is the problem of agreeing on that one log, although servers crash and links fail. Raft solves it, and the next sections show how.',
@@ -240,6 +240,7 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'They never know for sure: a crashed leader and an unreachable one are equally silent. A timer runs out, and a new term begins. Five servers keep working with any two down, because three are still a majority (§5.2).',
+    details: ['In general, 2f + 1 servers tolerate f failures, so four tolerate no more than three do.'],
     slides: {
       premise: 'n1, the leader of term 1, is about to crash.',
       rule: 'A crashed leader and an unreachable one are equally silent: followers only notice a **timeout**. Five servers keep working with any two down, since three are a majority (§5.2).',
@@ -288,7 +289,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run until ok => With two replies, n1 knows of three copies. It commits `y=2`, and answers the client.',
     ],
     explanation:
-      'An entry is committed once the leader that created it has replicated it on a majority **in that same term**. That commits all entries before it too. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
+      'An entry is committed once the leader that created it has replicated it on a majority **in that same term**. That commits all entries before it too. So a write takes one round trip to a majority. A slow minority delays nothing, and n1 keeps trying until n4 and n5 have the entry too (§5.3).',
     slides: {
       situation:
         'Only n1 has `y=2`, so a crash could still lose it. n1 answers once that cannot happen: when the entry is **committed**. An entry is dashed until its server knows that.',
@@ -403,8 +404,9 @@ const CONTENTS: readonly SectionContent[] = [
     explanation:
       'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones (§5.3).',
     details: [
-      'That is **Log Matching**. Index and term identify an entry, because a term has at most one leader, which creates at most one entry for each index. The check then carries the agreement from each entry to the next (§5.3).',
-      'A request that gets no reply is sent again, so a crashed follower or candidate needs no rule of its own. **A repeated RPC is harmless**: a follower ignores entries that it already has, and deletes only at a conflict, and a voter may confirm its vote to the same candidate (§5.5). So even a wrong `nextIndex` is safe: if it is too low, entries are repeated, and if it is too high, the check fails.',
+      'That is **Log Matching**. Index and term identify an entry, because a term has at most one leader, which creates at most one entry for each index. A follower adds an entry only if the one before matches, so by induction all earlier ones match (§5.3).',
+      'A request that gets no reply is sent again, so a crashed follower or candidate needs no rule of its own. **A repeated request (RPC) is harmless**, or idempotent: a follower ignores entries that it has, and deletes only at a conflict (§5.5). A voter may grant the same candidate its vote again (Figure 2).',
+      'Even a wrong `nextIndex` is safe. If it is too low, the follower ignores what it has. If it is too high, the check fails, and the leader lowers it.',
     ],
     slides: {
       situation:
@@ -413,7 +415,7 @@ const CONTENTS: readonly SectionContent[] = [
       rule: 'The **consistency check**: a follower accepts entries only if it has the preceding one, by index and term. So logs that share an entry share all earlier ones: **Log Matching** (§5.3).',
       notes: [
         {
-          text: 'A request without a reply is sent again. **A repeated RPC is harmless**, and so is a `nextIndex` that is too low: a follower ignores entries that it has, and deletes only at a conflict (§5.5).',
+          text: 'A request without a reply is sent again. **A repeated request is harmless**, and so is a `nextIndex` that is too low: a follower ignores entries that it has, and deletes only at a conflict (§5.5).',
         },
       ],
     },

@@ -115,7 +115,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
     explanation:
       'The log of n5 ends in term 3, so it is more up-to-date than logs that end in term 2. Had n1 committed `x=7`, a committed entry would now be gone. Hence the last rule: a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
     details: [
-      'An entry keeps its term when a later leader copies it, so `x=7` still lost against term 3. To see whether an entry may be applied, ask who could still win an election: if a server without the entry could, it may yet be overwritten.',
+      'An entry keeps its term: `x=7` was copied in term 4, but still counts as term 2. Seen from outside, an entry is safe only if a majority has it, and no server without it can win. Servers go by `commitIndex` alone, and for simplicity do not even commit an old entry that all of them store (§5.4.2).',
     ],
     slides: {
       premise: '**(c)** `x=7` is on a majority. Next, n1 crashes, and n5 comes back.',
@@ -148,7 +148,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
   {
     name: 'leader-completeness',
     title: 'Why a commit is never lost',
-    text: 'Do these rules suffice? n1 committed `y=2` **in its own term**. Suppose that some later leader lacks it, and that n5 is to be the **first**. The majority that stored it and the majority that votes share a server: here n3.',
+    text: 'n1 committed `y=2` **in its own term**. Suppose that later leaders lack it, and take the **first**, say n5. Leaders delete nothing, so n5 must win without it. But one of its voters is in the majority that stored it.',
     shows: ['logs', 'terms', 'commitment', 'partition', 'RequestVote'],
     brackets: [
       { label: 'stored y=2', firstId: 1, lastId: 3 },
@@ -161,7 +161,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       'timeout n5',
       'run until candidate n5',
       'run 1ms => n5 asks for votes. n3 stored `y=2` before it was asked, and has kept it.',
-      'run 15ms => **Equal last term:** only a log as long as that of n3 would do, and it would hold `y=2`. n3 refuses.',
+      'run 15ms => **Equal last term:** without `y=2`, the log of n5 is shorter than that of n3. So n3 refuses.',
       'timeout n2',
       'run 8ms',
       'heal',
@@ -171,35 +171,35 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       'cut n2>n4',
       'set z 3 via n2',
       'run until n5 has entry 3 of term 3',
-      'run 6ms => n2 wins term 3, and has `y=2`, like any leader before n5. So n5 gets its `z=3` only with `y=2`.',
+      'run 6ms => n2 times out until it wins term 3. It sends `z=3` to n5, which must take `y=2` first.',
       'crash n2',
       'timeout n5',
-      'run until leader n5 => **Higher last term:** n2 crashes, and n3 votes for n5. But that term came with `y=2`, by Log Matching.',
+      'run until leader n5 => **Higher last term:** n2 crashes, and n5 wins. But its entry of term 3 brought `y=2` along.',
     ],
     explanation:
-      'In both cases, n3 votes only for a log with `y=2`. So no later leader is the first to lack it, and all have it: **Leader Completeness** (§5.4.3).',
+      'Either way, n5 wins only with `y=2`, against our assumption. So every later leader has it: **Leader Completeness** (§5.4.3).',
     details: [
-      '**The shared server has the entry.** n3 stored it before it was asked, since afterwards its higher term would have made it reject n1. It has kept it, since only a conflict with a leader deletes an entry, and every leader between n1 and n5 has this one.',
-      '**So the winner has it too**, as its log is at least as up-to-date. With an **equal last term**, that log is at least as long, and holds all that n3 has. With a **higher last term**, its last entry came from a leader between n1 and n5. That leader had `y=2`, so by Log Matching the winner has it.',
-      'Log Matching also covers all earlier entries, such as `x=1`. Servers apply only committed entries, so no two apply different ones at one index.',
-      '**Figure 8 differs**, because `x=7` of term 2 reached n3 only in term 4, after n3 had voted for n5. So term 3 had a leader without `x=7`, whose log ended in a higher term.',
-      '**A deposed leader may still commit** an entry of its term on late replies. Each success means that a server stored the entry before it voted in any later term. The argument needs no more than that, so the new leader has the entry too.',
+      '**The shared server has the entry.** n3 stored `y=2` before it voted: afterwards it was in a later term, and would have rejected n1. Only a conflict with a leader deletes an entry. As n5 is the first leader without `y=2`, those of the terms in between have it, so n3 has kept it.',
+      '**So the winner has it too.** n3 voted for it, so its log is at least as up-to-date as that of n3. With an **equal last term**, both logs end in entries of one leader, and the winner’s is at least as long, so it holds all that n3 has. A **higher last term** is later than that of `y=2`, which n3 holds. So that term’s leader had `y=2`, and appended after it. By Log Matching, the winner has it too.',
+      'Log Matching also covers all earlier entries, such as `x=1`. Servers apply only committed entries, and every later leader has those. So no two apply different ones at one index: **State Machine Safety**.',
+      '**Figure 8 differs**: `x=7` reached no majority in its own term, 2. n3 got it only in term 4, after voting for n5 in term 3. So n5 could lead without it.',
+      '**A deposed leader may still commit** an entry of its term: replies may be late, or come from servers that have not seen the new term. If they make a majority, one voter of the new leader stored the entry before voting, so the new leader has it. An entry that the old leader appends after that election can get no majority.',
     ],
     slides: {
       situation:
-        'n1 committed `y=2` **in its own term**. Suppose that n5 is to be the **first** later leader without it. The majority that stored it and the majority that votes share a server: n3 (Figure 9).',
-      rule: 'Either way, the winner has `y=2`. No later leader is the first to lack it, so **a committed entry is never lost**. All earlier entries follow by Log Matching (§5.4.3).',
+        'n1 committed `y=2` **in its own term**. Suppose that later leaders lack it, and take the **first**, say n5. The majority that stored it and the majority that votes share a server: n3 (Figure 9).',
+      rule: 'Either way, n5 wins only with `y=2`, against our assumption. So every later leader has it, and by Log Matching all earlier entries: **Leader Completeness** (§5.4.3).',
       notes: [
         {
           stepIndex: 0,
-          text: 'n3 stored it **before**, since a higher term would make it reject n1. It has **kept** it, since only a conflict with a leader deletes an entry, and every leader between n1 and n5 has this one.',
+          text: 'n3 stored `y=2` **first**: in a later term it would reject n1. It **kept** `y=2`: only a leader without that entry could overwrite it, and we assumed that n5 is the first.',
         },
         {
           stepIndex: 0,
-          text: '**Figure 8 differs** here: its `x=7` of term 2 reached n3 only in term 4, after n3 had voted for n5. So term 3 had a leader without that entry.',
+          text: '**Figure 8 differs**: `x=7` reached no majority in its own term, 2. n3 got it only in term 4, after voting for n5 in term 3. So n5 could lead without it.',
         },
         {
-          text: '**A deposed leader may still commit** an entry of its term on late replies. Those servers stored it before they voted in any later term, so the new leader has it too.',
+          text: '**A deposed leader may still commit** an entry of its term on late replies. If they make a majority, one voter of the new leader stored the entry before voting, so that leader has it.',
         },
       ],
     },

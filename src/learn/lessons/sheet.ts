@@ -122,7 +122,7 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
       },
       {
         name: 'Why a commit is never lost',
-        text: 'Take an entry that was committed in its own term, and the first later leader without it. One of its voters stored the entry before it voted, and kept it. With an equal last term, the winner’s log is at least as long, so it has the entry. A higher last term came from a leader in between, which had the entry, so by Log Matching the winner has it, and all before it. This also holds if a deposed leader commits on late replies (§5.4.3, Figure 9).',
+        text: 'Suppose that an entry is committed in its own term, and take the first later leader without it. Majorities overlap, so one of its voters stored the entry earlier, and kept it. The winner’s log is at least as up-to-date. With an equal last term, it is at least as long. A higher one came from a leader in between, which had the entry. Either way the winner has it, by Log Matching: a contradiction (§5.4.3).',
         sectionName: 'leader-completeness',
       },
     ],
@@ -141,12 +141,12 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Fast backtracking',
-        text: 'A rejection may name the conflicting term and the follower’s first index of it. The leader then needs one retry for each term, not for each entry (§5.3).',
+        text: 'A rejection may name the term of the conflicting entry, and the follower’s first index with that term. The leader then needs one retry for each term, not for each entry (§5.3).',
         sectionName: 'figure-7',
       },
       {
         name: 'Persistent state',
-        text: '`currentTerm`, `votedFor` and the log are on stable storage before a server responds. A server that forgot its vote could elect two leaders in one term. One that lost its log could help elect a leader without a committed entry (Figure 2).',
+        text: '`currentTerm`, `votedFor` and the log are on stable storage before a server responds. A server that forgot its vote could help elect two leaders in one term. One that lost entries could help elect a leader that lacks a committed one (Figure 2, thesis §3.8).',
         sectionName: 'persistent-state',
       },
       {
@@ -196,17 +196,17 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Serial numbers in snapshots',
-        text: 'A snapshot includes each client’s latest number and response, or a server that starts from it would execute a retry again (thesis §5.1).',
+        text: 'A snapshot includes each client’s latest number and response, or a server that starts from it would execute a retried command twice (thesis §5.1).',
         sectionName: 'snapshots',
       },
       {
         name: 'Sending a snapshot',
-        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. A follower without the last included entry discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
+        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the snapshot has entries that are new to the follower, it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
         sectionName: 'snapshots',
       },
       {
         name: 'A late InstallSnapshot',
-        text: 'If the follower has an entry of the last included index and term, it keeps the entries after it, which the leader may have counted. It never sets its state machine back (§7, Figure 13).',
+        text: 'A follower that has the last included entry (same index and term), in its log or its own snapshot, keeps its state and all later entries: the leader may have counted them towards a commit (§7).',
         sectionName: 'snapshots',
       },
     ],
@@ -226,22 +226,22 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Which configuration',
-        text: 'A server uses the latest configuration in its log, committed or not. So a commit tells the leader that a majority already obeys it (§6, thesis §4.1).',
+        text: 'A server uses the latest configuration in its log, committed or not. So once that entry is committed, a majority already uses it, and the next step is safe (§6, thesis §4.1).',
         sectionName: 'membership-change',
       },
       {
         name: 'Joining and leaving',
-        text: 'A new server first catches up without a vote, so that it holds up no commit. Once C-new is committed, servers outside it can be switched off (§6).',
+        text: 'A new server first catches up as a non-voting member, so that it holds up no commit. Once C-new is committed, servers outside it can be switched off (§6).',
         sectionName: 'membership-change',
       },
       {
         name: 'A leader outside C-new',
-        text: 'It leads without counting itself, and steps down once C-new is committed. Before that, it may be that only a server of C-old can win (§6).',
+        text: 'It leads without counting itself, and steps down once C-new is committed. If it left earlier, servers outside C-new could win and step down, one after another (§6).',
         sectionName: 'membership-change',
       },
       {
         name: 'Removed servers',
-        text: 'They get no heartbeats, and start elections. So a server ignores RequestVote within the minimum election timeout of hearing from a leader (§6).',
+        text: 'They get no heartbeats, and start elections. So a server ignores RequestVote within the minimum election timeout of hearing from a leader: it neither adopts the term nor votes (§6).',
         sectionName: 'pre-vote',
       },
     ],
@@ -251,7 +251,7 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
     rules: [
       {
         name: 'Single-server changes',
-        text: 'Adding or removing one server needs no joint consensus, because all old and new majorities overlap. The next change waits until this one is committed (thesis §4.1).',
+        text: 'Adding or removing one server needs no joint consensus, because all old and new majorities overlap. A leader first commits the previous change (thesis §4.1) and, by a later fix, an entry of its own term.',
         sectionName: 'disjoint-majorities',
       },
       {

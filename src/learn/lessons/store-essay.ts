@@ -54,7 +54,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'figure-7',
     title: 'Which log wins?',
-    text: 'Crashes leave logs different (Figure 7). n4 lacks an entry, n1 has an extra one, and n5 has four that it never replicated. Suppose that the longest log wins, and so n5.',
+    text: 'Crashes leave logs different (Figure 7). Compared with n2, n4 lacks an entry, n1 has an extra one, and n5 has four that it never replicated. Suppose that the longest log wins: that of n5.',
     shows: ['logs', 'terms', 'commitment', 'RequestVote'],
     nodes: 5,
     mutantName: 'longest-log-wins',
@@ -76,7 +76,7 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      '`z=6` and `z=7` reached a majority in their own term, but `z=8` did not. A log grows long when its leader is cut off, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only n1, n2 and n3 can get three votes, and they hold every committed entry.',
+      '`z=6` and `z=7` reached a majority in their own term, but `z=8` did not. A leader that is cut off can pile up uncommitted entries, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only n1, n2 and n3 can get three votes, and they hold every committed entry.',
     details: [
       'The winner never changes its own entries, but makes the others copy them. An extra entry such as `z=8` stays until a leader sends another one for its index. If n1 won, it would replicate `z=8`, and commit it with an entry of its new term (§5.3, §5.4.2).',
     ],
@@ -132,6 +132,7 @@ const CONTENTS: readonly SectionContent[] = [
       'Two majorities share a server, but that helps only if it remembers. So a server writes `currentTerm`, `votedFor` and its log to **stable storage** before it responds to a request (Figure 2). All else, such as `commitIndex`, can be learned again.',
     details: [
       '**The log must persist**, because the leader counts each copy towards a commit. If a server lost its copy, a majority without the entry could elect a leader that overwrites it. A server that forgot `currentTerm` could vote in a term again, or obey a deposed leader. So one that has lost any of the three may return only as a new member (thesis §3.8).',
+      'A server restarts as a follower. It rebuilds its state machine by applying its log again, as it learns what is committed.',
     ],
     slides: {
       premise: 'Votes are not on disk. n2 will vote for n1, restart, and then hear from n3.',
@@ -164,7 +165,7 @@ const CONTENTS: readonly SectionContent[] = [
       electionMsMin: 6000,
       skipped: ['run 6s'],
       script: [
-        'run until leader n3 => Again, on the same slow links, with timeouts of 6 to 12 s. n3 wins before another one elapses.',
+        'run until leader n3 => Again, on the same slow links, with timeouts of 6 to 12 s. n3 wins before anybody else times out.',
       ],
     },
     explanation:
@@ -180,7 +181,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'serial-numbers',
     title: 'A client tries again',
-    text: 'A client has opened a session, and has sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send it to the next leader, which treats it as new.',
+    text: 'A client has registered (“session”), and has sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send the command again to the next leader, which treats it as new.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'partition'],
     mutantName: 'applies-retries-twice',
     prelude: [
@@ -202,7 +203,7 @@ const CONTENTS: readonly SectionContent[] = [
     rerun: {
       skipped: ['run until n2 has entry 4 of term 2'],
       script: [
-        'run until ok => Again, with the rule on. Both have the **serial number** #1, so n2 repeats the first answer.',
+        'run until ok => Again, with the rule on. Both entries have **serial number** #1, so n2 repeats the first answer.',
       ],
     },
     explanation:
@@ -212,12 +213,12 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     slides: {
       situation:
-        'A client opened a session, and sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
+        'A client registered (“session”), and sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
       premise: 'The client sends `del x` again to the next leader, which treats it as new.',
       rule: 'A command keeps its **serial number** on retry. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
       notes: [
         {
-          text: '**A client finds the leader** by asking any server: a follower knows it from AppendEntries, and names it. After a timeout, the leader may be gone, so the client tries a random server (§8).',
+          text: '**A client finds the leader** by asking any server: a follower knows the leader’s address from AppendEntries, and passes it on. After a timeout, the client tries a random server (§8).',
         },
       ],
     },
@@ -266,7 +267,12 @@ const CONTENTS: readonly SectionContent[] = [
       'run until ok',
     ],
     caption: 'n1 has heard nothing of term 2, and still acts as the leader.',
-    question: createQuestion('Since when is 1 a stale answer?', 'The cut', 'The election', 'The ok for x=2 (right)'),
+    question: createQuestion(
+      'After what must a new read return 2?',
+      'The cut',
+      'The election',
+      'The ok for x=2 (right)',
+    ),
     script: [
       'get x via n1',
       'run until ok => The read began after the ok for `x=2`, so it must return 2. But n1 answers 1: a **stale read**.',
@@ -349,8 +355,8 @@ const CONTENTS: readonly SectionContent[] = [
       'A snapshot replaces a committed prefix of the log (§7, Figure 12). It keeps the **last included index and term** for the consistency check, and the configuration as of that index. Servers take snapshots independently. A leader sends its own only if it has discarded an entry that a follower needs.',
     details: [
       '**Serial numbers belong in the snapshot**, with their responses. Otherwise a server that starts from it would execute a retry that the others skip (thesis §5.1).',
-      'A follower usually replaces its whole log with the leader’s snapshot. But **a late InstallSnapshot** may cover only a prefix of that log. The follower then keeps the entries after it, which the leader may have counted, and does not set its state machine back (§7, Figure 13).',
-      'A snapshot needs no leader, because its entries are already agreed. Frequent snapshots waste disk bandwidth, and rare ones cost space and slow down a restart, so a simple rule is to take one at a fixed log size. Copy-on-write lets writes go on meanwhile (§7).',
+      'A snapshot travels in chunks, each of which restarts the election timer (Figure 13). A follower usually replaces its whole log with the leader’s snapshot. But **a late InstallSnapshot** may cover only a prefix of that log. The follower then keeps the entries after it, which the leader may have counted towards a commit (§7). It has no reason to set its state machine back.',
+      'A snapshot needs no leader, because its entries are already agreed, and sending each one would waste the network. Frequent snapshots waste disk bandwidth, and rare ones cost space and slow down a restart, so a simple rule is to take one at a fixed log size. With copy-on-write, such as `fork`, a server goes on working while it writes one (§7).',
     ],
     slides: {
       situation:
@@ -363,7 +369,7 @@ const CONTENTS: readonly SectionContent[] = [
           text: 'The state includes each client’s latest **serial number** and response. Otherwise a server that starts from the snapshot would execute a retry that the others skip (thesis §5.1).',
         },
         {
-          text: '**A late InstallSnapshot** may cover only a prefix of the follower’s log. The follower keeps the entries after it, which the leader may have counted, and does not set its state back (§7).',
+          text: '**A late InstallSnapshot** may cover only a prefix of the follower’s log. The follower keeps the entries after it, which the leader may have counted towards a commit (§7).',
         },
       ],
     },
@@ -371,7 +377,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'disjoint-majorities',
     title: 'Replacing a server',
-    text: 'n4 is to replace n1. The set of voters is a **configuration**. A log entry changes it from C-old to C-new, and a server uses it as soon as it has it. Suppose that there is no step in between. Only n3 and n4 get that entry.',
+    text: 'n4 is to replace n1. The set of voters is a **configuration**. A server switches from C-old to C-new as soon as it stores the entry that says so. Suppose that there is no step in between. Only n3 and n4 get that entry.',
     shows: ['logs', 'terms', 'commitment', 'configurations', 'partition', 'RequestVote'],
     timeoutOrder: [3],
     mutantName: 'new-voters-decide-alone',
@@ -421,17 +427,18 @@ const CONTENTS: readonly SectionContent[] = [
     explanation:
       'Until C-old,new is committed, C-old may still decide alone. C-new can do so only once its own entry exists, which is later. So there is no time at which both can (§6, Figure 11). The cluster serves clients throughout, provided that the majorities can be reached.',
     details: [
-      '**A configuration counts before it is committed**, so its commit tells the leader that a majority already obeys it. If the entry is overwritten, a server falls back to the one before (thesis §4.1). A new server first catches up without a vote, because its empty log could hold up commits (§6).',
-      '**A leader outside C-new stays until C-new is committed**, and does not count itself meanwhile. Before that, it may be that only a server of C-old can win (§6). If each such leader stepped down as soon as it stored C-new, the change might never end, and the cluster could be left without a leader.',
+      '**A configuration counts before it is committed**. So once that entry is committed, a majority already uses it, and the next step is safe. If the entry is overwritten, a server falls back to the one before (thesis §4.1). A new server first catches up as a non-voting member, because its empty log could hold up commits (§6).',
+      'During joint consensus, entries go to the servers of both configurations, and any of them may lead. If the leader crashes, the next one is chosen under C-old or C-old,new. Once C-old,new is committed, only a server that has it can win (§6).',
+      '**A leader outside C-new stays until C-new is committed**, and does not count itself meanwhile. Before that, the servers of C-new may lack the entry, and be unable to win (§6). If it stepped down on storing C-new, another server outside C-new could win, store it, and step down too. That can repeat for about half of C-old, or for ever if such servers may stand again. It costs availability, not safety.',
     ],
     slides: {
       situation:
-        'A server uses the **latest configuration in its log, committed or not** (§6). So once that entry commits, the leader knows that a majority already obeys it.',
+        'A server uses the **latest configuration in its log, committed or not** (§6). So once that entry is committed, a majority already uses it, and the next step is safe.',
       premise: 'Back to the split, but n3 still leads. It has just appended C-old,new.',
       rule: 'The leader first commits **C-old,new** with majorities of both, and only then appends **C-new**. So there is no time at which C-old and C-new can both decide alone (§6, Figure 11).',
       notes: [
         {
-          text: '**A leader outside C-new** stays until C-new is committed, without counting itself. Before that, it may be that only a server of C-old can win, so leaving early could stop the cluster (§6).',
+          text: '**A leader outside C-new** leads until C-new is committed, without counting itself (§6). If it left earlier, servers outside C-new could win and step down, one after another.',
         },
       ],
     },
@@ -451,7 +458,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run until n4 in term 3',
       'run 6ms => The links return. n4 asks for votes in term 3. All ignore it, and stay in term 1.',
       'run until follower n1',
-      'run 3ms => n4 rejects the next heartbeat. Its reply carries term 3, so n1 steps down.',
+      'run 3ms => n4 rejects what n1 sends next. Its reply carries term 3, so n1 steps down.',
     ],
     rerun: {
       ruleName: 'pre-vote',
@@ -463,10 +470,10 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      'The rule of §6, **stickiness**, keeps removed servers from deposing a leader. But n4 is a member, so n1 calls it, and learns its term from the reply. **Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader (thesis §9.6).',
+      'The rule of §6, often called **stickiness**, keeps removed servers from deposing a leader. But n4 is a member, so n1 sends it heartbeats, and learns its term from the reply. **Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. A server says no if its own log is more up-to-date, or if it still hears from a leader (thesis §9.6).',
     slides: {
       situation:
-        'A server that is removed or cut off gets no heartbeats, and keeps raising its term. So servers ignore a RequestVote while they believe that a leader exists: **stickiness** (§6).',
+        'A removed server gets no heartbeats, and keeps starting elections. So servers ignore a RequestVote while they hear from a leader (§6). Is that enough for n4, which was only cut off?',
       premise: 'The links of n4 return just as it times out again. All will ignore its RequestVote.',
       rule: '**Pre-vote** is not in the paper: a server raises its term only after a majority has said that it would vote for it. That prevents needless elections (thesis §9.6).',
     },

@@ -227,7 +227,7 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
   'pre-vote': [
     'n1 leader 1, n1 log x=1@1, n4 candidate 2, n4 log , n4>n1 cut',
     '0 faulty links, n1-3 received RequestVote, n1 leader 1, n2-3 follower 1, n5 follower 1, n4 candidate 3, n4 got 0 refusals',
-    'n4 received heartbeat, n1 got 1 refusals, n1 follower 3, n2-3 follower 1, n4 candidate 3',
+    'n4 received heartbeat, n1 got 2 refusals, n1 follower 3, n2-3 follower 1, n4 candidate 3',
   ],
   'pre-vote-rule-on': [
     'n1 leader 1, n4 preCandidate 1, n4>n1 cut',
