@@ -167,6 +167,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       'heal',
       'timeout n2',
       'run until leader n2',
+      'run 25ms',
       'cut n2>n3',
       'cut n2>n4',
       'set z 3 via n2',
@@ -174,7 +175,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       'run 6ms => n2 times out until it wins term 3. It sends `z=3` to n5, which must take `y=2` first.',
       'crash n2',
       'timeout n5',
-      'run until leader n5 => **Higher last term:** n2 crashes, and n5 wins. But its entry of term 3 brought `y=2` along.',
+      'run until leader n5 => **Higher last term:** n2 crashes, and n5 wins. But to get `z=3`, it had to take `y=2`.',
     ],
     explanation:
       'Either way, n5 wins only with `y=2`, against our assumption. So every later leader has it: **Leader Completeness** (§5.4.3).',
