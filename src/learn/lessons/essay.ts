@@ -81,7 +81,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run 10ms => n1 logs `x=1`, but cannot copy it to anybody. So it neither executes it nor answers.',
       'set x 2 via n2',
       'run until ok',
-      'run 60ms => n2 copies `x=2` to n3. Two of three agree, so n2 executes it and answers. n3 follows.',
+      'run 95ms => n2 copies `x=2` to n3. Two of three agree, so n2 executes it and answers. n3 follows.',
       'heal',
       'run until equal',
       'run 5ms => The links return. n1 replaces `x=1`, which never got an “ok”, with `x=2`.',

@@ -152,7 +152,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
     shows: ['logs', 'terms', 'commitment', 'partition', 'RequestVote'],
     brackets: [
       { label: 'stored y=2', firstId: 1, lastId: 3 },
-      { label: 'n5 needs these votes', firstId: 3, lastId: 5 },
+      { label: 'voters of n5', firstId: 3, lastId: 5 },
     ],
     prelude: [...N4_AND_N5_ARE_BEHIND, 'partition n1 n2 | n3 n4 n5'],
     caption: 'As in Figure 9, n3 belongs to both majorities.',
@@ -172,7 +172,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       'cut n2>n4',
       'set z 3 via n2',
       'run until n5 has entry 3 of term 3',
-      'run 6ms => n2 times out until it wins term 3. It sends `z=3` to n5, which must take `y=2` first.',
+      'run 6ms => The links change, and n2 wins term 3. Its `z=3` reaches only n5, which must take `y=2` first.',
       'crash n2',
       'timeout n5',
       'run until leader n5 => **Higher last term:** n2 crashes, and n5 wins. But to get `z=3`, it had to take `y=2`.',
@@ -196,7 +196,6 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
           text: 'n3 stored `y=2` **first**: in a later term it would reject n1. It **kept** `y=2`: only a leader without that entry could overwrite it, and we assumed that n5 is the first.',
         },
         {
-          stepIndex: 0,
           text: '**Figure 8 differs**: `x=7` reached no majority in its own term, 2. n3 got it only in term 4, after voting for n5 in term 3. So n5 could lead without it.',
         },
         {

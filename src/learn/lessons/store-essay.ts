@@ -181,7 +181,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'serial-numbers',
     title: 'A client tries again',
-    text: 'A client has registered (“session”), and has sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send the command again to the next leader, which treats it as new.',
+    text: 'A client has registered (“session”), and has sent `del x`. n1 replicated the entry, but was cut off before the replies came. The client gets no answer, and will send the command again to the next leader, which treats it as new.',
     shows: ['logs', 'terms', 'commitment', 'stateMachine', 'partition'],
     mutantName: 'applies-retries-twice',
     prelude: [
@@ -213,7 +213,7 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     slides: {
       situation:
-        'A client registered (“session”), and sent `del x` as its command #1. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
+        'A client registered (“session”), and sent `del x`. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
       premise: 'The client sends `del x` again to the next leader, which treats it as new.',
       rule: 'A command keeps its **serial number** on retry. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
       notes: [
@@ -356,7 +356,7 @@ const CONTENTS: readonly SectionContent[] = [
     details: [
       '**Serial numbers belong in the snapshot**, with their responses. Otherwise a server that starts from it would execute a retry that the others skip (thesis §5.1).',
       'A snapshot travels in chunks, each of which restarts the election timer (Figure 13). A follower usually replaces its whole log with the leader’s snapshot. But **a late InstallSnapshot** may cover only a prefix of that log. The follower then keeps the entries after it, which the leader may have counted towards a commit (§7). It has no reason to set its state machine back.',
-      'A snapshot needs no leader, because its entries are already agreed, and sending each one would waste the network. Frequent snapshots waste disk bandwidth, and rare ones cost space and slow down a restart, so a simple rule is to take one at a fixed log size. With copy-on-write, such as `fork`, a server goes on working while it writes one (§7).',
+      'Taking a snapshot needs no leader, because its entries are already agreed, and sending each one would waste the network. Frequent snapshots waste disk bandwidth, and rare ones cost space and slow down a restart, so a simple rule is to take one at a fixed log size. With copy-on-write, such as `fork`, a server goes on working while it writes one (§7).',
     ],
     slides: {
       situation:
@@ -458,7 +458,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run until n4 in term 3',
       'run 6ms => The links return. n4 asks for votes in term 3. All ignore it, and stay in term 1.',
       'run until follower n1',
-      'run 3ms => n4 rejects what n1 sends next. Its reply carries term 3, so n1 steps down.',
+      'run 3ms => n4 rejects the next heartbeat. Its reply carries term 3, so n1 steps down.',
     ],
     rerun: {
       ruleName: 'pre-vote',
