@@ -54,13 +54,13 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'figure-7',
     title: 'Which log wins?',
-    text: 'Crashes leave logs different (Figure 7). Compared with n2, n4 lacks an entry, n1 has an extra one, and n5 has four that it never replicated. Suppose that the longest log wins: that of n5.',
+    text: 'Crashes leave logs different (Figure 7): some lack entries, and some have extra ones. Suppose that the longest log wins the next election: that of n5.',
     shows: ['logs', 'terms', 'commitment', 'RequestVote'],
     nodes: 5,
     mutantName: 'longest-log-wins',
     prelude: FIGURE_7,
     caption: 'Nobody leads. Each entry shows its term, and is filled if its server knows it to be committed.',
-    question: createQuestion('How many committed entries does n5 lack?', 'One', 'Two (right)', 'Three'),
+    question: createQuestion('How many commits does n5 lack?', 'One', 'Two (right)', 'Three'),
     script: [
       'timeout n5',
       'run until leader n5',
