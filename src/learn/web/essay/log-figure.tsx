@@ -51,14 +51,15 @@ import {
 import { Heading, Row } from '../pictures/logs.tsx';
 import { findStepStart, type Recording, type Still } from './recording.ts';
 
+interface LogFigureProps {
+  readonly section: Section;
+  readonly recording: Recording;
+  readonly still: Still;
+  readonly hasFailed: boolean;
+}
+
 /** Draws one still. If the reader prefers reduced motion, each message stands in the middle of its arrow. */
-export function LogFigure(props: {
-  section: Section;
-  recording: Recording;
-  still: Still;
-  hasFailed: boolean;
-}): ReactNode {
-  const { section, recording, still, hasFailed } = props;
+export function LogFigure({ section, recording, still, hasFailed }: LogFigureProps): ReactNode {
   const { shows, brackets } = section;
   const { trace, stills, exchanges } = recording;
   const isStatic = useMedia('(prefers-reduced-motion: reduce)');
