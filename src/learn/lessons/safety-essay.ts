@@ -196,6 +196,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
           text: 'n3 stored `y=2` **first**: in a later term it would reject n1. It **kept** `y=2`: only a leader without that entry could overwrite it, and we assumed that n5 is the first.',
         },
         {
+          stepIndex: 0,
           text: '**Figure 8 differs**: `x=7` reached no majority in its own term, 2. n3 got it only in term 4, after voting for n5 in term 3. So n5 could lead without it.',
         },
         {
