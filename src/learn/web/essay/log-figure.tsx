@@ -134,7 +134,9 @@ export function LogFigure({ section, recording, still, hasFailed }: LogFigurePro
  */
 function listColumns({ trace, stills }: Recording, isChangeOfMembers: boolean): readonly Column[] {
   const startIndex = findLastIndex(at(trace, at(stills, 0).frameIndex));
-  const count = Math.max(2, startIndex, findLastIndex(at(trace, trace.length - 1)));
+  // An empty second column shows that a log goes on, unless an overwritten entry needs that room.
+  const countMin = findRemovedEntries(trace, trace.length - 1).length > 0 ? 1 : 2;
+  const count = Math.max(countMin, startIndex, findLastIndex(at(trace, trace.length - 1)));
   const columns = Array.from({ length: count }, (_, i) => ({ first: i + 1, last: i + 1, isCollapsed: false }));
   if (!isChangeOfMembers) return columns;
   return [{ first: 1, last: startIndex - 1, isCollapsed: true }, ...columns.slice(startIndex - 1)];
