@@ -190,6 +190,10 @@ export const SCRIPTED_BUGS: readonly OptionalBug[] = [
     if (m.term < this.currentTerm) return this.io.send(from, { type: 'Installed', term: this.currentTerm, index: m.lastIndex });`,
     ],
   ),
+  createReadBug('commit of the no-op confirms a read', OPTIONAL_RULES.deposedLeaderRead, /before the read began/, [
+    '{ id, round: ++this.round }',
+    '{ id, round: this.hasOwnCommit ? ++this.round : 0 }',
+  ]),
   createReadBug(
     'rejection repeats a round from before a crash',
     OPTIONAL_RULES.deposedLeaderRead,

@@ -66,6 +66,7 @@ const EVENTS: Readonly<Record<string, Event>> = {
 const EXCHANGES: readonly Exchange[] = [
   { stage: 5, begin: (cluster) => sendSnapshot(cluster, false) },
   { stage: 5, begin: (cluster) => sendSnapshot(cluster, true) },
+  { stage: 6, begin: sendFirstRound },
   { stage: 6, begin: (cluster) => sendSnapshot(cluster, false) },
   { stage: 6, begin: (cluster) => sendRound(cluster, 0, 0) },
   { stage: 6, begin: (cluster) => sendRound(cluster, 0, 1) },
@@ -138,6 +139,13 @@ function sendSnapshot(cluster: Cluster, isOvertaken: boolean): readonly Message[
 
   if (isOvertaken) for (const request of appendRequests) completeRequest(cluster, request);
   return simulation.sentMessages.filter(isSnapshot);
+}
+
+/** The responses to these requests commit the no-op of a new leader, but do not confirm a read that arrives later. */
+function sendFirstRound(cluster: Cluster): readonly Message[] {
+  const [leader, follower] = cluster.nodes;
+  cluster.adversary.elect(leader, [follower]);
+  return collectRequests(cluster, cluster.simulation.sentMessages.length);
 }
 
 /** Lets the leader answer some reads one by one, and then start a round of messages for further ones. */
