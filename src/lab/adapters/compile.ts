@@ -148,7 +148,7 @@ class Compiler {
 
   /** Explains the first error. One in the adapter means that the student has changed what the skeleton declares. */
   #explainGoBuild(stderr: string): Error {
-    const [trace, message] = /^\S.*?\.go:\d+:\d+: (.*(?:\n\t.*)*)/m.exec(stderr) ?? [];
+    const [trace, message] = /^\S.*?\.go:\d+(?::\d+)?: (.*(?:\n\t.*)*)/m.exec(stderr) ?? [];
     if (trace === undefined || message === undefined) return new Error(`go build has failed: ${stderr.trim()}`);
 
     const report = { trace, message: message.replaceAll('student.', '').replaceAll(/\s+/g, ' ') };

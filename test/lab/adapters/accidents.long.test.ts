@@ -103,6 +103,11 @@ describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
     expect(result.files.map((path) => basename(path))).toContain(file);
   });
 
+  test('blames the node for an error so far to the right that Go omits its column', async () => {
+    const result = await runLab(writeNode('go', insertStatement('go', `${' '.repeat(300)}missing()`)), { seed: 1 });
+    expect(findCodeError(result)).toMatchObject({ kind: 'syntax', message: expect.stringContaining('missing') });
+  });
+
   test('reports all refusals in Go at once, and allows a package variable that is an error', async () => {
     const declarations = 'import ("errors"; "time")\nvar ErrGone, count = errors.New("gone"), 0';
     const result = await runLab(writeNode('go', insertStatement('go', 'go time.Sleep(1)', declarations)), { seed: 1 });
