@@ -62,7 +62,7 @@ describe('a command line', () => {
     ['snapshot -e a:1 save restore', 'save', ['restore'], { endpoint: ['a:1'] }],
     ['snapshot --data save restore f', 'restore', ['f'], { data: 'save', nodes: 3 }],
     ['snapshot save -- -f', 'save', ['-f'], {}],
-    ['lab --json init', 'init', ['raft.ts'], { json: true }],
+    ['lab --json init', 'init', [undefined], { json: true }],
     ['lab --seed 2 mine.ts', 'lab', ['mine.ts'], { seed: 2 }],
     ['lesson --json link -', 'link', ['-'], { json: true }],
   ])('"%s" runs %s', (line, name, values, flags) => {
