@@ -416,7 +416,7 @@ export function explainUnappliedCommand(trace: Trace, { nodes, details }: Violat
     const peer = lastResponse.receivedMessage?.from ?? 0;
     const matchIndex = leader.state.matchIndex?.[peer];
     const commitText = `the commitIndex of their leader n${leader.id} stays ${leader.state.commitIndex}`;
-    const text = `All running nodes store ${command} at index ${index} and respond, but ${commitText}.`;
+    const text = `All running nodes store ${command} at index ${index}, and n${peer} responds, but ${commitText}.`;
     if (matchIndex === undefined || matchIndex >= index) return createFinding(lastResponse, text, RULES.leaderCommit);
     return createFinding(lastResponse, `${text} Its matchIndex for n${peer} is ${matchIndex}.`, RULES.replicate);
   }
