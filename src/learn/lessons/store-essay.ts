@@ -78,7 +78,7 @@ const CONTENTS: readonly SectionContent[] = [
     explanation:
       '`z=6` and `z=7` reached a majority in their own term, but `z=8` did not. A leader that is cut off can pile up uncommitted entries, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only n1, n2 and n3 can get three votes, and they hold every committed entry.',
     details: [
-      'The winner never changes its own entries, but makes the others copy them. An extra entry such as `z=8` stays until a leader sends another one for its index. If n1 won, it would replicate `z=8`, and commit it with an entry of its new term (§5.3, §5.4.2).',
+      'The winner never changes its own entries, but makes the others copy them. An extra entry such as `z=8` stays until there is a conflict at or before its index. If n1 won, it would replicate `z=8`, and commit it with an entry of its new term (§5.3, §5.4.2).',
     ],
     slides: {
       situation:
