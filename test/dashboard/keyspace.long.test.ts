@@ -99,14 +99,35 @@ describe('the keyspace of a simulated cluster', () => {
     await runUntilDone(client.set('x', '1'));
     await waitForReplication();
     await readRows(cluster, reader);
-    await runUntilDone(client.set('x', '2'));
+    await runUntilDone(client.set('y', '2'));
     await waitForReplication();
     const viewBeforeCrash = cluster.view();
     await cluster.node(3).crash();
     const view = vi.spyOn(cluster, 'view').mockReturnValue(viewBeforeCrash);
-    expect(await readRows(cluster, reader)).toEqual(['x=2 = = ?']);
+    expect(await readRows(cluster, reader)).toEqual(['x=1 = = ?', 'y=2 = = ?']);
     view.mockRestore();
-    expect(await readRows(cluster, reader)).toEqual(['x=2 = = 1']);
+    await runUntilDone(client.set('x', '2'));
+    await waitForReplication();
+    expect(await readRows(cluster, reader)).toEqual(['x=2 = = 1', 'y=2 = = ?']);
+  });
+
+  test('forgets what a replica has overwritten between its last read and its crash', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    const reader = new KeyspaceWindowReader(cluster);
+    await runUntilDone(Promise.all(['changed', 'deleted', 'kept'].map((key) => client.set(key, '1'))));
+    await waitForReplication();
+    await readRows(cluster, reader);
+
+    await runUntilDone(client.set('changed', '2'));
+    await runUntilDone(client.delete('deleted'));
+    await waitForReplication();
+    await cluster.node(3).crash();
+    expect(await readRows(cluster, reader)).toEqual(['changed=2 = = ?', 'kept=1 = = =']);
+    expect(await readView(cluster, {}, reader)).toMatchObject({ matchCount: 2, pinnedRow: undefined });
+
+    await runUntilDone(Promise.all([client.set('changed', '3'), client.set('kept', '3')]));
+    await waitForReplication();
+    expect(await readRows(cluster, reader)).toEqual(['changed=3 = = ?', 'kept=3 = = 1']);
   });
 
   test('ranks other keys above those of the load, and pins the last one that any client wrote', async () => {

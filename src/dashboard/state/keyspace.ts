@@ -75,7 +75,7 @@ interface Replica {
 /** The values that were read from a replica. A key that the replica did not have maps to undefined. */
 interface ReplicaValues {
   readonly revision: number;
-  readonly values: ReadonlyMap<string, ValuePreview | undefined>;
+  readonly values: Map<string, ValuePreview | undefined>;
 }
 
 /** Reads windows of the keyspace. It starts no timers, and `update` does not reject if a node fails. */
@@ -130,6 +130,7 @@ export class KeyspaceWindowReader {
     const keys = pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
 
     const readings = await Promise.all(replicas.map((replica) => this.#readValues(replica, keys)));
+    for (const replica of replicas) this.#forgetOverwritten(replica, readings);
     const rows = keys.flatMap((key) => buildRow(key, readings, key === pinnedKey) ?? []);
     // A pinned key outside the window was appended to `keys`, and gets a row of its own above the window.
     const hasPinnedRow = keys !== windowKeys && rows.at(-1)?.isPinned === true;
@@ -162,6 +163,28 @@ export class KeyspaceWindowReader {
     return { ...replica, values: new Map(), ...this.#findLastRead(replica) };
   }
 
+  /**
+   * A replica may have applied more entries between its last read and its crash or freeze. The values that those
+   * entries overwrote become unknown. Otherwise two replicas would seem to differ after applying the same entries.
+   */
+  #forgetOverwritten({ id, revision }: Replica, readings: readonly ReplicaValues[]): void {
+    const lastRead = this.#lastRead.get(id);
+    if (lastRead === undefined || lastRead.revision === revision) return;
+
+    for (const later of readings.filter((reading) => reading.revision > lastRead.revision)) {
+      for (const [key, value] of later.values) {
+        // A missing key has no revision, but it was deleted no later than it was read.
+        const hasAppliedWrite = (value?.revision ?? later.revision) <= revision;
+        const isDifferent = lastRead.values.has(key) && !isSameValue(value, lastRead.values.get(key));
+        if (!hasAppliedWrite || !isDifferent) continue;
+
+        lastRead.values.delete(key);
+        // The key may have been listed only because this replica had it.
+        this.#cacheKey = '';
+      }
+    }
+  }
+
   /** Returns undefined if the replica has lost that state by a wipe, or is running and has moved on. */
   #findLastRead({ id, revision, isRunning }: Replica): ReplicaValues | undefined {
     const readRevision = this.#lastRead.get(id)?.revision ?? 0;
@@ -186,7 +209,8 @@ export class KeyspaceWindowReader {
     let listedRevision = 0;
     let hasMorePages = false;
     for (const replica of newestFirst) {
-      if (listedRevision > 0 && (replica.isKeepingUp || replica.revision === listedRevision)) continue;
+      const hasSameKeys = replica.isKeepingUp || (replica.isRunning && replica.revision === listedRevision);
+      if (listedRevision > 0 && hasSameKeys) continue;
 
       let start: string | undefined = '';
       while (start !== undefined && bytes < LISTING_BYTES_MAX) {
