@@ -39,6 +39,8 @@ export interface Past {
   readonly confirmedStatuses: ReadonlyMap<number, PortStatus>;
   /** Whether an observation has found this value, or no value, in a replica. */
   hasHeld(id: number, key: string, value: string | undefined): boolean;
+  /** Whether an observation of any replica has found that this value was written at or before a revision. */
+  wasWrittenBy(revision: number, key: string, value: string | undefined): boolean;
 }
 
 const UNKNOWN = Symbol('unknown');
@@ -244,7 +246,9 @@ function* compareValues(
         const version = other.keyValues?.get(key);
         return version !== undefined && version.value === shown && version.revision > stored.revision;
       });
-      const isOwn = shown === stored.keyValues.get(key)?.value || past.hasHeld(id, key, shown);
+      // A replica that catches up can get a value and overwrite it between two observations.
+      const hasPassedThrough = past.wasWrittenBy(stored.revision, key, shown);
+      const isOwn = shown === stored.keyValues.get(key)?.value || past.hasHeld(id, key, shown) || hasPassedThrough;
       const mismatch = `${key} on n${id} is shown as ${shown}, which that replica never had`;
       yield check('value of a silent replica', isOwn || (LOAD_KEY.test(key) && !isNewer), mismatch);
     }

@@ -136,6 +136,12 @@ export class Episode implements Past {
     });
   }
 
+  wasWrittenBy(revision: number, key: string, value: string | undefined): boolean {
+    return this.#observations
+      .flatMap(({ nodes }) => nodes.flatMap(({ keyValues }) => keyValues?.get(key) ?? []))
+      .some((version) => version.value === value && version.revision <= revision);
+  }
+
   async stop(): Promise<void> {
     this.#sources.close();
     await this.#session.close();
