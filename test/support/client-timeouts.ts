@@ -66,7 +66,12 @@ export class ClientTimeouts {
 
   /** Lets a call that has just begun time out after `count` attempts, and returns its outcome. */
   async expireAfterAttempts<T>(count: number, call: Promise<T>): Promise<T> {
-    await Promise.race([call, this.waitForAttempts(count)]);
+    const expectedCount = this.#countAttempts() + count;
+    let hasEnded = false;
+    void Promise.allSettled([call]).then(() => (hasEnded = true));
+
+    // The poll must end with the call. If it only lost a race, it would go on advancing the fake timers of later tests.
+    await expect.poll(() => hasEnded || this.#countAttempts() >= expectedCount).toBe(true);
     return this.expire(call);
   }
 
