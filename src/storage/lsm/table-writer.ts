@@ -58,6 +58,7 @@ const ENTRY_OVERHEAD_BYTES = 40;
 
 /** Up to this many bytes are buffered for one write call. */
 const CHUNK_BYTES = 256 * 1024;
+const INITIAL_CHUNK_BYTES = 8 * 1024;
 
 /** A table is synced each time this many bytes have been written, so that its final sync is short. */
 const SYNC_INTERVAL_BYTES = 2 * 1024 * 1024;
@@ -257,8 +258,11 @@ export class TableFileWriter {
 class BufferedOutput {
   readonly #file: File;
   readonly #shouldSync: boolean;
-  /** The buffer is not zeroed, since most tables use little of it. */
-  readonly #chunk: Uint8Array = Buffer.allocUnsafeSlow(CHUNK_BYTES);
+  /**
+   * The buffer gets its full size only when a table needs it. V8 collects its whole heap once enough bytes have been
+   * allocated for buffers, which would dominate the cost of writing many small tables.
+   */
+  #chunk: Uint8Array = Buffer.allocUnsafeSlow(INITIAL_CHUNK_BYTES);
   #chunkLength = 0;
   #writtenBytes = 0;
   #syncedBytes = 0;
@@ -279,6 +283,8 @@ class BufferedOutput {
       this.#write(bytes);
       return;
     }
+
+    if (this.#chunkLength + bytes.length > this.#chunk.length) this.#growChunk();
     this.#chunk.set(bytes, this.#chunkLength);
     this.#chunkLength += bytes.length;
   }
@@ -293,6 +299,12 @@ class BufferedOutput {
 
   close(): void {
     this.#file.close();
+  }
+
+  #growChunk(): void {
+    const fullChunk = Buffer.allocUnsafeSlow(CHUNK_BYTES);
+    fullChunk.set(this.#chunk);
+    this.#chunk = fullChunk;
   }
 
   #flush(): void {

@@ -419,7 +419,7 @@ class ReadAhead {
 
   #fill(offset: number, length: number): void {
     const readBytes = Math.max(length, Math.min(READ_AHEAD_BYTES, this.#end - offset));
-    if (this.#buffer.length < readBytes) this.#buffer = new Uint8Array(Math.max(readBytes, READ_AHEAD_BYTES));
+    if (this.#buffer.length < readBytes) this.#buffer = new Uint8Array(readBytes);
     this.#chunk = this.#file.read(offset, readBytes, this.#buffer.subarray(0, readBytes));
     this.#offset = offset;
   }
