@@ -1,0 +1,105 @@
+/** Tests that the recipes in the guides work while their processes and the nodes fail. */
+import { test } from 'vitest';
+import { ignoreExpectedError } from '../../../src/lib/errors.ts';
+import { scaleIterations } from '../../support/iterations.ts';
+import { compileExample, findCodeBlocks } from '../../support/readme.ts';
+import { listSeeds } from '../../support/seed.ts';
+import { type FaultRun, PROCESS_NAMES, SEARCH, searchFaults } from './fault-search.ts';
+import type { VirtualProcess } from './virtual-process.ts';
+
+/** Runs the code block with this tag in a process. */
+async function runRecipe(tag: string, process: VirtualProcess, globals: object): Promise<void> {
+  const program = compileExample(findCodeBlocks(tag).join(''));
+  await program({ connect: async () => process.client, sleep: (ms: number) => process.sleep(ms), ...globals });
+}
+
+/** Some server leads after all faults have ended. */
+async function checkLeaderRecipe(run: FaultRun): Promise<void> {
+  const console = { log: () => run.count('a server leads'), error: () => run.count('a write of the leader fails') };
+  run.spawn((process) => runRecipe('lead', process, { console }));
+  await run.until(() => !run.hasFaults);
+
+  // The first write could be one that a fault has delayed.
+  for (let i = 0; i < 2; i++) {
+    const { revision } = await run.client.read('last seen');
+    await run.until(async () => (await run.client.read('last seen')).modRevision > revision);
+  }
+}
+
+/** Every server learns the last configuration. */
+async function checkConfigRecipe(run: FaultRun): Promise<void> {
+  const lastLines = new Map<string, string>();
+  run.spawn(async (process, name) => {
+    const console = { log: (line: string) => lastLines.set(name, line) };
+    // The recipe fails if it cannot read the present value. Its server is then started again.
+    for (;;) await runRecipe('config', process, { console }).catch(ignoreExpectedError);
+  });
+
+  let color = '';
+  for (let shade = 0; run.hasFaults; shade++) {
+    color = `grey ${shade}`;
+    await run.client.set('config', JSON.stringify({ color }));
+    await run.sleep(1000);
+  }
+  await run.until(() => PROCESS_NAMES.every((name) => lastLines.get(name) === `The color is ${color}`));
+}
+
+type Coordinator = { readonly shouldRun: (key: string, ttlMs: number) => Promise<boolean> };
+
+/** Each scheduled run of a job happens at most once. */
+async function checkCronRecipe(run: FaultRun): Promise<void> {
+  const intervalMs = 1000;
+  const executedSlots = new Set<number>();
+
+  await run.spawnAndJoin(async (process) => {
+    let coordinator: Coordinator | undefined;
+    const cron = { setRunCoordinator: (given: Coordinator) => (coordinator = given), schedule: () => undefined };
+    await runRecipe('cron', process, { cron });
+
+    // As with node-cron, every server asks its coordinator at the scheduled time, and runs the job if it may.
+    while (run.hasFaults) {
+      const slot = Math.floor(process.nowMs() / intervalMs) + 1;
+      await process.sleep(slot * intervalMs - process.nowMs() + 1);
+      const shouldRun = await coordinator?.shouldRun(`backup/${slot}`, 60_000).catch(ignoreExpectedError);
+      if (shouldRun === false) run.count('a server skips the job');
+      if (shouldRun !== true) continue;
+
+      run.count('the job runs');
+      run.check(!executedSlots.has(slot), `The job ran twice in slot ${slot}`);
+      executedSlots.add(slot);
+    }
+  });
+}
+
+/** Each order takes one apple from the stock. The transaction is that of the guide, with a new key for each order. */
+async function checkOrderRecipe(run: FaultRun): Promise<void> {
+  const initialStock = 1000;
+  let orderCount = 0;
+  await run.client.set('stock/apples', String(initialStock));
+
+  await run.spawnAndJoin(async (process) => {
+    while (run.hasFaults) {
+      const orderKey = `orders/${orderCount++}`;
+      const order = process.client.transaction(async (tx) => {
+        const apples = Number(await tx.getText('stock/apples'));
+        tx.set('stock/apples', String(apples - 1));
+        tx.set(orderKey, '1 apple');
+      });
+      await order.then(() => run.count('an order is placed'), ignoreExpectedError);
+      await process.sleep(run.random.int(1, 1000));
+    }
+  });
+
+  const total = await run.client.transaction(
+    async (tx) => Number(await tx.getText('stock/apples')) + (await tx.scan('orders/')).length,
+  );
+  run.check(total === initialStock, `The stock and the orders add up to ${total}, not ${initialStock}`);
+}
+
+test('the recipes for a leader, a configuration, a scheduled job and orders work under random faults', SEARCH, () =>
+  searchFaults(
+    listSeeds(scaleIterations(69)),
+    [checkLeaderRecipe, checkConfigRecipe, checkCronRecipe, checkOrderRecipe],
+    ['a server leads', 'the job runs', 'a server skips the job', 'an order is placed'],
+  ),
+);
