@@ -4,8 +4,9 @@ import type { ClusterClient } from '../../../src/client/api.ts';
 import { sharded } from '../../../src/client/sharding/sharded.ts';
 import type { StoreClient } from '../../../src/client/store-client.ts';
 import type { QueryResult } from '../../../src/kv/operation.ts';
+import { at } from '../../../src/lib/assert.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
-import { createStoreClient, sharedCluster } from '../../cluster/support.ts';
+import { catchErrorCode, createStoreClient, sharedCluster } from '../../cluster/support.ts';
 import { until } from '../../support/until.ts';
 
 /**
@@ -297,5 +298,93 @@ describe('Keys with a TTL from a cross-shard transaction whose client dies after
     expect(await readAll(store)).toEqual(KEYS.map(() => 'new'));
     const leasedKeys = (await listAgedLeases()).flatMap(({ keys }) => keys);
     expect(leasedKeys.toSorted()).toEqual(KEYS.toSorted());
+  });
+});
+
+/** How a write to a shard fails. Only a write whose response is lost takes effect. */
+const WRITE_FAILURES = ['unsent', 'request lost', 'response lost'] as const;
+
+/**
+ * Lets the write with the number `failedWrite`, counted from 0, fail. If `staysDown` is set, all later requests fail
+ * too, which to the shards is the death of the client. Returns a function that ends the failures, and tells whether any
+ * occurred.
+ */
+function injectFailure(
+  clients: readonly StoreClient[],
+  {
+    failedWrite,
+    failure,
+    staysDown,
+  }: { failedWrite: number; failure: (typeof WRITE_FAILURES)[number]; staysDown: boolean },
+): () => boolean {
+  let writeCount = 0;
+  const throwIfDown = (): void => {
+    if (staysDown && writeCount > failedWrite) throw new OxideError('unavailable', 'The shard is unreachable');
+  };
+
+  const spies = clients.flatMap((client) => {
+    const [query, execute] = [client.query.bind(client), client.executeOperation.bind(client)];
+    const querySpy = vi.spyOn(client, 'query').mockImplementation(async (request) => {
+      throwIfDown();
+      return query(request);
+    });
+    const executeSpy = vi.spyOn(client, 'executeOperation').mockImplementation(async (operation) => {
+      throwIfDown();
+      writeCount += 1;
+      if (writeCount !== failedWrite + 1) return execute(operation);
+      if (failure === 'response lost') await execute(operation);
+      throw new OxideError(failure === 'unsent' ? 'unavailable' : 'unknown', `The write failed: ${failure}`);
+    });
+    return [querySpy, executeSpy];
+  });
+
+  return () => {
+    for (const spy of spies) spy.mockRestore();
+    return writeCount > failedWrite;
+  };
+}
+
+describe('whichever write to a shard fails, and whether or not the client recovers', () => {
+  const FAILURES = WRITE_FAILURES.flatMap((failure) => [false, true].map((staysDown) => ({ failure, staysDown })));
+
+  /**
+   * Calls `write` with new keys for each failure of each of its writes. Lists the different outcomes, as the error code
+   * and the values that another client then reads.
+   */
+  async function listOutcomes(
+    write: (writer: ClusterClient, keys: readonly string[]) => Promise<unknown>,
+    keyCount: number,
+  ): Promise<readonly string[]> {
+    const { store, clients } = await openShards();
+    const outcomes = new Set<string>();
+    for (const { failure, staysDown } of FAILURES) {
+      let hasFailed = true;
+      for (let failedWrite = 0; hasFailed; failedWrite++) {
+        const keys = KEYS.slice(0, keyCount).map((key) => `${failure}/${staysDown}/${failedWrite}/${key}`);
+        const writer = sharded(clients);
+        await writer.get('any key');
+
+        const endFailures = injectFailure(clients, { failedWrite, failure, staysDown });
+        const code = await catchErrorCode(write(writer, keys));
+        const values = await Promise.all(keys.map((key) => store.getText(key)));
+        hasFailed = endFailures();
+        outcomes.add(`${code}: ${[...new Set(values.map(String))].join(' and ')}`);
+      }
+    }
+    return [...outcomes].toSorted();
+  }
+
+  const TRUE_OUTCOMES = ['none: 1', 'unavailable: undefined', 'unknown: 1', 'unknown: undefined'];
+
+  test('a transaction writes all its keys or none, and its error code is true', async () => {
+    const outcomes = await listOutcomes(
+      (writer, keys) => writer.transaction((tx) => keys.forEach((key) => tx.set(key, '1'))),
+      KEYS.length,
+    );
+    expect(outcomes).toEqual(TRUE_OUTCOMES);
+  });
+
+  test('an increment is applied at most once, and its error code is true', async () => {
+    expect(await listOutcomes((writer, keys) => writer.increment(at(keys, 0)), 1)).toEqual(TRUE_OUTCOMES);
   });
 });
