@@ -4,14 +4,17 @@ import { join } from 'node:path';
 import { installPackage } from '../../support/npm-packages.ts';
 import { type Program, killLeader } from './program.ts';
 
-/** The subset of `etcd3` that is used here. */
-interface Etcd3 {
+/** The subset of `etcd3` that the tests use. */
+export interface Etcd3 {
   put(key: string): { value(value: string | number): Promise<unknown> };
   get(key: string): { string(): Promise<string | null>; number(): Promise<number | null> };
   getAll(): { prefix(prefix: string): { keys(): Promise<readonly string[]> } };
   watch(): { prefix(prefix: string): { create(): Promise<Watcher> } };
   lock(key: string): { ttl(seconds: number): { acquire(): Promise<{ release(): Promise<void> }> } };
-  lease(ttlSeconds: number): {
+  lease(
+    ttlSeconds: number,
+    options?: { readonly autoKeepAlive: boolean },
+  ): {
     put(key: string): { value(value: string): Promise<unknown> };
     revoke(): Promise<void>;
   };
@@ -39,6 +42,12 @@ function loadPackage(name: string, version: string): unknown {
   return createRequire(join(folder, 'package.json'))(folder);
 }
 
+/** Returns the client class of `etcd3`, after installing the package if necessary. */
+export function loadEtcd3(): new (options: object) => Etcd3 {
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the package is loaded without types
+  return (loadPackage('etcd3', '1.1.2') as { readonly Etcd3: new (options: object) => Etcd3 }).Etcd3;
+}
+
 function expectEqual(description: string, actual: unknown, expected: unknown): void {
   if (JSON.stringify(actual) !== JSON.stringify(expected)) {
     throw new Error(`${description}: ${JSON.stringify(actual)} instead of ${JSON.stringify(expected)}`);
@@ -51,10 +60,7 @@ export const ETCD3: Program = {
   installHint: 'it comes with Node.js',
 
   async run(nodes) {
-    // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the package is loaded without types
-    const { Etcd3: Client } = loadPackage('etcd3', '1.1.2') as {
-      readonly Etcd3: new (options: object) => Etcd3;
-    };
+    const Client = loadEtcd3();
     const client = new Client({ hosts: nodes.endpoints.map((endpoint) => `http://${endpoint}`) });
     try {
       const watchedKeys: string[] = [];
