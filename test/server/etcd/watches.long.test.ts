@@ -7,6 +7,7 @@ import { createPut } from '../../../src/kv/operation.ts';
 import type { TypeOf } from '../../../src/lib/codec/schema.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { WatchFaults } from '../../../src/net/faults/watch-faults.ts';
 import type { WatchCreateRequest } from '../../../src/net/grpc/etcd-messages.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
@@ -423,6 +424,26 @@ describe('a watch', () => {
     client.stream.close();
     vi.advanceTimersByTime(600_000);
     expect(client.responses).toHaveLength(3);
+  });
+
+  test('receives no progress report while it is held, neither periodically nor on request', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
+    const store = new FakeWatchService();
+    const faults = new WatchFaults();
+    const client = new Client(faults.wrap(store));
+    client.createWatch({ key: 'a', progress_notify: true });
+    const provokeReports = async (): Promise<void> => {
+      await requestProgress(client);
+      vi.advanceTimersByTime(600_000);
+    };
+
+    faults.inject('hold', 0);
+    await provokeReports();
+    expect(client.responses).toMatchObject([{ created: true }]);
+
+    faults.inject('release', 0);
+    await provokeReports();
+    expect(client.responses).toMatchObject([{ created: true }, { watch_id: -1 }, { watch_id: 0, events: [] }]);
   });
 });
 
