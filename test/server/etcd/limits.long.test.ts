@@ -281,6 +281,26 @@ describe('timeouts', () => {
     await Promise.all(calls);
   });
 
+  test('a put never ends with `DeadlineExceeded` before its deadline, because the Go client would repeat it', async () => {
+    // With this limit, the server's clock advances in steps of 500 ms.
+    await reopenServer({ lingerMs: 2000 });
+    service.deliver = () => undefined;
+    const timeoutMs = 290;
+    const headers = { 'grpc-timeout': `${timeoutMs}m` };
+    const measurePut = async (): Promise<number> => {
+      const sentAtMs = performance.now();
+      const { code } = await client.call('/etcdserverpb.KV/Put', { key: b64('k') }, headers);
+      expect(code).toBe(4);
+      return performance.now() - sentAtMs;
+    };
+
+    // The puts start 20 ms apart, so that they begin at different points between two steps of that clock.
+    const puts = [measurePut()];
+    const sendTimer = setInterval(() => puts.push(measurePut()), 20);
+    await puts[0]?.finally(() => clearInterval(sendTimer));
+    expect(Math.min(...(await Promise.all(puts)))).toBeGreaterThan(timeoutMs);
+  });
+
   test('a node that stops ends its streams at once, so that their clients fail over', async () => {
     const call = client.open('/etcdserverpb.Watch/Watch');
     call.send({ create_request: { key: b64('k') } });
