@@ -1,9 +1,12 @@
 /** Tests the Prometheus metrics at `/metrics`. */
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import { connect } from '../../src/client/connect.ts';
 import { Histogram } from '../../src/lib/histogram.ts';
 import type { NodeMetrics } from '../../src/net/protocol.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
+import { startCluster } from '../cluster/support.ts';
+import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
 import { sendAndReadLines, openRawConnection } from './raw-connection.ts';
 import { LONG } from '../support/tags.ts';
@@ -30,8 +33,8 @@ beforeEach(async () => {
 });
 
 /** Fetches the metrics, checks that every line is well-formed, and returns the samples by name and labels. */
-async function fetchSamples(): Promise<ReadonlyMap<string, number>> {
-  const response = await fetch(`http://127.0.0.1:${server.port}/metrics`);
+async function fetchSamples(port = server.port): Promise<ReadonlyMap<string, number>> {
+  const response = await fetch(`http://127.0.0.1:${port}/metrics`);
   expect(response.headers.get('content-type')).toBe('text/plain; version=0.0.4; charset=utf-8');
   const samples = new Map<string, number>();
   let name = '';
@@ -150,6 +153,39 @@ test('the number of open watches equals the started Watch calls minus the handle
   watch.socket.destroy();
   await expect.poll(countOpenWatches).toBe(0);
 });
+
+test(
+  'the gauge of watches of a real node counts every protocol, and falls to 0 when the clients go',
+  LONG,
+  async () => {
+    const cluster = await startCluster({ nodes: 1, clientPorts: true });
+    const address = cluster.node(1).client;
+    const port = Number(address.split(':')[1]);
+    const readGauge = async (): Promise<number | undefined> =>
+      (await fetchSamples(port)).get('etcd_debugging_mvcc_watcher_total');
+
+    const grpc = new GrpcClient(port);
+    onTestFinished(() => grpc.close());
+    const call = grpc.open('/etcdserverpb.Watch/Watch');
+    for (let i = 0; i < 2; i++) call.send({ create_request: { key: 'YQ==' } });
+    const gateway = await openRawConnection(port);
+    gateway.socket.write('POST /v3/watch HTTP/1.1\r\nContent-Length: 33\r\n\r\n{"create_request":{"key":"YQ=="}}');
+    const jsonLines = await openRawConnection(port);
+    jsonLines.socket.write('{"Watch":{"prefix":"a"}}\n');
+    const native = await connect(address);
+    onTestFinished(() => native.close());
+    const nextChange = native.watch('a')[Symbol.asyncIterator]().next();
+    await expect.poll(readGauge).toBe(5);
+
+    call.send({ cancel_request: { watch_id: '1' } });
+    await expect.poll(readGauge).toBe(4);
+
+    for (const { socket } of [grpc, gateway, jsonLines]) socket.resetAndDestroy();
+    await native.close();
+    await nextChange;
+    await expect.poll(readGauge).toBe(0);
+  },
+);
 
 test('requests of all protocols are counted by kind and outcome, and etcd API calls also by method and status code', async () => {
   await sendAndReadLines(server.port, '{"Get":{"key":"a"}}\n{"Set":{"key":"a","value":"1"}}\n', 2);
