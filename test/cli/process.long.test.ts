@@ -352,6 +352,22 @@ test.each(['node', 'serve'])('%s exits with an error when its disk has failed pe
   expect(await server.finished).toMatchObject({ exitStatus: 1, out: expectedOutput });
 });
 
+test.each(['node', 'serve'])('%s serves health checks, but no data, at --listen-metrics-urls', async (command) => {
+  const port = await findFreePorts(3);
+  const probeUrl = `http://127.0.0.1:${port + 2}`;
+  const addressArgs =
+    command === 'node'
+      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', `127.0.0.1:${port + 1}`]
+      : ['--nodes', '1', '--client-port', String(port)];
+  const data = join(directory, `probes-${command}`);
+  const server = new CliProcess([command, '--json', '--data', data, ...addressArgs, '--listen-metrics-urls', probeUrl]);
+  onTestFinished(async () => void (await server.stop()));
+  await server.waitForOutput(/"event":"ready"/);
+
+  await expect.poll(async () => (await fetch(`${probeUrl}/readyz`)).status).toBe(200);
+  expect((await fetch(`${probeUrl}/v3/kv/range`, { method: 'POST', body: '{"key":"YQ=="}' })).status).toBe(404);
+});
+
 test('a server stops when the npx process that started it is killed', async () => {
   const argv = [process.execPath, BIN, 'serve', '--json', '--client-port', '0', '--data', join(directory, 'npx')];
   // The trailing `exit` keeps the shell alive as the server's parent. Without it, the shell would replace itself with
