@@ -1,7 +1,7 @@
 /**
  * Reads a JSON report of Vitest for `.ci/run`. It prints "PASSED FAILED", and appends failures and skipped tests to the
  * summary. As root everything can be installed, so a skipped test counts as failed unless the kernel refused what it
- * needs, or it is meant for a newer Node.js. The seconds of each file are appended to TIMES.
+ * needs. The seconds of each file are appended to TIMES.
  *
  * Usage: node count-tests.mjs REPORT SUMMARY TIMES [TAG…], where the tags are those that the run has left out
  */

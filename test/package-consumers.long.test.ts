@@ -1,24 +1,17 @@
-/** Tests that another project can bundle the packed package, type-check against it, and run its lab and its `etcd`. */
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { cpSync, mkdtempSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+/** Tests that another project can bundle the packed package, type-check against it, and run its lab. */
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { rolldown } from 'rolldown';
-import { describe, expect, onTestFinished, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { temporaryDirectory } from './support/directories.ts';
-import { ROOT, manifest, run, folder, packageDirectory, usePackedPackage } from './support/packed-package.ts';
+import { ROOT, run, folder, packageDirectory, usePackedPackage } from './support/packed-package.ts';
 
 /** Returns a program that uses the public types to set a key to `value`. */
 function createTypedConsumer(value: string): string {
   return `
       import { Cluster, OxideError, type ClusterClient, type ClusterOptions, connect } from 'oxide-kv';
       const options: ClusterOptions = { nodes: 3, clientPorts: true };
-      import { SimulatedCluster, simulate } from 'oxide-kv/simulate';
-      export const runSimulation = () => simulate({ seeds: 5 }, async ({ spawn, client }) => {
-        await spawn('anna', ({ client: own }) => own.set('a', '1')).done;
-        await client.get('a');
-      });
-      export const advanceTime = async (): Promise<void> => (await SimulatedCluster.start({ nodes: 1 })).advance(1000);
       // A library's declaration files must be able to name the inferred types of its exports.
       export const createClient = (cluster: Cluster) => cluster.client();
       export const pickMethods = ({ lock, scan, set, transaction, watch }: ClusterClient) =>
@@ -63,26 +56,6 @@ describe('the published package', () => {
     });
     expect(readFileSync(join(cwd, 'raft.failure.html'), 'utf8')).toContain('data-failure="{');
   });
-
-  test.each(['SIGTERM', 'SIGINT'] as const)(
-    'runs through a symbolic link named etcd, and exits on %s',
-    async (signal) => {
-      const link = join(mkdtempSync(join(folder, 'bin')), 'etcd');
-      symlinkSync(join(packageDirectory, manifest.bin['oxide-etcd'] ?? 'missing'), link);
-      const child = spawn(link, ['--data-dir=data', '--listen-client-urls=http://127.0.0.1:0'], {
-        cwd: folder,
-      });
-      onTestFinished(() => void child.kill('SIGKILL'));
-      let log = '';
-      child.stderr.setEncoding('utf8').on('data', (text: string) => (log += text));
-      await expect.poll(() => log).toContain('ready to serve client requests');
-      const health = await fetch(`http://${/"address":"(.+?)"/.exec(log)?.[1]}/health`);
-      expect(await health.json()).toMatchObject({ health: 'true' });
-      child.kill(signal);
-      expect(await once(child, 'exit')).toEqual([0, null]);
-      expect(readdirSync(folder)).not.toContain('data');
-    },
-  );
 
   test.each([
     ['es', 'mjs'],

@@ -13,10 +13,9 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 test('TypeScript 5.6 compiles against the package without skipLibCheck', { ...DEEP, timeout: 300_000 }, () => {
   const program = `
     import { Cluster, StartError, connect } from 'oxide-kv';
-    import { simulate } from 'oxide-kv/simulate';
     export const start = (): Promise<Cluster> => Cluster.start({ nodes: 3 });
     export const isKnown = (error: unknown): boolean => error instanceof StartError;
-    export const others = [connect, simulate];
+    export const others = [connect];
   `;
   for (const kind of ['mts', 'cts']) writeFileSync(join(folder, `program.${kind}`), program);
   const tsc = join(installPackage('typescript', '5.6'), 'bin', 'tsc');

@@ -13,11 +13,9 @@ import { installNode, installPackage } from './support/npm-packages.ts';
 import { findFreePorts } from './support/ports.ts';
 import {
   ROOT,
-  maskNumbers,
   findCodeBlocks,
   makeProject,
   readPage,
-  raiseTimeLimit,
   replaceDocumentedPorts,
   runAndReadOutput,
   startServerProgram,
@@ -51,12 +49,10 @@ const PROGRAM_TAGS = ['run', 'vitest', 'node-test', 'store', 'lead', 'cron', 'co
 
 test('the examples compile as strict TypeScript against the shipped declarations, which hide what is internal', () => {
   installNodeCron();
-  const [raceProgram = ''] = findCodeBlocks('race');
   const internalUse = `import { Cluster } from 'oxide-kv';
     const cluster = await Cluster.start({}, 'demo');
     cluster.baseDelayMs = 1;`;
   const sources = new Map([
-    ['race.mts', raceProgram],
     ['internal.mts', internalUse],
     ...PROGRAM_TAGS.flatMap((tag) => findCodeBlocks(tag).map((code, i) => [`${tag}-${i}.mts`, code] as const)),
   ]);
@@ -86,7 +82,7 @@ test(
   { ...DEEP, timeout: 300_000 },
   async () => {
     for (const [index, code] of findCodeBlocks('vitest').entries()) {
-      const commonJsCode = raiseTimeLimit(code)
+      const commonJsCode = code
         .replace(/^import .* from 'vitest';$/m, '')
         .replaceAll(/^import (.*) from (.*);$/gm, 'const $1 = require($2);');
       writeFileSync(join(folder, `jest-${index}.test.js`), commonJsCode);
@@ -106,7 +102,7 @@ test(
 
 test('Vitest passes the examples, some of which share one cluster', async () => {
   for (const [index, code] of findCodeBlocks('vitest').entries()) {
-    writeFileSync(join(folder, `vitest-${index}.test.mjs`), raiseTimeLimit(code));
+    writeFileSync(join(folder, `vitest-${index}.test.mjs`), code);
   }
   const config = "export default { test: { globalSetup: './store.mjs', testTimeout: 60_000 } };";
   writeFileSync(join(folder, 'vitest.config.mjs'), config);
@@ -115,22 +111,6 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
   const args = ['run', 'vitest-', '--root', folder, '--reporter=json', `--outputFile=${report}`, '--maxWorkers=1'];
   await runAndReadOutput([vitest, ...args, '--no-isolate'], folder);
   expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 4, numTotalTests: 4 });
-});
-
-test('the simulator finds the race condition in the example, and prints the documented report', () => {
-  const [program = '', expectedReport = ''] = findCodeBlocks('race');
-  writeFileSync(join(folder, 'visits.mjs'), raiseTimeLimit(program));
-  // Some projects forbid `eval` in their tests, and the simulator must not need it.
-  const env = { ...process.env, NODE_ENV: '', NODE_OPTIONS: '--disallow-code-generation-from-strings' };
-  const result = spawnSync(process.execPath, ['visits.mjs'], { cwd: folder, env, encoding: 'utf8' });
-  expect(result.status).toBe(1);
-  expect(maskNumbers(result.stderr)).toContain(maskNumbers(expectedReport));
-  const fixedProgram = program.replace(/const visits = .*\n.*/, "await client.increment('visits');");
-  writeFileSync(join(folder, 'repaired.mjs'), raiseTimeLimit(fixedProgram));
-  expect(spawnSync(process.execPath, ['repaired.mjs'], { cwd: folder, env, encoding: 'utf8' })).toMatchObject({
-    status: 0,
-    stderr: '',
-  });
 });
 
 test(

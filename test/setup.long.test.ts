@@ -21,7 +21,7 @@ while [ -e hold ]; do sleep 0.05; done
 echo "npm's output"
 if [ "$1" = ci ]; then mkdir -p node_modules $(cat provided 2>/dev/null); touch node_modules/.package-lock.json; exit; fi
 mkdir -p dist/bin
-echo 'console.log(process.cwd())' | tee dist/bin/oxide-kv.js > dist/bin/oxide-etcd.js
+echo 'console.log(process.cwd())' > dist/bin/oxide-kv.js
 cp -R src dist
 [ ! -e during-build ] || . ./during-build
 `;
@@ -62,10 +62,10 @@ async function launchAndHold() {
   return launcher;
 }
 
-test.each(['oxide-kv', 'oxide-etcd'])('%s installs and builds once, and keeps its directory', async (name) => {
+test('the launcher installs and builds once, and keeps its directory', async () => {
   const expected = { code: 0, stdout: expect.stringMatching(/^[^\n]*\/src\n$/) };
-  expect(await launch(name).result).toEqual({ ...expected, stderr: expect.stringMatching(/^Installing.*Building/s) });
-  expect(await launch(name).result).toEqual({ ...expected, stderr: '' });
+  expect(await launch().result).toEqual({ ...expected, stderr: expect.stringMatching(/^Installing.*Building/s) });
+  expect(await launch().result).toEqual({ ...expected, stderr: '' });
   expect(readNpmCalls()).toEqual(['ci', 'run']);
 });
 
@@ -121,7 +121,7 @@ test('the output of a failed build does not count once the change is undone', as
 
 test('launchers that start together install and build once', async () => {
   writeFileSync(join(clone, 'hold'), '');
-  const launchers = [launch(), launch('oxide-etcd'), launch()];
+  const launchers = [launch(), launch(), launch()];
   await expect.poll(() => launchers.filter(({ output }) => /Waiting|Installing/.test(output.stderr))).toHaveLength(3);
   rmSync(join(clone, 'hold'));
   for (const { result } of launchers) expect(await result).toMatchObject({ code: 0 });
@@ -157,7 +157,7 @@ test('a failed installation says how to repeat it, and does not start the progra
 test('Node.js 12 is rejected in one line, before anything is installed', () => {
   const env = { PATH: `${join(clone, 'tools')}:${dirname(installNode('12'))}` };
   const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
-  for (const command of ['bin/oxide-kv.mjs', 'bin/oxide-etcd.mjs', scripts.start, scripts.test, scripts.prepare]) {
+  for (const command of ['bin/oxide-kv.mjs', scripts.start, scripts.test, scripts.prepare]) {
     expect(spawnSync(command, { cwd: clone, env, shell: true, encoding: 'utf8' })).toMatchObject({
       status: 1,
       stderr: expect.stringMatching(/^Oxide-KV needs Node.js 20.19, 22.12 or newer[^\n]*\n$/),

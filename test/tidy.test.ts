@@ -16,7 +16,7 @@ import { requirePrograms, skipBecause } from './support/requirements.ts';
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
   sim/linearizability sim/engine sim/trace sim/virtual sim/mutants sim/fuzz sim/script
-  simulate simulate.ts dashboard lab learn/lessons learn/web cli`
+  dashboard lab learn/lessons learn/web cli`
   .trim()
   .split(/\s+/);
 
@@ -32,7 +32,6 @@ const INDEPENDENT_FOLDER_GROUPS = [
  */
 const PART_ORDERS = {
   node: 'safety-hooks.ts env.ts events.ts metrics.ts log peers snapshot recovery space requests',
-  simulate: 'api.ts target.ts stacks.ts runtime events store process search',
   dashboard: 'queries.ts terminal tour state outcome input components plain source.ts top',
   'learn/web': 'node-shims.ts server common pictures play lab essay lecture',
 };
@@ -191,10 +190,6 @@ describe('the sources and the documentation', () => {
     const { version } = JSON.parse(read('package.json'));
     const names = markdownPaths.flatMap((page) => read(page).match(/oxide-kv-\d[\w.-]*\.tgz/g) ?? []);
     expect(new Set(names)).toEqual(new Set([`oxide-kv-${version}.tgz`]));
-  });
-
-  test('never let npx download a package that is named like our second executable', () => {
-    expect(findLines(/npx(?:\.cmd)? (?:-y |--yes )?oxide-etcd/, texts)).toEqual([]);
   });
 
   test('link to files and headings that exist', () => {

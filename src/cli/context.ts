@@ -11,7 +11,7 @@ import { CliOutput, FileSink, type Sink } from './io/output.ts';
 const PARENT_POLL_INTERVAL_MS = 200;
 
 /** Runs one command line, reports every error, and returns the exit code. */
-export type Program = (argv: readonly string[], context: Context) => Promise<number>;
+type Program = (argv: readonly string[], context: Context) => Promise<number>;
 
 /** Runs a program in the real process, and exits. */
 export async function runAndExit(run: Program): Promise<void> {

@@ -108,7 +108,7 @@ export class ClientPorts {
 
   /** Throws `unavailable` if a port for health checks and metrics cannot be opened. */
   async checkProbePorts(): Promise<void> {
-    for (const address of [...this.#ports.values()].flatMap(({ probes = [] }) => probes)) {
+    for (const address of [...this.#ports.values()].flatMap(({ probes }) => probes ?? [])) {
       try {
         const reservation = await reservePort(address);
         reservation.release();

@@ -16,7 +16,7 @@ export const NODE_SESSION_ID_MIN: number = 2 ** 52;
  * The exclusive upper bound of clients' session ids. The ids have at most 14 digits, because clients written in Lua
  * would round longer numbers when they encode JSON.
  */
-export const CLIENT_SESSION_IDS_END: number = 10 ** 14;
+const CLIENT_SESSION_IDS_END = 10 ** 14;
 
 /**
  * Generates the id of a new session, with at least 46 random bits. Ids must be hard to guess, because whoever knows an

@@ -2,8 +2,6 @@
  * Reads the state of a node for a user interface or a simulator. The reads happen between turns and bypass Raft, so
  * they may be stale, and no client is served from them.
  */
-import type { Change } from '../kv/operation.ts';
-import { createPrefixRange } from '../lib/key-range.ts';
 import type { Envelope, NodeStatus } from '../net/protocol.ts';
 import type { Entry, NodeId } from '../raft/entry.ts';
 import type { Config } from '../raft/membership.ts';
@@ -35,19 +33,6 @@ export class NodeInspector {
       this.#replica.failStorage(error);
       return undefined;
     }
-  }
-
-  /** The newest revision that this replica has applied. */
-  get revision(): number {
-    return this.#replica.machine.store.revision;
-  }
-
-  /** Returns the first page of the changes after a revision, with their previous values. The read bypasses Raft. */
-  readChanges(after: number): readonly Change[] {
-    const steps = this.#replica.machine.readChanges({ range: createPrefixRange(''), after, prevKv: true });
-    let step = steps.next();
-    while (step.done !== true) step = steps.next();
-    return step.value.kind === 'changes' ? step.value.changes : [];
   }
 
   /** Returns the entries of the log after an index, oldest first. */

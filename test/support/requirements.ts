@@ -1,6 +1,6 @@
 /**
  * Options that skip a test or a suite on a machine that lacks something, and record the reason. `.ci/run` prints the
- * reasons. As root, it treats a skipped test as a failure, except for `requireKernel()` and `requireNode()`. When a
+ * reasons. As root, it treats a skipped test as a failure, except for `requireKernel()`. When a
  * test requires a new program, add that program to `.ci/run` too.
  *
  * @example
@@ -55,12 +55,6 @@ export function requireKernel(programs: readonly string[], probe: () => void): T
     const skipReason = `the kernel refuses: ${String(error).replaceAll(/\s+/g, ' ').trim()}`;
     return { skip: true, meta: { skipReason, isUnavoidable: true } };
   }
-}
-
-/** Skips on a Node.js older than `major`. `.ci/run` also runs the tests on the newest version. */
-export function requireNode(major: number): TestOptions {
-  if (Number.parseInt(process.versions.node) >= major) return {};
-  return { skip: true, meta: { skipReason: `needs Node.js ${major}`, isUnavoidable: true } };
 }
 
 /** Throws unless a file system can be mounted here. */

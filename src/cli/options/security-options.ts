@@ -1,7 +1,4 @@
-/**
- * The options that name certificates, keys and secrets. They stand apart from the code that reads these files, because
- * `oxide-etcd` uses that code without loading commander.
- */
+/** The options that name certificates, keys and secrets. */
 import { Option } from '@commander-js/extra-typings';
 import { SECRET_BYTES_MIN } from '../../net/tls/secret.ts';
 import { type FlagsOf, HEADINGS, parseFilePath } from './options.ts';

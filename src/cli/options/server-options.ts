@@ -74,7 +74,7 @@ export const PROBES_OPTION = new Option(
   .argParser(parseProbeAddress)
   .helpGroup(HEADINGS.clients);
 
-export const EVENTS_OPTION = new Option(
+const EVENTS_OPTION = new Option(
   '--events',
   'With --json, also print every event as a JSON line; "level" 1 marks role changes, new terms and crashes',
 ).helpGroup(HEADINGS.output);

@@ -62,7 +62,7 @@ export function formatTlsFlags(flags: ServerTlsFlags, caFlag: '--ca' | '--cacert
 }
 
 /** Reads and checks the PEM files. An empty name means no file. */
-export function readCertificates(files: CertificateFiles): Certificates {
+function readCertificates(files: CertificateFiles): Certificates {
   try {
     const certificates = readPemFiles(files);
     checkCertificates(certificates);

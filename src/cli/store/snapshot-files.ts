@@ -52,7 +52,7 @@ export async function saveBackup(path: string, flags: ClientFlags, context: Cont
     // The download does not use the client that `withCluster` opens. That client checks that the endpoints belong to
     // one cluster, finds a node that knows the leader, and reports why a connection fails or is slow.
     await withCluster(flags, context, async (client) => {
-      const sources = new Set([client.getEndpoint() ?? [], endpoints].flat());
+      const sources = new Set([client.endpoint ?? [], endpoints].flat());
       for await (const part of downloadBackup([...sources], options)) {
         await file.write(part.bytes);
         bytes += part.bytes.length;

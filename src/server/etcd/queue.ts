@@ -24,7 +24,7 @@ import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 const DEFAULT_TTL_SECONDS = 60;
 const SESSION_EXPIRED = new EtcdError('unknown', 'mutex: session is expired');
 /** The `Caller` of the write that deletes the key of a canceled call. It ignores errors. */
-const CLEANUP_CALLER: Caller = { timeoutMs: undefined, isInternal: true, fail: () => undefined };
+const CLEANUP_CALLER: Caller = { timeoutMs: undefined, fail: () => undefined };
 
 /** Wraps the caller of a lock or election call, so that its errors pass through {@link toLockServiceError}. */
 export function wrapLockCaller(output: Caller): Caller {
@@ -127,8 +127,8 @@ export class QueueWaiter implements Input<JoinRequest> {
       keysOnly: true,
     } as const;
 
-    const caller = { ...this.#caller, isInternal: true };
-    this.#context.read(createTxn([], [ownKeyQuery, predecessorQuery]), false, caller, ({ revision, responses }) => {
+    const txn = createTxn([], [ownKeyQuery, predecessorQuery]);
+    this.#context.read(txn, false, this.#caller, ({ revision, responses }) => {
       if (this.#output.isEnded) return;
       const [ownKey, predecessor] = responses.map((response) =>
         response.kind === 'range' ? response.keyValues[0] : undefined,

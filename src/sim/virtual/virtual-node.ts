@@ -9,7 +9,7 @@ import type { VirtualRun } from './virtual-run.ts';
 import type { VirtualAction } from './api.ts';
 
 /** The virtual time that a node takes to start. */
-export const BOOT_MS = 50;
+const BOOT_MS = 50;
 
 export interface NodeContext {
   readonly run: VirtualRun;

@@ -31,17 +31,17 @@ function encodeRawFrame(...fields: readonly RawField[]): Uint8Array {
 describe('ENVELOPES_CODEC with handwritten frames', () => {
   // The first number is the tag of the envelope in codec.ts: 1 is `raft`, 2 `hello`, 6 `snapshotPart`, 8 `snapshotEnd`,
   // 9 `forward` and 10 `forwardReply`. In a `raft` envelope, the second number is the tag of the message: 2 is
-  // `voteReply`, 3 `append` and 6 `heartbeat`. In `forward` and `forwardReply`, the third number is the tag of the
-  // request or reply: 1 is `write`, and 8 `error`. The last column is the reason for the rejection. The next test has
-  // valid versions of these frames.
+  // `voteReply`, 3 `append`, 6 `heartbeat` and 7 `heartbeatReply`. In `forward` and `forwardReply`, the third number is
+  // the tag of the request or reply: 1 is `write`, and 8 `error`. The last column is the reason for the rejection. The
+  // next test has valid versions of these frames.
   it.each<[string, readonly RawField[], string]>([
     ['no fields', [], 'too many items (1)'],
     ['an unknown envelope', [99, 1, 2, 3], 'kind is 0x63'],
     ['an unknown message', [1, 99, 0, 1, 2, 5], 'kind is 0x63'],
-    ['a missing field', [1, 6, 0, 1, 2, 5, 9], 'an unterminated number'],
-    ['an extra field', [1, 6, 0, 1, 2, 5, 9, 4, 0], 'unexpected trailing bytes'],
+    ['a missing field', [1, 6, 1, 2, 5, 9], 'an unterminated number'],
+    ['an extra field', [1, 6, 1, 2, 5, 9, 4, 0], 'unexpected trailing bytes'],
     ['a boolean that is neither 0 nor 1', [1, 2, 1, 2, 5, 0, 2], 'flags are 0x2'],
-    ['an unknown optional field', [1, 6, 2, 1, 2, 5, 9, 4], 'flags are 0x2'],
+    ['an unknown optional field', [1, 7, 2, 1, 2, 5, 4], 'flags are 0x2'],
     [
       'bytes that are not log entries',
       [1, 3, 1, 2, 5, 10, 4, encodeUtf8('nothing'), 9, 3],
@@ -70,7 +70,8 @@ describe('ENVELOPES_CODEC with handwritten frames', () => {
   });
 
   it('accepts valid versions of the frames above', () => {
-    expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 6, 0, 1, 2, 5, 9, 4))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 6, 1, 2, 5, 9, 4))).toHaveLength(1);
+    expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 7, 0, 1, 2, 5, 4))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 2, 1, 2, 5, 1, 1))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(1, 3, 1, 2, 5, 10, 4, ENTRY.encoded, 9, 3))).toHaveLength(1);
     expect(ENVELOPES_CODEC.decode(encodeRawFrame(6, 5, 3, 100, 4, 4, 0, 0, 0, TAIL))).toHaveLength(1);

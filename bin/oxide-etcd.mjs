@@ -1,8 +1,0 @@
-#!/usr/bin/env node
-/** Starts `oxide-etcd`. npm links only files that exist, so this one is not built. Only a clone has setup.mjs. */
-import { existsSync } from 'node:fs';
-import './check-node.mjs';
-
-// Node.js 12 cannot parse a top-level `await`, and so would not reach the version check.
-const setup = existsSync(new URL('setup.mjs', import.meta.url)) ? import('./setup.mjs') : Promise.resolve();
-void setup.then(() => import('../dist/bin/oxide-etcd.js'));
