@@ -261,8 +261,7 @@ export interface ClusterClient {
    *
    * @returns the sum
    * @throws OxideError `bad_request` when the value or the sum is not a safe integer (at most 2^53 - 1), and
-   *   `overloaded` when a call that is older than `timeoutMs` has a conflict. If a single attempt takes that long, as
-   *   in a paused process, the time begins again, up to three times.
+   *   `overloaded` when a call that is older than `timeoutMs` has a conflict
    */
   increment(key: Data, by?: number, options?: IncrementOptions): Promise<number>;
   /**

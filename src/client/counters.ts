@@ -13,12 +13,6 @@ import type { KeyQueues } from './key-queue.ts';
 import { rethrow } from './rethrow.ts';
 import { type CommitResult, type TransactionAttempt, checkNoSelfConflict, leaveTransactions } from './transaction.ts';
 
-/**
- * If a single attempt outlasts `timeoutMs`, the process was most likely paused, and the conflict does not show that the
- * key is busy. The time of the calls then begins again, but at most this often.
- */
-const PAUSES_MAX = 3;
-
 const INTEGER_PATTERN = /^-?\d+$/;
 const validateInteger: Validator<number> = (value, name) =>
   Number.isSafeInteger(value) ? Number(value) : throwValidationError(value, name, 'a whole number');
@@ -28,8 +22,7 @@ interface Increment {
   readonly delta: number;
   /** The time to live that the key gets if this call creates it. */
   readonly ttlMs: number | undefined;
-  /** The time from which `timeoutMs` counts. */
-  startMs: number;
+  readonly startMs: number;
   readonly resolve: (sum: number) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -80,11 +73,7 @@ export class Counters {
 
   /** Takes the waiting calls and settles them. Only conflicts are retried, because they certainly wrote nothing. */
   async #commitBatch(key: string, waiting: Increment[]): Promise<void> {
-    const { clock, timeoutMs } = this.#options;
     let batch = waiting.splice(0);
-    let attemptStartMs = batch[0]?.startMs ?? clock.nowMs();
-    let pauseCount = 0;
-
     const runAttempt = (transaction: TransactionAttempt): Promise<Outcomes> => {
       // Calls join only before the read, so that no call is refused because of a value that is older than the call.
       batch = batch.concat(waiting.splice(0));
@@ -94,15 +83,8 @@ export class Counters {
     // A client that is nearer to the store can win every race. Only after a conflict is it certain that a call has had
     // no effect, so calls time out here and not by a timer.
     const onConflict = (): void => {
-      const nowMs = clock.nowMs();
-      const wasPaused = nowMs - attemptStartMs >= timeoutMs;
-      attemptStartMs = nowMs;
-      if (wasPaused && pauseCount < PAUSES_MAX) {
-        pauseCount += 1;
-        for (const increment of [...batch, ...waiting]) increment.startMs = nowMs;
-      }
-
-      const startMsMin = nowMs - timeoutMs;
+      const { clock, timeoutMs } = this.#options;
+      const startMsMin = clock.nowMs() - timeoutMs;
       const error = new OxideError('overloaded', `The increment still had a conflict after ${timeoutMs} ms`);
       for (const { startMs, reject } of batch) if (startMs < startMsMin) reject(error);
       batch = batch.filter(({ startMs }) => startMs >= startMsMin);

@@ -56,20 +56,6 @@ test('a conflict fails only the calls that are older than timeoutMs, and a late 
   expect([await oldCall, await youngCall]).toMatchObject([{ code: 'overloaded' }, 10]);
 });
 
-test.each([
-  { slowAttempts: 3, outcome: 1 },
-  { slowAttempts: 4, outcome: { code: 'overloaded' } },
-])('$slowAttempts attempts that each outlast timeoutMs lead to $outcome', async ({ slowAttempts, outcome }) => {
-  const { port, client } = createClient(1000);
-  const call = client.increment('n').catch((error: unknown) => error);
-  for (let attempt = 0; attempt <= 3; attempt++) {
-    await replyToRead(port, 600);
-    if (attempt === 0) await openSession(port);
-    await replyToCommit(port, 600, attempt === slowAttempts);
-  }
-  expect([await call]).toMatchObject([outcome]);
-});
-
 test('a commit without a response ends as unknown, however old its call is', async () => {
   const { port, client } = createClient(1000);
   const call = client.increment('n').catch((error: unknown) => error);
