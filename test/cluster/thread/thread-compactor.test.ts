@@ -16,6 +16,7 @@ import {
   type LsmOptions,
 } from '../../../src/storage/lsm/table-format.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { LONG } from '../../support/tags.ts';
 import { until } from '../../support/until.ts';
 
 const TINY_OPTIONS: LsmOptions = {
@@ -32,6 +33,8 @@ const TINY_OPTIONS: LsmOptions = {
 class CompactionFixture {
   readonly directory = `${temporaryDirectory()}/lsm`;
   readonly jobs: CompactionJob[] = [];
+  /** A result is undefined if the thread has failed. The store then runs the job itself, without any notice. */
+  readonly results: (CompactionResult | undefined)[] = [];
   resultCount = 0;
   readonly hardware = new SharedHardwareFaults();
   readonly compactor = new ThreadCompactor(() => {
@@ -50,7 +53,11 @@ class CompactionFixture {
       compactor: {
         run: (job: CompactionJob, done: (result: CompactionResult | undefined) => void) => {
           this.jobs.push(job);
-          if (!shouldOnlyRecord) this.compactor.run(job, done);
+          if (shouldOnlyRecord) return;
+          this.compactor.run(job, (result) => {
+            this.results.push(result);
+            done(result);
+          });
         },
       },
     });
@@ -102,7 +109,7 @@ describe('ThreadCompactor', () => {
       while (fixture.store.engine.doBackgroundWork());
       return fixture.resultCount === fixture.jobs.length;
     });
-    expect(fixture.jobs.length).toBeGreaterThan(0);
+    expect(new Set(fixture.results.map((result) => result?.kind))).toEqual(new Set(['done']));
     expect(fixture.compactionsDone).toBeGreaterThanOrEqual(fixture.jobs.length);
     const versions = [...fixture.store.engine.scan({ start: '', end: undefined }, Number.MAX_SAFE_INTEGER)];
     expect(versions).toHaveLength(100);
@@ -113,7 +120,7 @@ describe('ThreadCompactor', () => {
   test.each([
     ['full', 'space', /ENOSPC/],
     ['failing', undefined, /EIO/],
-  ] as const)('reports a failed compaction if the disk is %s', async (disk, exhaustedResource, message) => {
+  ] as const)('reports a failed compaction if the disk is %s', LONG, async (disk, exhaustedResource, message) => {
     const fixture = new CompactionFixture({ shouldOnlyRecord: true });
     fixture.fill(200);
     fixture.fill(200);
@@ -128,7 +135,7 @@ describe('ThreadCompactor', () => {
     });
   });
 
-  test('leaves a job whose thread has ended to the node, and tries a new thread for the next job', async () => {
+  test('leaves a job whose thread has ended to the node, and tries a new thread for the next job', LONG, async () => {
     const fixture = new CompactionFixture();
     for (let round = 0; round < 4; round++) fixture.fill(500);
     while (fixture.store.engine.doBackgroundWork());
@@ -138,7 +145,7 @@ describe('ThreadCompactor', () => {
     await expectCompactionOnAnotherThread(fixture);
   });
 
-  test('tries a thread less and less often while that fails', async () => {
+  test('tries a thread less and less often while that fails', LONG, async () => {
     const spy = vi.spyOn(Piscina.prototype, 'run').mockRejectedValue(new Error('EAGAIN'));
     onTestFinished(() => spy.mockRestore());
     const fixture = new CompactionFixture({ shouldOnlyRecord: true });
@@ -153,7 +160,7 @@ describe('ThreadCompactor', () => {
   test.each([
     ['cannot be created', { execArgv: ['--no-such-option'] }],
     ['fails while it starts', { filename: '/no/such/worker.js' }],
-  ])('survives a thread that %s', async (_, options) => {
+  ])('survives a thread that %s', LONG, async (_, options) => {
     const spy = vi.spyOn(Piscina.prototype, 'run').mockImplementation(function (this: Piscina, task) {
       spy.mockRestore();
       Object.assign(this.options, options);
@@ -167,7 +174,7 @@ describe('ThreadCompactor', () => {
     await expectCompactionOnAnotherThread(fixture);
   });
 
-  test('stops writing to a node’s directory once the node’s thread has ended', async () => {
+  test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {
     const fixture = new CompactionFixture({ shouldOnlyRecord: true });
     fixture.fill(100_000);
     fixture.fill(100_000);
