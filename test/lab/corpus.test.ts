@@ -1,10 +1,10 @@
 /**
- * Checks the lab's verdicts on buggy and on correct solutions. Because the checks are slow, only a sample runs unless
- * `EVERYTHING=1` is set.
+ * Checks the lab's verdicts on buggy and on correct solutions. Because the checks are slow, the gate runs only a
+ * sample. The deep run checks every bug, and `EVERYTHING=1` adds the remaining deviations and solutions.
  */
 import { expect, test } from 'vitest';
 import { runLab } from '../../src/lab/run-lab.ts';
-import { LONG } from '../support/tags.ts';
+import { DEEP, LONG } from '../support/tags.ts';
 import { BUGS, DEVIATIONS, UNCONVENTIONAL_NODES } from './bugs.ts';
 import { type Fixture, SOLUTIONS, applyEdit, readSource, withFixture } from './fixtures.ts';
 import { createMutants } from './mutants.ts';
@@ -86,10 +86,12 @@ test('the sample names only fixtures that exist', LONG, () => {
   expect([...BUGS, ...DEVIATIONS, ...SOLUTIONS].filter(({ name }) => SAMPLE.has(name))).toHaveLength(SAMPLE.size);
 });
 
-test.for(BUGS.filter(isSelected))('the bug "$name" is found in stage $stage or earlier', LONG, async (bug) => {
-  const result = await checkFixture(bug, 1);
-  expect(isBugFound(bug, result), summarizeResult(result)).toBe(true);
-});
+for (const bug of BUGS) {
+  test(`the bug "${bug.name}" is found in stage ${bug.stage} or earlier`, isSelected(bug) ? LONG : DEEP, async () => {
+    const result = await checkFixture(bug, 1);
+    expect(isBugFound(bug, result), summarizeResult(result)).toBe(true);
+  });
+}
 
 test.for(DEVIATIONS.filter(isSelected))('$name passes with a note', LONG, async (deviation) => {
   const result = await checkFixture(deviation, 1);
