@@ -1,18 +1,20 @@
 /** Runs `npm run test:watch` and `npm run dev` with the real compiler, in a copy of the clone. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { temporaryDirectory } from './support/directories.ts';
 import { ROOT } from './support/packed-package.ts';
 
 const RULES_PATH = 'src/raft/rules.ts';
+const UNRELATED_TEST_PATH = 'test/lib/histogram.test.ts';
 const RULES_SOURCE = readFileSync(join(ROOT, RULES_PATH), 'utf8');
 
-/** Starts an npm script in a new copy. `saveRules` forgets the earlier output. */
+/** Starts an npm script in a new copy. `saveRules` and `touch` forget the earlier output. */
 function startScript(...args: readonly string[]) {
-  const clone = temporaryDirectory();
+  // A second download is unpacked with a suffix such as "(1)". No character of a path may be read as a pattern.
+  const clone = temporaryDirectory('oxide-kv (1) [a] {b,c} +(d|e) !$^-');
   cpSync(ROOT, clone, { recursive: true, filter: (path) => !/^(?:\.|node_modules)/.test(relative(ROOT, path)) });
   mkdirSync(join(clone, 'node_modules'));
   for (const name of readdirSync(join(ROOT, 'node_modules'))) {
@@ -30,7 +32,12 @@ function startScript(...args: readonly string[]) {
 
   return {
     read: (path: string) => readFileSync(join(clone, path), 'utf8'),
+    readOutput: () => output,
     awaitOutput: (pattern: RegExp) => expect.poll(() => output, { timeout: 120_000 }).toMatch(pattern),
+    touch(...paths: readonly string[]): void {
+      output = '';
+      for (const path of paths) appendFileSync(join(clone, path), '\n');
+    },
     saveRules(addedLine: string): void {
       output = '';
       writeFileSync(join(clone, RULES_PATH), `${RULES_SOURCE}${addedLine}\n`);
@@ -38,9 +45,13 @@ function startScript(...args: readonly string[]) {
   };
 }
 
-test('test:watch fails at a syntax error, and then tests code whose types are wrong', async () => {
-  const watch = startScript('test:watch', '--', 'test/raft/rules.test.ts');
+test('test:watch ignores dist/, fails at a syntax error, and then tests code whose types are wrong', async () => {
+  const watch = startScript('test:watch', '--', 'test/raft/rules.test.ts', UNRELATED_TEST_PATH);
   await watch.awaitOutput(/PASS +Waiting/);
+
+  watch.touch('dist/src/raft/rules.js', UNRELATED_TEST_PATH);
+  await watch.awaitOutput(/PASS +Waiting/);
+  expect(watch.readOutput()).toMatch(/RERUN +test\/lib[^]*Test Files +1 passed/);
 
   watch.saveRules('const = ;');
   await watch.awaitOutput(/rules\.ts.*error TS[^]*Tests failed\. Watching/);
