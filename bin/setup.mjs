@@ -9,9 +9,18 @@
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
@@ -24,6 +33,8 @@ const LOCKS = join(DIST, '.setup');
 /** The hash of the inputs. It is written last, so a failed or interrupted build does not count as current. */
 const BUILD_RECORD = join(DIST, 'inputs.sha256');
 const BUILD_ATTEMPTS_MAX = 5;
+/** A write fails with one of these codes if the clone belongs to another user, or is on a read-only disk. */
+const READ_ONLY_CODES = ['EACCES', 'EPERM', 'EROFS'];
 const SOURCE_FOLDERS = ['src', 'workers', 'bin'];
 /** Matches the sources that the build reads. It excludes hidden files, in which editors keep locks and backups. */
 const SOURCE_NAME = /^[^.].*\.(?:[cm]?ts|tsx|jsx?|json|css|html)$/;
@@ -109,10 +120,20 @@ function remove(folder, name) {
 }
 
 /**
+ * Throws unless this process may write to a folder, or create it. Without this check, npm and the compiler would print
+ * errors of their own, and a recursive `mkdirSync()` would report a read-only disk as ENOENT.
+ */
+function requireWritable(folder) {
+  if (existsSync(folder)) accessSync(folder, constants.W_OK);
+  else requireWritable(dirname(folder));
+}
+
+/**
  * Waits until no other process sets up this clone. Each adds its file before it looks for others, so two never both
  * proceed.
  */
 async function acquireLock() {
+  requireWritable(LOCKS);
   for (let attempt = 0; ; attempt++) {
     mkdirSync(LOCKS, { recursive: true });
     writeFileSync(join(LOCKS, `${process.pid}`), '');
@@ -144,6 +165,7 @@ async function run(activity, command, retryCommand = command) {
  * something out.
  */
 async function install() {
+  requireWritable(join(ROOT, 'node_modules'));
   const command = [
     // No dependency needs its install script.
     'npm ci --ignore-scripts --no-audit --no-fund --include=dev --include=optional --bin-links --install-strategy=hoisted',
@@ -160,6 +182,7 @@ async function install() {
 
 /** Builds, and repeats the build if an input was saved meanwhile, because its steps may have read different versions. */
 async function build() {
+  requireWritable(DIST);
   for (let attempt = 0; attempt < BUILD_ATTEMPTS_MAX; attempt++) {
     await remove(DIST, basename(BUILD_RECORD));
     for (const name of readdirSync(DIST)) {
@@ -176,13 +199,32 @@ async function build() {
   process.exit(1);
 }
 
-const canBuild = !process.argv.includes('--install-only');
-const wasBuilt = canBuild && isBuilt();
-if (findMissing() !== undefined || (canBuild && !wasBuilt)) {
+/** Does whatever is still needed once this process has the lock. */
+async function setUp() {
   await acquireLock();
   if (findMissing() !== undefined) await install();
   if (canBuild && !isBuilt()) await build();
   for (const name of readdirSync(LOCKS)) {
     if (name === `${process.pid}` || !isRunning(Number(name))) await remove(LOCKS, name);
   }
+}
+
+/** Exits with a remedy if the clone is read-only. Any other error is thrown again. */
+function explainReadOnly(error) {
+  if (!READ_ONLY_CODES.includes(error.code)) throw error;
+  process.stderr.write(
+    `This command must write to the clone of Oxide-KV, but cannot (${error.message}). ` +
+      'Make the clone writable, or copy it to a folder of your own.\n',
+  );
+  process.exit(1);
+}
+
+const canBuild = !process.argv.includes('--install-only');
+const wasBuilt = canBuild && isBuilt();
+try {
+  // Vitest or the bundler follows `--install-only`, and writes to the clone even if the build is current.
+  if (!canBuild) requireWritable(ROOT);
+  if (findMissing() !== undefined || (canBuild && !wasBuilt)) await setUp();
+} catch (error) {
+  explainReadOnly(error);
 }

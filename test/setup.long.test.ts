@@ -5,10 +5,11 @@ import { execSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { beforeEach, expect, test } from 'vitest';
+import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { temporaryDirectory } from './support/directories.ts';
 import { installNode } from './support/npm-packages.ts';
 import { ROOT } from './support/packed-package.ts';
+import { probeMount, requireKernel } from './support/requirements.ts';
 
 /**
  * Logs its first argument, and waits while the file `hold` exists. A build copies src/, writes a program that prints
@@ -36,9 +37,9 @@ beforeEach(() => {
   writeFileSync(join(clone, 'package.json'), '{ "type": "module" }');
 });
 
-function launch(name = 'oxide-kv', nodeOptions: readonly string[] = []) {
+function launch(name = 'oxide-kv', nodeOptions: readonly string[] = [], args: readonly string[] = []) {
   const env = { ...process.env, PATH: `${join(clone, 'tools')}:${process.env['PATH']}` };
-  const child = spawn(process.execPath, [...nodeOptions, join(clone, `bin/${name}.mjs`)], {
+  const child = spawn(process.execPath, [...nodeOptions, join(clone, `bin/${name}.mjs`), ...args], {
     cwd: join(clone, 'src'),
     env,
     detached: true,
@@ -215,4 +216,62 @@ test('a lock file that another program holds for a moment is removed later', asy
   writeFileSync(join(clone, 'scanner.cjs'), scanner);
   expect(await launch('oxide-kv', ['--require', join(clone, 'scanner.cjs')]).result).toMatchObject({ code: 0 });
   expect(readdirSync(join(clone, 'dist/.setup'))).toEqual([]);
+});
+
+const NOT_WRITABLE = {
+  code: 1,
+  stdout: '',
+  stderr: expect.stringMatching(/^This command must write to the clone.* \(E[A-Z]+\b.*folder of your own\.\n$/),
+};
+
+/**
+ * Runs a launcher that may write everywhere in the clone except where the shell command `protect` forbids it. It
+ * forgets the earlier calls of npm.
+ */
+function launchProtected(protect: string, name = 'oxide-kv', ...args: readonly string[]) {
+  // Permissions do not bind root, so root becomes the user `nobody`.
+  writeFileSync(join(clone, 'drop-root.cjs'), 'if (process.getuid() === 0) process.setuid(65534);');
+  writeFileSync(join(clone, 'log'), '');
+  execSync(`chmod -R a+rwX . && ${protect} && chmod a+w log`, { cwd: clone });
+  onTestFinished(() => void execSync('chmod -R u+w .', { cwd: clone }));
+  return launch(name, ['--require', join(clone, 'drop-root.cjs')], args).result;
+}
+
+test.for([
+  { protect: 'chmod -R a-w .', change: 'rm -r dist node_modules' },
+  { protect: 'chmod -R a-w .', change: 'touch src/a.ts' },
+  { protect: 'chmod a-w dist', change: 'touch src/a.ts' },
+  { protect: 'chmod a-w dist', change: 'touch src/a.ts; rmdir dist/.setup' },
+  { protect: 'chmod a-w dist', change: 'rm -r dist/*' },
+  { protect: 'chmod a-w dist/.setup', change: 'touch src/a.ts' },
+  { protect: 'chmod a-w dist/bin', change: 'touch src/a.ts' },
+  { protect: 'chmod a-w node_modules', change: 'rm node_modules/.package-lock.json' },
+  { protect: 'chmod a-w .', change: 'rm -r node_modules' },
+])('a clone is refused in one line, before npm runs, after $change and $protect', async ({ protect, change }) => {
+  await launch().result;
+  execSync(change, { cwd: clone });
+  expect(await launchProtected(protect)).toEqual(NOT_WRITABLE);
+  expect(readNpmCalls()).toEqual(['']);
+});
+
+test('a read-only clone with a current build runs, but its tests are refused in one line', async () => {
+  await launch().result;
+  expect(await launchProtected('chmod -R a-w .')).toMatchObject({ code: 0, stderr: '' });
+  expect(await launchProtected('chmod -R a-w .', 'setup', '--install-only')).toEqual(NOT_WRITABLE);
+});
+
+test('a read-only node_modules does not prevent a build', async () => {
+  await launch().result;
+  writeFileSync(join(clone, 'src/a.ts'), '');
+  expect(await launchProtected('chmod -R a-w node_modules')).toMatchObject({ code: 0 });
+  expect(readNpmCalls()).toEqual(['run']);
+});
+
+test('a read-only file system is refused in one line', requireKernel(['mount', 'umount'], probeMount), async () => {
+  mkdirSync(join(clone, 'dist'));
+  execSync('mount -t tmpfs -o ro tmpfs dist', { cwd: clone });
+  onTestFinished(() => void execSync('umount dist', { cwd: clone }));
+  const result = await launch().result;
+  expect(result).toEqual(NOT_WRITABLE);
+  expect(result.stderr).toContain('EROFS');
 });
