@@ -1,12 +1,21 @@
-/** A reporter for Vitest that prints the progress of a run in at most ten lines, and says why tests were skipped. */
+/** A reporter for Vitest that prints the progress of a run in at most ten lines, and says what the run left out. */
 import type { Reporter, TestModule, TestSpecification, Vitest } from 'vitest/node';
 
 const PROGRESS_LINES_MAX = 10;
 
 export default class ProgressReporter implements Reporter {
+  readonly #longFileCount: number | undefined;
   #logger: Vitest['logger'] | undefined;
   #fileCount = 0;
   #finishedCount = 0;
+
+  /**
+   * @param options.longFileCount the number of `*.long.test.ts` files, if the run excludes them. Vitest never sees
+   *   them.
+   */
+  constructor(options: { readonly longFileCount?: number } = {}) {
+    this.#longFileCount = options.longFileCount;
+  }
 
   onInit({ logger }: Vitest): void {
     this.#logger = logger;
@@ -30,7 +39,13 @@ export default class ProgressReporter implements Reporter {
     const slowTests = files
       .flatMap((file) => [...file.children.allTests('skipped')])
       .filter(({ tags }) => tags.length > 0);
-    if (slowTests.length > 0) {
+    if (this.#longFileCount !== undefined) {
+      this.#logger?.log(
+        ` Left out: ${slowTests.length} slow tests in these files, and all ${this.#longFileCount} files of long tests.\n` +
+          ' No test used a browser, a real etcd, Python or Go, and random tests ran only a sample.\n' +
+          ' "npm run test:long" runs most of the rest, and "npm run test:deep" all slow and long tests.',
+      );
+    } else if (slowTests.length > 0) {
       this.#logger?.log(` Skipped ${slowTests.length} slow tests, which "npm run test:deep" runs`);
     }
 

@@ -1,6 +1,7 @@
 /**
- * Decides in which runs a test takes part. `npm test` tries every feature once, the gate adds the long tests, and the
- * deep run has all of them. A test of a repaired fault stays in the gate, however slow it is.
+ * Decides in which runs a test takes part. `npm test` runs only the quick tests: it leaves out every test with a tag,
+ * and every file named `*.long.test.ts`. The gate adds the long tests, and the deep run has all of them. A test of a
+ * repaired fault stays in the gate, however slow it is.
  *
  * @example
  *   test('a range of 50 MiB arrives complete', LONG, async () => { … });
