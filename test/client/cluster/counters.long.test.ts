@@ -5,7 +5,7 @@ import { sharded } from '../../../src/client/sharding/sharded.ts';
 import { TransactionAttempt } from '../../../src/client/transaction.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { runInVirtualTime } from './virtual-fixture.ts';
+import { awaitInVirtualTime, runInVirtualTime } from './virtual-fixture.ts';
 
 test('400 increments from 16 clients all succeed', () =>
   runInVirtualTime(1, async (cluster) => {
@@ -22,9 +22,7 @@ test.each([
   ['shards', 2],
 ])('an increment that loses every race ends after timeoutMs, on %s', async (_, clusterCount) => {
   const timeoutMs = 2000;
-  const starts = Array.from({ length: clusterCount }, (_each, seed) =>
-    VirtualCluster.start({ nodes: 1, seed, autoAdvances: true }),
-  );
+  const starts = Array.from({ length: clusterCount }, (_each, seed) => VirtualCluster.start({ nodes: 1, seed }));
   const clusters = await Promise.all(starts);
   onTestFinished(async () => void (await Promise.all(clusters.map((cluster) => cluster.stop()))));
   const open = (): ClusterClient => {
@@ -32,8 +30,8 @@ test.each([
     return clusterCount === 1 ? at(clients, 0) : sharded(clients);
   };
   const [client, rival] = [open(), open()];
-  await rival.set('n', '7');
-  await client.get('n');
+  await awaitInVirtualTime(clusters, rival.set('n', '7'));
+  await awaitInVirtualTime(clusters, client.get('n'));
 
   // The rival writes after every read.
   // oxlint-disable-next-line unbound-method -- it is called with its object
@@ -49,9 +47,9 @@ test.each([
   // A sharded client uses the clock of its first cluster.
   const { time } = at(clusters, 0);
   const startMs = time.nowMs();
-  await expect(client.increment('n')).rejects.toMatchObject({ code: 'overloaded' });
+  await expect(awaitInVirtualTime(clusters, client.increment('n'))).rejects.toMatchObject({ code: 'overloaded' });
   expect(time.nowMs() - startMs).toBeGreaterThanOrEqual(timeoutMs);
   expect(time.nowMs() - startMs).toBeLessThan(timeoutMs + 1000);
   spy.mockRestore();
-  expect(await client.getText('n')).toBe('7');
+  expect(await awaitInVirtualTime(clusters, client.getText('n'))).toBe('7');
 });

@@ -1,6 +1,7 @@
 /** Tests that the executor performs commands on a cluster. */
 import { expect, onTestFinished, test } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
+import { awaitInVirtualTime } from '../../client/cluster/virtual-fixture.ts';
 import { startCluster } from '../../cluster/support.ts';
 import { openExecutor } from './open-executor.ts';
 
@@ -16,18 +17,18 @@ test('the loss of an acknowledged write is reported as a violation', async () =>
 });
 
 test('a reset of a simulated cluster ends its disk and clock faults, and causes no violation', async () => {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1, autoAdvances: true });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 1 });
   onTestFinished(() => cluster.stop());
   const { executor, run } = openExecutor(cluster);
-  await run('set color red');
+  await awaitInVirtualTime([cluster], run('set color red'));
   cluster.node(1).setDisk('full');
-  await cluster.node(1).restart();
+  await awaitInVirtualTime([cluster], cluster.node(1).restart());
   cluster.node(2).setDisk('failing');
   cluster.node(3).setClock('losing');
-  await run('reset');
+  await awaitInVirtualTime([cluster], run('reset'));
   for (const node of cluster.view().nodes) {
     expect(node).toMatchObject({ state: 'running', hardware: { disk: 'healthy', clock: 'normal' } });
   }
-  expect(await run('get color')).toBe('no such key');
+  expect(await awaitInVirtualTime([cluster], run('get color'))).toBe('no such key');
   expect(executor.summary.verdict).not.toBe('violated');
 });

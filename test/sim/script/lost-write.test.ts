@@ -7,6 +7,8 @@ import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { parseCommand } from '../../../src/sim/script/commands.ts';
 import { Executor } from '../../../src/sim/script/executor.ts';
 import type { ActionResult } from '../../../src/sim/script/action.ts';
+import { assert } from '../../../src/lib/assert.ts';
+import { awaitInVirtualTime } from '../../client/cluster/virtual-fixture.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 
@@ -19,7 +21,6 @@ async function startExecutor(mutantName?: string): Promise<Executor> {
     mutantRegistry,
     nodes: 5,
     seed: 3,
-    autoAdvances: true,
     ...(mutantName === undefined ? {} : { mutantName }),
   });
   const executor = new Executor(cluster);
@@ -33,7 +34,9 @@ async function startExecutor(mutantName?: string): Promise<Executor> {
 function runCommand(executor: Executor, text: string): Promise<ActionResult> {
   const parsed = parseCommand(text);
   if (parsed.kind === 'error') throw new Error(parsed.message);
-  return executor.perform(parsed.action);
+  const { cluster } = executor;
+  assert(cluster instanceof VirtualCluster, 'Expected a simulated cluster');
+  return awaitInVirtualTime([cluster], executor.perform(parsed.action));
 }
 
 /** Waits for a leader other than `oldLeader`, and returns it. */

@@ -2,17 +2,19 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { LINK_NODE_ID_MAX } from '../../../src/net/faults/faults.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
+import { awaitInVirtualTime } from '../../client/cluster/virtual-fixture.ts';
 import { LONG } from '../../support/tags.ts';
 
 async function startCluster(nodes = 1): Promise<VirtualCluster> {
-  const cluster = await VirtualCluster.start({ nodes, seed: 5, autoAdvances: true });
+  const cluster = await VirtualCluster.start({ nodes, seed: 5 });
   onTestFinished(() => cluster.stop());
   return cluster;
 }
 
 test('an id is free again in a new run', async () => {
   const cluster = await startCluster();
-  const addLearner = async (): Promise<number> => (await cluster.addNode({ learner: true })).id;
+  const addLearner = async (): Promise<number> =>
+    (await awaitInVirtualTime([cluster], cluster.addNode({ learner: true }))).id;
   expect(await addLearner()).toBe(2);
 
   await cluster.time.restart({ nodes: 1, seed: 5, timeoutOrder: [] });
@@ -22,11 +24,11 @@ test('an id is free again in a new run', async () => {
 test('the id of a removed node is reused only after all other ids', LONG, async () => {
   const cluster = await startCluster();
   for (let expectedId = 2; expectedId <= LINK_NODE_ID_MAX; expectedId++) {
-    const { id } = await cluster.addNode({ learner: true });
+    const { id } = await awaitInVirtualTime([cluster], cluster.addNode({ learner: true }));
     expect(id).toBe(expectedId);
-    await cluster.removeNode(id);
+    await awaitInVirtualTime([cluster], cluster.removeNode(id));
   }
-  expect((await cluster.addNode({ learner: true })).id).toBe(2);
+  expect((await awaitInVirtualTime([cluster], cluster.addNode({ learner: true }))).id).toBe(2);
 });
 
 test('a membership change with an unknown option is rejected, and changes nothing', LONG, async () => {
@@ -40,12 +42,12 @@ test('a membership change with an unknown option is rejected, and changes nothin
 test('reset() replaces a wiped node, so that the cluster tolerates a failure again', LONG, async () => {
   const cluster = await startCluster(3);
   const client = cluster.client();
-  await client.set('a', '1');
+  await awaitInVirtualTime([cluster], client.set('a', '1'));
   await cluster.node(1).wipe();
-  await cluster.reset();
+  await awaitInVirtualTime([cluster], cluster.reset());
   expect(cluster.view().nodes.map(({ memberRole }) => memberRole)).toEqual(['voter', 'voter', 'voter']);
 
   await cluster.node(cluster.view().leader).crash();
-  expect(await client.getText('a')).toBeUndefined();
-  await client.set('a', '2');
+  expect(await awaitInVirtualTime([cluster], client.getText('a'))).toBeUndefined();
+  await awaitInVirtualTime([cluster], client.set('a', '2'));
 });
