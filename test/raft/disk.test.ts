@@ -24,7 +24,7 @@ function createFollower(options: Partial<RaftOptions> = {}): Raft {
 }
 
 describe('a disk that fails', () => {
-  it('keeps the core from applying entries that were never written (sim --profile core --seed 2694)', () => {
+  it('keeps the core from applying entries that were never written', () => {
     const raft = createFollower();
     const entries = [makeEntry({ term: 1, index: 1, kind: 'command', payload: encodeUtf8('x') })];
     const header = { from: 2, to: 1, term: 1 };
@@ -43,7 +43,7 @@ function createEntry(term: number, index: number): Entry {
 }
 
 describe('a write with a snapshot', () => {
-  it('discards the log on disk if an earlier snapshot in the same write has already replaced the log (sim --seed 157944)', () => {
+  it('discards the log on disk if an earlier snapshot in the same write has already replaced the log', () => {
     const raft = createFollower({ entries: [1, 2, 3, 4, 5].map((index) => createEntry(1, index)) });
     const config = bootstrapConfig([1, 2, 3]);
     const deliverSnapshot = (index: number): void =>

@@ -110,6 +110,27 @@ describe.each(ENGINES)('a cluster whose disks are all full (%s)', (_, storage) =
   });
 });
 
+test('followers report that their disks have run low before a leader with the same problem gives way to them', () => {
+  const raft = { electionMs: 200, heartbeatMs: 20, storageStallMs: 100 };
+  const { network, leader, term } = startCluster({ raft });
+  const followers = [1, 2, 3].filter((id) => id !== leader);
+
+  // No write fails, so each node notices only at its next check of the free space. A restart shifts the checks of the
+  // followers against those of the leader, and the delay shifts the moment at which the disks run low against both.
+  for (let delayMs = 0; delayMs < 300; delayMs += 20) {
+    network.run(network.nowMs + 1000);
+    for (const id of followers) network.crash(id);
+    for (const id of followers) network.start(id);
+    network.run(network.nowMs + 1000 + delayMs);
+
+    fillDisks(network, [1, 2, 3], 2 ** 20);
+    network.run(network.nowMs + 1000);
+    expect(network.hosts.map(({ runningNode }) => runningNode.status().storage)).toEqual(['full', 'full', 'full']);
+    expect(network.host(leader).runningNode.status().raft).toMatchObject({ role: 'leader', term });
+    removeDiskLimits(network);
+  }
+});
+
 describe('a cluster in which some disks are full', () => {
   test('replaces a leader whose disk is full only if a majority of the nodes has free space', () => {
     for (const fullDiskCount of [1, 2]) {

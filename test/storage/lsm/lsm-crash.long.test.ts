@@ -338,11 +338,6 @@ function runRandomOperations(seed: string): {
   return counters;
 }
 
-test('a tree that is closed before it commits a background compaction leaves no files behind', () => {
-  // This seed once revealed the bug that the title describes.
-  runRandomOperations('fresh/481922');
-});
-
 test('a tree returns the same read results as the model throughout random operations', () => {
   const total = { restarts: 0, installs: 0, checks: 0 };
   const runCount = scaleIterations(80);

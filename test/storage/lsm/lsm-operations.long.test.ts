@@ -461,6 +461,24 @@ describe('compaction', () => {
     }
   });
 
+  test('with a background compactor, a job that has finished but is not committed when the tree is closed leaves no files', () => {
+    const fs = newDisk();
+    const compactor = new ManualCompactor(fs);
+    const store = openStore(fs, TINY_OPTIONS, compactor);
+    const writer = new VersionWriter([store.engine]);
+    for (let index = 1; index <= 2; index++) {
+      writeRandomVersions(writer, new Random(index), { count: 60 });
+      saveCheckpoint(store, { index, term: 1 });
+    }
+    store.engine.doBackgroundWork();
+    const fileCount = fs.list(DIRECTORY).length;
+    compactor.runPendingJobs();
+    expect(fs.list(DIRECTORY).length).toBeGreaterThan(fileCount);
+
+    store.close();
+    expectFilesMatchManifest(fs);
+  });
+
   test('with a background compactor, the file numbers reserved for a job are not reused after a restart', () => {
     const fs = newDisk();
     const compactor = new ManualCompactor(fs);
