@@ -347,6 +347,29 @@ describe('committed is durable', () => {
     });
   });
 
+  test('counts a node that has lost a committed entry until the restored entry is durable', () => {
+    const cluster = new FakeCluster().elect('').commit();
+    cluster.node(1).append(1, 'a');
+    cluster.node(2).copyLogFrom(cluster.node(1));
+    cluster.observe(1, 2);
+    cluster.node(1).commitUpTo(2);
+    cluster.observe(1);
+
+    // Only n1 and n2 had the entry. n2 loses it, and receives it again while its disk is full.
+    cluster.crash(2);
+    cluster.start(2);
+    cluster.node(2).entries.length = 1;
+    cluster.node(2).isAbstaining = true;
+    cluster.observe(2);
+    Object.assign(cluster.node(2).copyLogFrom(cluster.node(1)), { isAbstaining: false, storage: 'full', durable: 1 });
+    cluster.observe(2);
+
+    // Any restart makes the checker count the copies.
+    cluster.crash(3);
+    cluster.start(3);
+    expect(() => cluster.observe(3)).not.toThrow();
+  });
+
   test('accepts the loss of an uncommitted entry', () => {
     const cluster = new FakeCluster().elect('ab');
     cluster.node(2).commitUpTo(1);
