@@ -49,7 +49,7 @@ async function type(demo: CliProcess, command: string, outcome: RegExp): Promise
 const FEATURE_CHECKS: Readonly<Record<string, (first: string, second: string) => Promise<void>>> = {
   async "election restriction, and Raft's other rules"(sim) {
     // This is the first seed that the search would report.
-    const { out } = await start(`${sim} --seed 7`).finished;
+    const { out } = await start(`${sim} --seed 3`).finished;
     expect(out).toContain('violates leader completeness');
   },
 

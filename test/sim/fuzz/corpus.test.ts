@@ -1,30 +1,29 @@
 /**
- * Checks that the fuzzer's regression corpus is complete, and replays its seeds. The unmodified code must violate no
- * invariant, and every mutant (a deliberately injected bug) must still be caught.
+ * Checks that the corpus has a seed for every mutant (a deliberately injected bug), and replays those seeds. Each run
+ * must fail with its mutant, and pass without it.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
-import { type CorpusEntry, formatCorpusEntry, parseCorpus, replayEntry } from '../../support/corpus.ts';
+import { type CorpusEntry, formatCorpus, parseCorpus } from '../../support/corpus.ts';
 import { LONG } from '../../support/tags.ts';
 
 const CORPUS = parseCorpus(readFileSync(join(import.meta.dirname, 'corpus.jsonl'), 'utf8'));
-const mutantEntries = CORPUS.filter((entry) => entry.broken !== undefined);
-const fixedEntries = CORPUS.filter((entry) => entry.broken === undefined);
+const ADVICE = 'Renew the seeds with: npm run tool -- corpus';
 
 describe('the corpus', () => {
-  test('has a seed for every mutant', () => {
-    const coveredNames = new Set(mutantEntries.map((entry) => entry.broken));
-    const mutantNames = MUTANTS.map(({ name }) => name);
-    const missing = mutantNames.filter((name) => !coveredNames.has(name));
-    expect(missing, 'find seeds for them: npm run tool -- corpus --find').toEqual([]);
+  test('has one seed for each mutant', () => {
+    const coveredNames = CORPUS.map(({ broken }) => broken);
+    expect(coveredNames, ADVICE).toEqual(MUTANTS.map(({ name }) => name));
   });
 
   test('parses what it formats, and rejects invalid entries', () => {
-    expect(parseCorpus(CORPUS.map(formatCorpusEntry).join('\n'))).toEqual(CORPUS);
-    expect(() => parseCorpus('{"profile":"core","seed":1.5,"finding":""}')).toThrow('line 1');
-    expect(() => parseCorpus('{"profile":"none","seed":1,"finding":""}')).toThrow('line 1');
+    expect(parseCorpus(formatCorpus(CORPUS))).toEqual(CORPUS);
+    expect(() => parseCorpus('{"profile":"core","seed":1.5,"broken":"any-log-wins"}')).toThrow('line 1');
+    expect(() => parseCorpus('{"profile":"none","seed":1,"broken":"any-log-wins"}')).toThrow('line 1');
+    expect(() => parseCorpus('{"profile":"core","seed":1}')).toThrow('line 1');
   });
 });
 
@@ -34,21 +33,16 @@ describe('the corpus', () => {
  */
 const FOLLOWING_SEED_COUNT = 12;
 
-/** Whether the seed, or one of the next few seeds, catches the mutant. */
-function isCaught(entry: CorpusEntry): boolean {
-  for (let i = 0; i <= FOLLOWING_SEED_COUNT; i++) {
-    if (replayEntry({ ...entry, seed: entry.seed + i }) !== undefined) return true;
+/** Returns the entry's seed if it catches the mutant, or else the first of the next few seeds that does. */
+function findCatchingSeed({ profile, seed: firstSeed, broken }: CorpusEntry): number {
+  for (let seed = firstSeed; seed <= firstSeed + FOLLOWING_SEED_COUNT; seed++) {
+    if (simulate(profile, { seed, mutantName: broken }).failure !== undefined) return seed;
   }
-  return false;
+  throw new Error(`${profile} ${firstSeed} and the next seeds no longer catch ${broken}. ${ADVICE}`);
 }
 
-test.each(fixedEntries.map((entry) => [`${entry.profile} ${entry.seed}`, entry] as const))(
-  'the corpus shows no violation: %s',
-  LONG,
-  (_, entry) => expect(replayEntry(entry)).toBeUndefined(),
-);
-
-test.each(mutantEntries.map((entry) => [entry.broken, entry] as const))('still catches %s', LONG, (name, entry) => {
-  const failureMessage = `${entry.profile} ${entry.seed} and the next seeds no longer catch ${name}. Find another seed with: npm run tool -- corpus --find`;
-  expect(isCaught(entry), failureMessage).toBe(true);
+test.each(CORPUS.map((entry) => [entry.broken, entry] as const))('still catches %s', LONG, (_, entry) => {
+  const seed = findCatchingSeed(entry);
+  const { failure } = simulate(entry.profile, { seed });
+  expect(failure, `${entry.profile} ${seed} also fails without the mutant`).toBeUndefined();
 });

@@ -1,9 +1,7 @@
-/**
- * Runs the fuzzer with arbitrary seeds, which `npm run test:search` varies. Seeds that found bugs are in the corpus.
- */
+/** Runs the fuzzer with arbitrary seeds, which `npm run test:search` varies. */
 import { expect, test } from 'vitest';
 import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
-import { replayEntry } from '../../support/corpus.ts';
+import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
 import { listSeeds } from '../../support/seed.ts';
 import { DEEP } from '../../support/tags.ts';
 
@@ -23,12 +21,12 @@ test.each([
   ['steady', 2],
 ] as const)('finds no violation: profile %s, %i seeds', DEEP, (profile, count) => {
   for (const seed of listSeeds(count)) {
-    expect(replayEntry({ profile, seed, finding: '' }), `seed ${seed}`).toBeUndefined();
+    expect(simulate(profile, { seed }).failure, `seed ${seed}`).toBeUndefined();
   }
 });
 
 test('finds no violation with continuous membership changes', () => {
   const seeds = listSeeds(300).filter(hasMemberChurn);
   expect(seeds.length).toBeGreaterThan(10);
-  for (const seed of seeds) expect(replayEntry({ profile: 'core', seed, finding: '' }), `seed ${seed}`).toBeUndefined();
+  for (const seed of seeds) expect(simulate('core', { seed }).failure, `seed ${seed}`).toBeUndefined();
 });

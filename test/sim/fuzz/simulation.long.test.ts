@@ -1,4 +1,4 @@
-/** Tests the simulator that runs complete nodes, not only their Raft cores. The corpus tests run many more seeds. */
+/** Tests the simulator that runs complete nodes, not only their Raft cores. `npm run sim:gate` runs more seeds. */
 import { describe, expect, test } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
@@ -8,7 +8,7 @@ function runSeed(seed: number, omittedFaults: readonly number[] = []): RunResult
 }
 
 /** This seed gives a short run with many kinds of faults. */
-const SEED = 14;
+const SEED = 21;
 
 describe('a run', () => {
   const baseline = runSeed(SEED);

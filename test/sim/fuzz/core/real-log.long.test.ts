@@ -194,12 +194,11 @@ describe('the profile log', () => {
     }
   });
 
-  it.each([
-    ['truncates-only-in-memory', 12],
-    ['never-syncs', 1],
-    ['directory-without-sync', 1],
-  ])('detects a log that has the injected bug %s', (mutantName, firstSeed) => {
-    const seeds = Array.from({ length: 60 }, (_, i) => firstSeed + i);
-    expect(seeds.some((seed) => simulate('log', { seed, mutantName }).failure !== undefined)).toBe(true);
-  });
+  it.each(['truncates-only-in-memory', 'never-syncs', 'directory-without-sync'])(
+    'detects a log that has the injected bug %s',
+    (mutantName) => {
+      const seeds = Array.from({ length: 60 }, (_, i) => i + 1);
+      expect(seeds.some((seed) => simulate('log', { seed, mutantName }).failure !== undefined)).toBe(true);
+    },
+  );
 });
