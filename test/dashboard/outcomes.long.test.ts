@@ -11,7 +11,7 @@ import { openSession, SMALL_TERMINAL } from './support.ts';
 
 /** Starts a cluster that n1 leads, and in which three writes to the same key have been acknowledged. */
 async function start(options: Partial<VirtualClusterOptions> = {}) {
-  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1], isManual: true, ...options });
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1], ...options });
   const runner = new CommandRunner(cluster);
   const announced: Outcome[] = [];
   const outcomes = new Outcomes(runner.executor, (outcome) => announced.push(outcome));

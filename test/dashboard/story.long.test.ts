@@ -8,8 +8,8 @@ import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 const LAST_LINE = /^The cluster keeps running/m;
 
 async function startStory(nodes: number) {
-  // A manual cluster has no real timer, so the story stalls here if any of its steps waits for real time.
-  const cluster = await VirtualCluster.start({ nodes, seed: 5, timeoutOrder: [1], isManual: true });
+  // A simulated cluster has no real timer, so the story stalls here if any of its steps waits for real time.
+  const cluster = await VirtualCluster.start({ nodes, seed: 5, timeoutOrder: [1] });
   const onEvent = vi.spyOn(cluster, 'onEvent');
   const lines: string[] = [];
   const controller = new AbortController();

@@ -133,8 +133,7 @@ export class Story {
   /** Counts the polls instead of the time, so that a suspended process does not give up when it continues. */
   async #poll(condition: () => boolean): Promise<boolean> {
     for (let waitedMs = 0; waitedMs < WAIT_MS_MAX && !this.#isStopped; waitedMs += POLL_MS) {
-      // A quiet simulated cluster publishes its views by real time, which may be far behind the time that this wait
-      // counts.
+      // A simulated cluster publishes no views while nothing happens in it.
       this.#outcomes.observe(this.#cluster.view());
       if (condition()) return true;
       await sleepFor(this.#runner.executor.clock, POLL_MS);

@@ -78,7 +78,6 @@ export class Run {
         mutantRegistry,
         defersStart: true,
         isTraced: true,
-        isManual: true,
       }),
     );
 
