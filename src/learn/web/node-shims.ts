@@ -15,7 +15,7 @@ let turn = 0;
 channel.port1.addEventListener('message', runNextTurn);
 channel.port1.start();
 
-/** This is far more than the longest chain of promises that a simulated process settles in one turn. */
+/** This is far more than the longest chain of promises that a simulation settles in one turn. */
 const MICROTASKS_PER_TURN = 200;
 
 function runNextTurn(): void {
@@ -59,17 +59,12 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
 }
 
 /**
- * Replaces `AsyncLocalStorage` of `node:async_hooks`. Simulated processes run one after the other, and each runs until
- * its promises have settled. A stored value therefore only has to last for one turn of the event loop.
+ * Replaces `AsyncLocalStorage` of `node:async_hooks`. The clients of a simulated cluster run in turn, each until its
+ * promises have settled. A stored value therefore only has to last for one turn of the event loop.
  */
 export class AsyncLocalStorage<T> {
   #store: T | undefined;
   #turn = -1;
-
-  /** Returns the function unchanged, because a stored value does not outlive its turn of the event loop. */
-  static bind<F>(callback: F): F {
-    return callback;
-  }
 
   getStore(): T | undefined {
     return this.#turn === turn ? this.#store : undefined;
@@ -85,7 +80,6 @@ export class AsyncLocalStorage<T> {
 /** The page uses neither sockets nor certificates. */
 export const connect = undefined;
 export const isIP = undefined;
-export const types = undefined;
 export const createSecureContext = undefined;
 export const createPrivateKey = undefined;
 export const X509Certificate = undefined;
