@@ -40,12 +40,12 @@ export interface HistoryStatus {
 }
 
 /**
- * Where a request came from: the user's commands, the generated load, or external clients. Each source is one process
- * in the history.
+ * Where a request came from: the user's commands, the generated load, or any client of a traced run. Each source is one
+ * process in the history.
  */
-export type RequestSource = 'user' | 'load' | 'external';
+export type RequestSource = 'user' | 'load' | 'trace';
 
-export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { user: 1, load: 2, external: 3 };
+export const PROCESS_IDS: Readonly<Record<RequestSource, number>> = { user: 1, load: 2, trace: 3 };
 
 /**
  * An operation on one key, with its response. `revision` is the revision of the store after a put or at a read.
