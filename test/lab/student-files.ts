@@ -22,12 +22,15 @@ export default class Raft {
 }`;
 }
 
-/** Writes files into a folder that is removed when the test ends, and returns the path of the first file. */
-export function writeFiles(source: string | Readonly<Record<string, string>>): string {
+/**
+ * Writes files into a folder that is removed when the test ends, and returns the path of the first file. A concurrent
+ * test must pass the `onTestFinished` of its context.
+ */
+export function writeFiles(source: string | Readonly<Record<string, string>>, onFinished = onTestFinished): string {
   const files = Object.entries(typeof source === 'string' ? { 'raft.ts': source } : source);
   // The space and the parentheses in the path test the parsing of stack traces.
   const folder = mkdtempSync(join(tmpdir(), 'oxide-kv lab (1)-'));
-  onTestFinished(() => rmSync(folder, { recursive: true }));
+  onFinished(() => rmSync(folder, { recursive: true }));
   for (const [name, text] of files) {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     writeFileSync(join(folder, name), text);

@@ -1,6 +1,6 @@
 /** A mistake in Python or Go that has nothing to do with Raft must be reported with its cause and the student's line. */
 import { basename } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { type TestContext, describe, expect, test } from 'vitest';
 import type { Language } from '../../../src/lab/languages.ts';
 import { formatReport } from '../../../src/lab/report/report.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
@@ -19,8 +19,6 @@ const PYTHON_ACCIDENTS: readonly Accident[] = [
   ['exit(3)', /^SystemExit/],
   ['input()', /^EOFError/],
   ['while True: self.round += 1', /endless loop/],
-  ['sum(itertools.repeat(0))', /endless loop/, 'import itertools'],
-  ['queue.Queue().get()', /waits for ever/, 'import queue'],
   ['self.start_election()', /calls itself/],
   ['self.leak = [0] * 10**9', /out of memory/],
   ['now()', /cannot run time\.time/, 'from time import time as now'],
@@ -36,7 +34,6 @@ const GO_ACCIDENTS: readonly Accident[] = [
   ['count := 1', /count.* not used|not used: count/],
   ['r.round = r.log[7].Term', /index out of range/],
   ['for { r.round++ }', /endless loop/],
-  ['var lock sync.Mutex; lock.Lock(); lock.Lock()', /waits for ever/, 'import "sync"'],
   ['r.OnTimer(name)', /calls itself/],
   ['for leak := [][]byte{}; ; { leak = append(leak, make([]byte, 1<<24)) }', /out of memory/],
   ['go r.save()', /cannot run a goroutine/],
@@ -44,6 +41,16 @@ const GO_ACCIDENTS: readonly Accident[] = [
   ['log.Fatal("no")', /cannot run log\.Fatal/, 'import "log"'],
   ['r.io.Send(r.io.ID(), RequestVote{})', /sends a message to itself/],
   ['r.io.Send(2, &RequestVote{})', /\*RequestVote is not in Messages/],
+];
+
+/**
+ * The lab needs longest for these, so they run at the same time. Only the first one uses the CPU meanwhile. Further
+ * loops would take the cores from the test file that runs beside this one.
+ */
+const SLOW_ACCIDENTS: readonly (readonly [Language, ...Accident])[] = [
+  ['python', 'sum(itertools.repeat(0))', /endless loop/, 'import itertools'],
+  ['python', 'queue.Queue().get()', /waits for ever/, 'import queue'],
+  ['go', 'var lock sync.Mutex; lock.Lock(); lock.Lock()', /waits for ever/, 'import "sync"'],
 ];
 
 function insertStatement(language: Language, statement: string, imports = ''): readonly Edit[] {
@@ -59,19 +66,26 @@ function insertStatement(language: Language, statement: string, imports = ''): r
   ];
 }
 
+async function expectExplanation(
+  [language, statement, message, imports]: readonly [Language, ...Accident],
+  { onTestFinished }: TestContext,
+): Promise<void> {
+  const path = writeNode(language, insertStatement(language, statement, imports), {}, onTestFinished);
+  expect(findCodeError(await runLab(path, { seed: 1 }))).toMatchObject({
+    message: expect.stringMatching(message),
+    location: { source: statement },
+  });
+}
+
 const VOTES_TWICE = { python: ['and is_free', ''], go: ['r.votedFor == 0 ||', 'true ||'] } as const;
 
 describe('the lab', { ...NEEDS_LANGUAGES, timeout: 300_000 }, () => {
   test.for([
     ...PYTHON_ACCIDENTS.map((accident) => ['python', ...accident] as const),
     ...GO_ACCIDENTS.map((accident) => ['go', ...accident] as const),
-  ])('explains in %s: %s', async ([language, statement, message, imports]) => {
-    const result = await runLab(writeNode(language, insertStatement(language, statement, imports)), { seed: 1 });
-    expect(findCodeError(result)).toMatchObject({
-      message: expect.stringMatching(message),
-      location: { source: statement },
-    });
-  });
+  ])('explains in %s: %s', expectExplanation);
+
+  test.concurrent.for(SLOW_ACCIDENTS)('explains in %s: %s', expectExplanation);
 
   test.for<[Language, Edit, RegExp, string]>([
     ['go', ['type read struct', 'var debug = true\ntype read struct'], /package variable debug/, 'var debug = true'],
