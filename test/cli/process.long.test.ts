@@ -334,40 +334,6 @@ test('lesson FILE serves the page, and prints the link to the level', async () =
   expect(await lesson.stop('SIGINT')).toMatchObject({ exitStatus: 0, err: '' });
 });
 
-test.each(['node', 'serve'])('%s exits with an error when its disk has failed permanently', async (command) => {
-  const port = await findFreePorts(2);
-  const data = join(directory, `failing-${command}`);
-  const isNode = command === 'node';
-  const clientAddress = `127.0.0.1:${isNode ? port + 1 : port}`;
-  const addressArgs = isNode
-    ? ['--addr', `127.0.0.1:${port}`, '--client-addr', clientAddress]
-    : ['--nodes', '1', '--client-port', String(port)];
-  const server = new CliProcess([command, '--json', '--data', data, ...addressArgs]);
-  await server.waitForOutput(/"event":"ready"/);
-  const env = { OXIDE_KV_ENDPOINT: clientAddress };
-  expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
-  await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
-  expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
-  const expectedOutput = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
-  expect(await server.finished).toMatchObject({ exitStatus: 1, out: expectedOutput });
-});
-
-test.each(['node', 'serve'])('%s serves health checks, but no data, at --listen-metrics-urls', async (command) => {
-  const port = await findFreePorts(3);
-  const probeUrl = `http://127.0.0.1:${port + 2}`;
-  const addressArgs =
-    command === 'node'
-      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', `127.0.0.1:${port + 1}`]
-      : ['--nodes', '1', '--client-port', String(port)];
-  const data = join(directory, `probes-${command}`);
-  const server = new CliProcess([command, '--json', '--data', data, ...addressArgs, '--listen-metrics-urls', probeUrl]);
-  onTestFinished(async () => void (await server.stop()));
-  await server.waitForOutput(/"event":"ready"/);
-
-  await expect.poll(async () => (await fetch(`${probeUrl}/readyz`)).status).toBe(200);
-  expect((await fetch(`${probeUrl}/v3/kv/range`, { method: 'POST', body: '{"key":"YQ=="}' })).status).toBe(404);
-});
-
 test('a server stops when the npx process that started it is killed', async () => {
   const argv = [process.execPath, BIN, 'serve', '--json', '--client-port', '0', '--data', join(directory, 'npx')];
   // The trailing `exit` keeps the shell alive as the server's parent. Without it, the shell would replace itself with
@@ -381,7 +347,56 @@ test('a server stops when the npx process that started it is killed', async () =
   await once(npx.stdout, 'end');
 });
 
-test('node: may restart at a new address with the same --cluster name, but rejects its data directory with another name or none', async () => {
+// The next tests run at the same time, because a new node without peers waits five seconds before it elects itself.
+test.concurrent.each(['node', 'serve'])(
+  '%s exits with an error when its disk has failed permanently',
+  async (command) => {
+    const port = await findFreePorts(2);
+    const data = join(directory, `failing-${command}`);
+    const isNode = command === 'node';
+    const clientAddress = `127.0.0.1:${isNode ? port + 1 : port}`;
+    const addressArgs = isNode
+      ? ['--addr', `127.0.0.1:${port}`, '--client-addr', clientAddress]
+      : ['--nodes', '1', '--client-port', String(port)];
+    const server = new CliProcess([command, '--json', '--data', data, ...addressArgs]);
+    await server.waitForOutput(/"event":"ready"/);
+    const env = { OXIDE_KV_ENDPOINT: clientAddress };
+    expect(await runInProcess(['set', 'k', 'v'], { env })).toMatchObject({ code: 0 });
+    await rm(join(data, isNode ? '' : 'node-1', 'snapshots'), { recursive: true });
+    expect(await runInProcess(['snapshot'], { env })).toMatchObject({ code: 1 });
+    const expectedOutput = expect.stringMatching(/"code":"stopped","message":"[^\n]*ENOENT[^\n]*\n$/);
+    expect(await server.finished).toMatchObject({ exitStatus: 1, out: expectedOutput });
+  },
+);
+
+test.concurrent.for(['node', 'serve'])(
+  '%s serves health checks, but no data, at --listen-metrics-urls',
+  async (command, context) => {
+    const port = await findFreePorts(3);
+    const probeUrl = `http://127.0.0.1:${port + 2}`;
+    const addressArgs =
+      command === 'node'
+        ? ['--addr', `127.0.0.1:${port}`, '--client-addr', `127.0.0.1:${port + 1}`]
+        : ['--nodes', '1', '--client-port', String(port)];
+    const data = join(directory, `probes-${command}`);
+    const server = new CliProcess([
+      command,
+      '--json',
+      '--data',
+      data,
+      ...addressArgs,
+      '--listen-metrics-urls',
+      probeUrl,
+    ]);
+    context.onTestFinished(async () => void (await server.stop()));
+    await server.waitForOutput(/"event":"ready"/);
+
+    await context.expect.poll(async () => (await fetch(`${probeUrl}/readyz`)).status).toBe(200);
+    expect((await fetch(`${probeUrl}/v3/kv/range`, { method: 'POST', body: '{"key":"YQ=="}' })).status).toBe(404);
+  },
+);
+
+test.concurrent('node: may restart at a new address with the same --cluster name, but rejects its data directory with another name or none', async () => {
   const basePort = await findFreePorts(4);
   const path = join(directory, 'moved');
   const start = (port: number, ...extraArgs: readonly string[]): CliProcess =>
