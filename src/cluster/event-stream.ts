@@ -103,10 +103,14 @@ export class EventStream {
     if (this.#history.length > HISTORY_MAX) this.#history = this.#history.slice(-HISTORY_MAX);
   }
 
-  /** Sets `times` on an event that repeats an earlier one. The counts of a node restart when its role changes. */
+  /**
+   * Sets `times` on an event that repeats an earlier one. The counts of a node restart when its role changes, unless it
+   * only begins a pre-vote, which changes nothing yet.
+   */
   #countRepetition(event: ClusterEvent): ClusterEvent {
-    const { node, kind, text } = event;
-    if (kind === 'role') {
+    const { node, kind, text, detail } = event;
+    const beginsPreVote = detail.kind === 'role' && detail.to === 'preCandidate';
+    if (kind === 'role' && !beginsPreVote) {
       for (const [key, { nodes }] of this.#repetitions) if (nodes.has(node)) this.#repetitions.delete(key);
     }
     if (!REPEATING_KINDS.has(kind)) return event;

@@ -40,6 +40,27 @@ test('describes a partition, an election and the repair of a log', async () => {
   expect(JSON.parse(JSON.stringify(details))).toEqual(details);
 });
 
+test('names a pre-vote that is refused because of the log once, however often the node asks', async () => {
+  const cluster = await VirtualCluster.start({ nodes: 3, seed: 5, timeoutOrder: [1] });
+  onTestFinished(() => cluster.stop());
+  const events: ClusterEvent[] = [];
+  cluster.onEvent((event) => events.push(event));
+  const advanceTime = (ms: number): Promise<boolean> => cluster.time.runFor(ms, () => false);
+  await advanceTime(1000);
+  cluster.isolate(3);
+  await Promise.all([cluster.client().set('x', '1'), advanceTime(1000)]);
+
+  // Nothing that n2 sends arrives, so it cannot end the election by winning it.
+  await cluster.node(1).crash();
+  cluster.heal();
+  cluster.link(2, 3, { blocked: true });
+  await advanceTime(10_000);
+
+  const rejections = events.filter(({ detail }) => detail.kind === 'vote' && detail.rejection === 'logBehind');
+  expect(rejections.length).toBeGreaterThan(10);
+  expect(formatLines(rejections)).toBe("2 plain: refuses n3 its pre-vote: n3's log is not up-to-date");
+});
+
 test('reports the new thread id of a restarted node, which matches the id in the cluster view', LONG, async () => {
   const cluster = await startCluster();
   const events = collectEvents(cluster);

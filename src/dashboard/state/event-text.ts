@@ -16,13 +16,17 @@ export interface EventText {
 
 type Detail<Kind extends EventDetail['kind']> = Extract<EventDetail, { readonly kind: Kind }>;
 
-const REJECTION_TEXTS: Readonly<Record<VoteRejection, string>> = {
-  alreadyVoted: 'already voted',
-  logBehind: 'log not up-to-date',
-  leaderAlive: 'the leader is alive',
-  staleTerm: 'stale term',
-  lostEntries: 'lost log entries',
-};
+/** Says why a node has not given its vote or pre-vote to `candidate`. */
+export function describeVoteRejection(rejection: VoteRejection, candidate: number): string {
+  const texts: Readonly<Record<VoteRejection, string>> = {
+    alreadyVoted: 'already voted',
+    logBehind: `n${candidate}'s log is not up-to-date`,
+    leaderAlive: 'the leader is alive',
+    staleTerm: 'stale term',
+    lostEntries: 'lost log entries',
+  };
+  return texts[rejection];
+}
 
 /**
  * Describes an event in one line. The text omits its subject, which is the node `event.node` (0 means no node).
@@ -41,8 +45,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
     case 'role':
       return describeRoleChange(detail);
     case 'vote':
-      if (detail.isPreVote || detail.rejection === undefined) return undefined;
-      return createPlainText(`refuses n${detail.candidate} its vote: ${REJECTION_TEXTS[detail.rejection]}`);
+      return describeVote(detail, event.times);
     case 'noQuorum':
       return describeNoQuorum(detail);
     case 'truncate':
@@ -144,6 +147,16 @@ function describeRoleChange({ from, term, cause }: Detail<'role'>): EventText | 
     default:
       return unreachable(cause);
   }
+}
+
+/**
+ * A node whose log is behind already fails in the pre-vote, so that is where the election restriction shows (§5.4.1).
+ * It asks again after each timeout, but only the first rejection is worth a line.
+ */
+function describeVote({ candidate, isPreVote, rejection }: Detail<'vote'>, times = 1): EventText | undefined {
+  if (rejection === undefined || (isPreVote && (rejection !== 'logBehind' || times > 1))) return undefined;
+  const reason = describeVoteRejection(rejection, candidate);
+  return createPlainText(`refuses n${candidate} its ${isPreVote ? 'pre-vote' : 'vote'}: ${reason}`);
 }
 
 function describeNoQuorum({ votes, needed }: Detail<'noQuorum'>): EventText {
