@@ -54,6 +54,7 @@ import {
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
 import { toStartError } from './start-error.ts';
+import type { Arrivals } from './arrivals.ts';
 import type { BaseWorkerConfig } from './worker-handle.ts';
 
 const VIEW_INTERVAL_MS = 100;
@@ -344,6 +345,11 @@ export class Cluster implements ClusterHandle {
     return this.#events.listen(listener);
   }
 
+  /** @internal See `InteractiveCluster.onTraffic`. It is not part of the public API. */
+  onTraffic(listener: (item: ClusterEvent | Arrivals) => void): () => void {
+    return this.#events.listenToTraffic(listener);
+  }
+
   onView(listener: (view: ClusterView) => void): () => void {
     return this.#viewListeners.add('onView()', listener);
   }
@@ -427,6 +433,7 @@ export class Cluster implements ClusterHandle {
       directory: join(this.dataDir, `node-${id}`),
       seed: `${this.#random.uint32()}/${id}`,
       ...createNodeSettings(this.#options, this.#entryPoint),
+      recordsMessages: this.#entryPoint === 'demo',
       server: this.#clientPorts?.get(id),
       network:
         this.#options.transport === 'tcp'
@@ -446,6 +453,7 @@ export class Cluster implements ClusterHandle {
       onChange: () => this.#refresh(),
       onEvent: (event) => this.#events.add(id, event),
       onReport: () => this.#emitEvents(),
+      onArrivals: (arrivals) => this.#events.addArrivals(arrivals),
       onPortOpening: () => this.#clientPorts?.release(id),
       onUp: () => this.#connect(node),
       onDown: () => {

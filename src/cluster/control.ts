@@ -48,6 +48,8 @@ export interface WorkerConfig {
    * only when there is something to log.
    */
   readonly logLevel?: EventLevelName;
+  /** Whether the thread posts the messages that it receives from its peers. Only the demo shows them. */
+  readonly recordsMessages?: boolean;
   readonly server: ClientPortSettings | undefined;
   /**
    * How the node reaches its peers. Nodes in one process use `channels` (MessageChannel) or `loopback` (TCP on

@@ -1,5 +1,6 @@
 /** Merges the events of all threads in time order. An event is held back until no thread can report an earlier one. */
 import { NOTICE } from '../node/events.ts';
+import type { Arrivals } from './arrivals.ts';
 import { Listeners } from './listeners.ts';
 import type { ClusterEvent, EventDetail } from './view.ts';
 
@@ -11,6 +12,8 @@ import type { ClusterEvent, EventDetail } from './view.ts';
 const STALL_CHECKS_MAX = 10;
 /** The number of events that are kept for listeners that subscribe later. */
 const HISTORY_MAX = 200;
+/** This is enough for the first seconds of nine nodes. */
+const FIRST_TRAFFIC_MAX = 500;
 /** The kinds of events that a node emits over and over while it cannot reach a majority. */
 const REPEATING_KINDS: ReadonlySet<string> = new Set(['vote', 'noQuorum']);
 /** The maximum number of texts whose repetitions are counted. When it is reached, all counts restart. */
@@ -41,8 +44,11 @@ export class EventStream {
   /** The number of checks since the last report of each reporter. */
   readonly #stallChecks: WeakMap<EventReporter, { readonly lastWatermarkMs: number; readonly checkCount: number }> =
     new WeakMap();
-  #pendingEvents: ClusterEvent[] = [];
+  readonly #trafficListeners: Listeners<ClusterEvent | Arrivals> = new Listeners();
+  #pendingEvents: (ClusterEvent | Arrivals)[] = [];
   #history: ClusterEvent[] = [];
+  /** The first events and arrivals, which tell of the first election. The dashboard subscribes only after that. */
+  readonly #firstTraffic: (ClusterEvent | Arrivals)[] = [];
 
   constructor(startedMs: number) {
     this.#startedMs = startedMs;
@@ -51,6 +57,11 @@ export class EventStream {
   /** Adds an event of a node. Node 0 stands for the user or the whole cluster. */
   add(node: number, { epochMs, level, kind, text, detail = NOTICE }: PendingEvent): void {
     this.#pendingEvents.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
+  }
+
+  /** Adds messages that a node has received. Their `atMs` is an epoch time. */
+  addArrivals(arrivals: Arrivals): void {
+    this.#pendingEvents.push({ ...arrivals, atMs: arrivals.atMs - this.#startedMs });
   }
 
   /** Detects stalled threads. It must be called at regular intervals if there is more than one thread. */
@@ -87,6 +98,11 @@ export class EventStream {
     return this.#listeners.add('onEvent()', listener, this.#history);
   }
 
+  /** Works like {@link listen}, but also passes on the arrivals, each in its place among the events. */
+  listenToTraffic(listener: (item: ClusterEvent | Arrivals) => void): () => void {
+    return this.#trafficListeners.add('onTraffic()', listener, this.#firstTraffic);
+  }
+
   #isStalled(reporter: EventReporter): boolean {
     const stallCheck = this.#stallChecks.get(reporter);
     return stallCheck?.lastWatermarkMs === reporter.eventWatermarkMs && stallCheck.checkCount >= STALL_CHECKS_MAX;
@@ -96,9 +112,13 @@ export class EventStream {
     const events = this.#pendingEvents.filter(({ atMs }) => atMs <= untilMs).toSorted((a, b) => a.atMs - b.atMs);
     if (events.length === 0) return;
     this.#pendingEvents = this.#pendingEvents.filter(({ atMs }) => atMs > untilMs);
-    for (const event of events.map((each) => this.#countRepetition(each))) {
-      this.#history.push(event);
-      this.#listeners.notify(event);
+    for (const item of events.map((each) => ('messages' in each ? each : this.#countRepetition(each)))) {
+      if (this.#firstTraffic.length < FIRST_TRAFFIC_MAX) this.#firstTraffic.push(item);
+      this.#trafficListeners.notify(item);
+      if ('messages' in item) continue;
+
+      this.#history.push(item);
+      this.#listeners.notify(item);
     }
     if (this.#history.length > HISTORY_MAX) this.#history = this.#history.slice(-HISTORY_MAX);
   }

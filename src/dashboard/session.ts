@@ -127,11 +127,12 @@ export class DashboardSession {
     queueMicrotask(() => this.#timer.refresh());
   }
 
-  /** Virtual time, election timers and a raised load are there to be watched, and the tour must see every view. */
+  /** Election timers, messages and a raised load are there to be watched, and the tour must see every view. */
   #isCalm(): boolean {
     const { atMs, summary } = this.#source.read();
     const lastEvent = this.#source.timeline.listEvents(atMs).findLast(({ isRoutine }) => isRoutine !== true);
-    const isWatched = (summary.baseDelayMs ?? 0) > 0 || summary.loadRate > LOAD_RATES[0];
+    const isSlow = (summary.baseDelayMs ?? 0) > 0;
+    const isWatched = isSlow || this.#uiState.showsMessages === true || summary.loadRate > LOAD_RATES[0];
     const isHealthy = summary.health === 'HEALTHY' && this.#dashboard.summary.health === 'HEALTHY';
     return (
       isHealthy && !isWatched && this.#dashboard.tour === undefined && atMs - (lastEvent?.atMs ?? 0) > CALM_AFTER_MS
@@ -187,6 +188,7 @@ export class DashboardSession {
       events: timeline.listEvents(atMs),
       throughput: timeline.listThroughput(atMs),
       tour: tour?.observe(),
+      messages: uiState.showsMessages === true ? this.#source.messageLog?.read() : undefined,
       inspectedNode: uiState.page === 'details' ? this.#source.inspect?.(selectedNodeId) : undefined,
     };
   }

@@ -5,6 +5,7 @@ import { CommandRunner } from './input/command-runner.ts';
 import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './state/dashboard-state.ts';
 import { describeEvent } from './state/event-text.ts';
 import { type KeyspaceWindow, KeyspaceWindowReader } from './state/keyspace.ts';
+import { MessageLog } from './state/message-log.ts';
 import { Outcomes } from './outcome/outcomes.ts';
 import { findDirectory, findNode } from './queries.ts';
 import { Recovery } from './state/recovery.ts';
@@ -14,6 +15,7 @@ import type { Tour } from './tour/tour.ts';
 export interface DashboardSource extends Pick<CommandRunner, 'run'>, Pick<DashboardState, 'controls'> {
   readonly timeline: Timeline;
   readonly tour?: Tour;
+  readonly messageLog?: MessageLog;
   /** Returns the present state. Its summary includes the title and the verdict that the header shows. */
   read(): Pick<DashboardState, 'summary' | 'nodes' | 'keyspace'> & { readonly atMs: number };
   /** Returns what the details page shows about a node. */
@@ -28,12 +30,14 @@ export function createStoreSource(cluster: InteractiveCluster): DashboardSource 
   const runner = new CommandRunner(cluster);
   const keyspaceReader = new KeyspaceWindowReader(cluster);
   const timeline = new Timeline();
+  const messageLog = new MessageLog();
 
   const outcomes = new Outcomes(runner.executor);
   const recovery = new Recovery();
   const cleanups = [
     outcomes.close,
     cluster.onView((view) => timeline.addView(view)),
+    cluster.onTraffic?.((item) => messageLog.add(item)),
     cluster.onEvent((event) => {
       recovery.observe(event);
       const line = describeEvent(event);
@@ -45,6 +49,7 @@ export function createStoreSource(cluster: InteractiveCluster): DashboardSource 
     controls: STORE_CONTROLS,
     timeline,
     tour: runner.tour,
+    messageLog,
     read() {
       const view = cluster.view();
       const nodes = summarizeNodes(view, (cluster.baseDelayMs ?? 0) > 0);
@@ -62,7 +67,7 @@ export function createStoreSource(cluster: InteractiveCluster): DashboardSource 
     updateKeyspace: (window) => keyspaceReader.update(window),
     run: (command, onWait) => runner.run(command, onWait),
     async close() {
-      for (const cleanup of cleanups.splice(0)) cleanup();
+      for (const cleanup of cleanups.splice(0)) cleanup?.();
       await runner.executor.close();
     },
   };

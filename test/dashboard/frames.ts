@@ -17,7 +17,9 @@ export function expectWellFormed(frame: string, { width, height }: typeof SMALL_
     expect(measureWidth(line), frame).toBeLessThan(width);
     if (/^[│╭╰]/.test(line)) expect(line, frame).toMatch(/[│╮╯┃┓┛]$/);
   }
-  const panels = lines.slice(lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|n\d+ ·)/.test(line)));
+  const panels = lines.slice(
+    lines.findIndex((line) => /^╭─ (?:Replicated|Nodes|Menu|Help|Messages|n\d+ ·)/.test(line)),
+  );
   for (const line of panels.filter((each) => /^[│╭╰]/.test(each))) expect(measureWidth(line), frame).toBe(width - 1);
   expect(frame.match(/[╭┏]/g)?.length, frame).toBe(frame.match(/[╯┛]/g)?.length);
   const eventsRow = lines.findIndex((line) => line.includes('╭─ Events'));

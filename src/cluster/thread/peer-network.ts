@@ -14,6 +14,7 @@ import type { PeerReachability, SocketPeer, SocketTransport } from '../../net/pe
 import type { PeerEndpoint } from '../../node/env.ts';
 import type { Node } from '../../node/node.ts';
 import type { WorkerConfig } from '../control.ts';
+import { MessageRecorder } from './message-recorder.ts';
 
 const LOOPBACK = '127.0.0.1';
 
@@ -55,10 +56,13 @@ export class PeerNetwork {
    *   port.
    */
   async open(node: Node): Promise<Address | undefined> {
-    const { id, network } = this.#config;
+    const { id, network, recordsMessages = false, reportPort } = this.#config;
     this.#node = node;
+    const recorder = recordsMessages ? new MessageRecorder(id, (each) => reportPort.postMessage(each)) : undefined;
     const onReceive = (from: number, envelopes: readonly Envelope[]): void => {
-      if (this.#faultyTransport?.canReceive(from) !== false) node.receive(from, envelopes);
+      if (this.#faultyTransport?.canReceive(from) === false) return;
+      recorder?.record(from, envelopes, node.summary.term);
+      node.receive(from, envelopes);
     };
     const onDisconnected = (peer: number): void => node.onDisconnected(peer);
 

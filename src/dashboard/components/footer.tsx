@@ -13,6 +13,7 @@ type Hint = Pick<KeyAction, 'key' | 'label'>;
 
 const NAVIGATION_KEYS: readonly Hint[] = [
   { key: '←→', label: 'node' },
+  { key: 'i', label: 'messages' },
   { key: 'Enter', label: 'details' },
   { key: ':', label: 'command' },
   { key: '/', label: 'filter' },
@@ -41,12 +42,15 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
   const isTakenByMenu = (key: string): boolean => uiState.page === 'menu' && MENU.some((item) => item.key === key);
   const isAvailable = ({ key }: Hint): boolean => !controls.unavailableKeys.includes(key) && !isTakenByMenu(key);
 
-  const navigationKeys = NAVIGATION_KEYS.filter(isAvailable);
+  // If the row is too narrow for all navigation keys, only the help lists the filter.
+  const availableKeys = NAVIGATION_KEYS.filter(isAvailable);
+  const hasRoom = measureWidth(formatHints(availableKeys, gap)) <= width - 2;
+  const navigationKeys = availableKeys.filter(({ key }) => hasRoom || key !== '/');
+
   const context = createContext(dashboard);
   const hotkeys = HOTKEYS.filter(isAvailable).map((each) => ({ ...each, label: describeAction(each, context) }));
-  const hotkeysText = hotkeys.map(({ key, label }) => `${key} ${label}`).join(gap);
   const targetText = isWide ? `${gap}target n${selectedNodeId}` : `n${selectedNodeId}: `;
-  const isCrowded = measureWidth(hotkeysText + targetText) > width - 2;
+  const isCrowded = measureWidth(formatHints(hotkeys, gap) + targetText) > width - 2;
   const hotkeyGap = isCrowded ? gap.slice(gap.length / 2) : gap;
 
   return (
@@ -77,6 +81,10 @@ function drawHotkeyRow(hints: ReactNode, selectedNodeId: number, isWide: boolean
       </Span>
     </SpaceBetween>
   );
+}
+
+function formatHints(hints: readonly Hint[], gap: string): string {
+  return hints.map(({ key, label }) => `${key} ${label}`).join(gap);
 }
 
 function drawHints(hints: readonly Hint[], gap: string): ReactNode {

@@ -27,6 +27,7 @@ const KEY_HELP: readonly HelpRow[] = [
   ...HOTKEYS.map(({ key, help }): HelpRow => [key, help]),
   ['1-9 ←→', 'select a node'],
   ['l', 'follow the leader'],
+  ['i', 'show the messages'],
   ['Enter', 'show the state of the node'],
   ['/', 'filter the keyspace'],
   ['PgUp/Dn', 'scroll keys; also Home, End'],

@@ -16,6 +16,7 @@ import { Events } from './events-panel.tsx';
 import { countFooterRows, Footer } from './footer.tsx';
 import { countHeaderRows, Header } from './header.tsx';
 import { Keyspace, getKeyspaceMinWidth } from './keyspace-panel.tsx';
+import { Messages } from './messages-panel.tsx';
 import { NodeCards, NodeTable } from './nodes.tsx';
 import { Help, Menu } from './pages.tsx';
 import type { FixedSizeProps } from './theme.tsx';
@@ -24,6 +25,8 @@ import { countTourRows, TourPanel } from './tour-panel.tsx';
 
 /** The menu, the help and the details of a node need this many rows. */
 const PAGE_ROWS_PREFERRED = 18;
+/** The logs stay on the screen if this many rows remain for the messages, which is enough for an election. */
+const MESSAGE_ROWS_PREFERRED = 14;
 const PAGES = { details: Details, menu: Menu, help: Help, events: Events };
 const EVENTS_WIDTH_MIN = 24;
 
@@ -72,6 +75,20 @@ export function Screen({ dashboard, terminal }: ScreenProps): ReactNode {
 
 function Body(props: BodyProps): ReactNode {
   const { dashboard, layout, width, height } = props;
+  if (dashboard.uiState.page === undefined && dashboard.messages !== undefined) {
+    const rowsBelowCards = height - (layout.hasCards ? CARD_ROWS : 0);
+    const rowsBelowLogs = rowsBelowCards - PANEL_CHROME_ROWS - dashboard.nodes.length;
+    const hasLogs = rowsBelowLogs >= MESSAGE_ROWS_PREFERRED;
+    const panelHeight = hasLogs ? rowsBelowLogs : rowsBelowCards;
+    return (
+      <>
+        {layout.hasCards && <NodeCards {...props} />}
+        {hasLogs && <NodeTable {...props} layout={{ ...layout, logGap: 0 }} />}
+        <Messages dashboard={dashboard} diagram={dashboard.messages} width={width} height={panelHeight} />
+      </>
+    );
+  }
+
   if (dashboard.uiState.page === undefined) {
     return (
       <>

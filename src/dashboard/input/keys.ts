@@ -12,7 +12,9 @@ const INPUT_CHARACTERS_MAX = 4096;
 const PAGE_KEYS: Readonly<Record<string, UiState['page']>> = { return: 'details', m: 'menu', e: 'events', '?': 'help' };
 /** This many events fit on the smallest page, even if each takes two lines. */
 const PAGE_EVENTS = 6;
-const EVENT_STEPS: Readonly<Record<string, number>> = { pageUp: -1, pageDown: 1, home: -Infinity, end: Infinity };
+/** This many rows of messages fit into the smallest panel, even if some take two lines. */
+const PAGE_MESSAGES = 5;
+const SCROLL_STEPS: Readonly<Record<string, number>> = { pageUp: -1, pageDown: 1, home: -Infinity, end: Infinity };
 
 /** The effect of a key press: changes to the controls, and requests for the session to carry out. */
 interface KeyResult extends Partial<UiState> {
@@ -98,8 +100,9 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   // An open page gets its own keys before the hotkeys do.
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
-  const eventStep = uiState.page === 'events' ? EVENT_STEPS[key] : undefined;
-  if (eventStep !== undefined) return scrollEvents(eventStep, dashboard);
+  const step = SCROLL_STEPS[key];
+  if (step !== undefined && uiState.page === 'events') return scrollEvents(step, dashboard);
+  if (step !== undefined && areMessagesInSight(uiState)) return scrollMessages(step, dashboard);
   return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);
 }
 
@@ -155,6 +158,19 @@ function scrollEvents(step: number, dashboard: DashboardState): KeyResult {
   return { bottomEvent: count === events.length ? undefined : events[count - 1] };
 }
 
+/** New messages would move and fold the rows, so scrolling works on the rows as they were when it began. */
+function scrollMessages(step: number, { messages, uiState: { heldMessages } }: DashboardState): KeyResult {
+  const rows = heldMessages?.rows ?? messages?.rows ?? [];
+  const oldCount = heldMessages?.count ?? rows.length;
+  const count = Math.min(rows.length, Math.max(PAGE_MESSAGES, oldCount + step * PAGE_MESSAGES));
+  if (count === oldCount) return createWarningResult('There are no more messages in this direction.');
+  return { heldMessages: count === rows.length ? undefined : { rows, count } };
+}
+
+function areMessagesInSight({ showsMessages, page }: UiState): boolean {
+  return showsMessages === true && page === undefined;
+}
+
 function handleNavigationKey(key: string, context: ActionContext): KeyResult | undefined {
   const { node, nodes, keyspace, uiState, tour } = context;
   const page = PAGE_KEYS[key];
@@ -197,6 +213,8 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       return scrollTo(0);
     case 'end':
       return scrollTo(Infinity);
+    case 'i':
+      return { showsMessages: !areMessagesInSight(uiState), heldMessages: undefined, page: undefined };
     case 't':
       return {
         tourAction: tour !== undefined && uiState.page === undefined ? 'turnPage' : 'open',
@@ -204,6 +222,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       };
     case 'escape':
       if (uiState.page !== undefined) return { page: undefined };
+      if (areMessagesInSight(uiState)) return { showsMessages: false };
       if (tour === undefined && uiState.filter === '' && uiState.scrollOffset === 0) {
         return createWarningResult('There is nothing to close. Press q to quit.');
       }
@@ -211,7 +230,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
     case ':':
       return { input: { kind: 'command', text: '' }, page: undefined };
     case '/':
-      return { input: { kind: 'filter', text: uiState.filter }, page: undefined };
+      return { input: { kind: 'filter', text: uiState.filter }, page: undefined, showsMessages: false };
     case 'q':
       return { shouldQuit: true };
     default:

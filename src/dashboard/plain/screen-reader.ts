@@ -11,12 +11,16 @@ import type { Executor } from '../../sim/script/executor.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { describeEvent } from '../state/event-text.ts';
 import { CommandRunner } from '../input/command-runner.ts';
+import { MessageLog } from '../state/message-log.ts';
+import { type MessageRow, formatFields } from '../state/message-rows.ts';
 import { Outcomes } from '../outcome/outcomes.ts';
 import { findDirectory, findNode } from '../queries.ts';
 import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from '../state/dashboard-state.ts';
 import type { TourPage } from '../tour/tour.ts';
 
 const LINE_BYTES_MAX = 8192;
+/** The command `messages` reads this many rows, which is enough for an election. */
+const MESSAGE_ROWS_MAX = 20;
 const VERDICT_TEXTS = {
   linearizable: 'linearizable',
   violated: 'not linearizable',
@@ -63,8 +67,10 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   };
 
   const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
-  printLine(`A real cluster of ${size} is ready. Type tour, status, help or quit.`);
+  printLine(`A real cluster of ${size} is ready. Type tour, status, messages, help or quit.`);
 
+  const messageLog = new MessageLog();
+  const unsubscribeFromTraffic = cluster.onTraffic?.((item) => messageLog.add(item));
   const unsubscribeFromViews = cluster.onView(printPageIfChanged);
   const outcomes = new Outcomes(executor, ({ text }) => {
     // The tour explains outcomes itself.
@@ -83,6 +89,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     if (line === '') tour.turnPage();
     else if (line === 'end tour') tour.leave();
     else if (line === 'status') describeStatus(executor).forEach(printSentence);
+    else if (line === 'messages') describeMessages(messageLog).forEach(printSentence);
     else if (line === 'help' || line === '?') listCommands().forEach(printSentence);
     else void runCommand(line);
     printPageIfChanged();
@@ -91,6 +98,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
 
   isClosed = true;
   input.pause();
+  unsubscribeFromTraffic?.();
   unsubscribeFromViews();
   unsubscribeFromEvents();
   outcomes.close();
@@ -149,12 +157,28 @@ function describeStatus(executor: Executor): readonly string[] {
   ];
 }
 
+function describeMessages(messageLog: MessageLog): readonly string[] {
+  const { rows, heartbeatCount, loadCount } = messageLog.read();
+  const countsText = `Only counted: ${heartbeatCount} heartbeats, and ${loadCount} messages of the load`;
+  return [...rows.slice(-MESSAGE_ROWS_MAX).map(describeMessageRow), countsText];
+}
+
+function describeMessageRow(row: MessageRow): string {
+  if (row.kind === 'note') return row.node === 0 ? row.text : `n${row.node} ${row.text}`;
+  const peers = [...row.countByPeer.keys()]
+    .toSorted((a, b) => a - b)
+    .map((id) => `n${id}`)
+    .join(' ');
+  const route = row.isReply ? `${peers} to n${row.caller}` : `n${row.caller} to ${peers}`;
+  return `${route}: ${row.name} ${formatFields(row)}`;
+}
+
 function listCommands(): readonly string[] {
   const usableCommands = COMMANDS.filter(
     ({ syntax, isSimulatedOnly }) => !syntax.startsWith('expect ') && isSimulatedOnly !== true,
   );
   return [
-    'status: describe the cluster. end tour: leave the tour. quit: end the demo',
+    'status: describe the cluster. messages: list the last messages between the nodes. end tour: leave the tour. quit: end the demo',
     ...usableCommands.map(({ syntax, description }) => `${syntax}: ${description}`),
   ];
 }

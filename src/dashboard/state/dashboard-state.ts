@@ -8,6 +8,7 @@ import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
 import { canWriteLog, findNode, isFollowingLeader, isInMinority, isVoter } from '../queries.ts';
 import { clip, makePrintable } from '../terminal/text.ts';
+import type { MessageDiagram } from './message-log.ts';
 import type { TourPage } from '../tour/tour.ts';
 
 const VERDICTS: Readonly<Record<HistorySummary['verdict'], EventText>> = {
@@ -33,6 +34,8 @@ export interface DashboardState {
   readonly throughput: readonly number[];
   /** The selected node if its details page is open, otherwise undefined. */
   readonly inspectedNode: InspectedNode | undefined;
+  /** The messages between the nodes while they are shown, otherwise undefined. */
+  readonly messages?: MessageDiagram | undefined;
   /** The current page of the guided tour, or undefined if the tour is not running. */
   readonly tour: TourPage | undefined;
 }
@@ -75,6 +78,10 @@ export interface UiState {
   readonly page?: 'details' | 'menu' | 'help' | 'events' | undefined;
   /** The event at the bottom of the page of events. While it is undefined, the page follows the newest event. */
   readonly bottomEvent?: EventLine | undefined;
+  /** Whether the messages between the nodes take the place of the keyspace and the events. */
+  readonly showsMessages?: boolean;
+  /** While the messages are scrolled back, the rows as they were then, and the number of rows up to the bottom. */
+  readonly heldMessages?: (Pick<MessageDiagram, 'rows'> & { readonly count: number }) | undefined;
   /** The line that is being typed. */
   readonly input?: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
   /** The keyspace shows the keys that contain `filter`, starting at the position `scrollOffset`. */

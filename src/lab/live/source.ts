@@ -33,7 +33,7 @@ const IDLE_ALERT = 'No node has a running timer. Press q, and begin with stage 1
 
 export class LiveSource implements DashboardSource {
   readonly controls: Controls = {
-    unavailableKeys: ['Enter', 'm', 't'],
+    unavailableKeys: ['Enter', 'i', 'm', 't'],
     commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
     commandHelp: [
       ...STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|crash|partition|cut|slow|lossy) /.test(syntax)),

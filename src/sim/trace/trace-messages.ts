@@ -2,6 +2,7 @@
  * Describes this store's messages and log entries in the terms of Figure 2 of the Raft paper. A note explains each
  * difference from the paper.
  */
+import type { EnvelopeOutline } from '../../cluster/arrivals.ts';
 import { decodeCommand } from '../../kv/command-codec.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Envelope } from '../../net/protocol.ts';
@@ -79,7 +80,7 @@ export function omitOldConfiguration(entry: LogEntry): LogEntry {
  * @param sender the sending node, whose term is used for a message that has none, and the leader that it follows
  */
 export function describeEnvelope(
-  envelope: Envelope,
+  envelope: Envelope | EnvelopeOutline,
   sender: { readonly id: number; readonly term: number; readonly leader: number },
 ): MessageContent | undefined {
   switch (envelope.kind) {

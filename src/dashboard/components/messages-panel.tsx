@@ -1,0 +1,111 @@
+/** The diagram of the messages between the nodes: a lane for each node, and the newest arrows at the bottom. */
+import { Box } from 'ink';
+import type { ReactNode } from 'react';
+import type { MessageDiagram } from '../state/message-log.ts';
+import { type ArrowRow, type MessageRow, formatFields } from '../state/message-rows.ts';
+import type { NodeSummary } from '../state/dashboard-state.ts';
+import { PANEL_CHROME_ROWS } from '../terminal/layout.ts';
+import { alignLeft, alignRight, wrap } from '../terminal/text.ts';
+import { type FixedSizeProps, Muted, Panel, ROLE_STYLES, Span, SpaceBetween } from './theme.tsx';
+
+/** Lanes get narrower if they would take more than this share of the panel. */
+const LANES_SHARE_MAX = 0.3;
+const LINES_PER_ROW_MAX = 3;
+
+interface Lanes {
+  /** The ids of the nodes, from left to right. */
+  readonly ids: readonly number[];
+  /** The distance between two lanes, in cells. */
+  readonly width: number;
+}
+
+export function Messages({ dashboard, diagram, ...size }: FixedSizeProps & { diagram: MessageDiagram }): ReactNode {
+  const { heldMessages } = dashboard.uiState;
+  const lineCount = Math.max(1, size.height - PANEL_CHROME_ROWS);
+  const rows = (heldMessages?.rows.slice(0, heldMessages.count) ?? diagram.rows).slice(-lineCount);
+  const keysText =
+    heldMessages === undefined
+      ? 'PgUp scroll · i close'
+      : `held at ${heldMessages.count} of ${heldMessages.rows.length} · End resume`;
+  const countsText = `not drawn: ${diagram.heartbeatCount} heartbeats, ${diagram.loadCount} of the load`;
+
+  // A node that has been removed keeps its lane while its arrows are in sight.
+  const drawnIds = rows.flatMap((row) => (row.kind === 'note' ? [] : [row.caller, ...row.countByPeer.keys()]));
+  const ids = [...new Set([...dashboard.nodes.map(({ id }) => id), ...drawnIds])].toSorted((a, b) => a - b);
+  const lanes = { ids, width: 4 * ids.length <= LANES_SHARE_MAX * size.width ? 4 : 3 };
+  const timeWidth = Math.max(5, ...rows.map(({ atMs }) => formatSeconds(atMs).length));
+  const textWidth = size.width - 4 - timeWidth - ids.length * lanes.width - 1;
+
+  const lines = rows.flatMap((row) =>
+    wrap(formatRow(row, size.width >= 99), textWidth, Math.min(LINES_PER_ROW_MAX, lineCount)).map((text, i) => ({
+      time: i === 0 ? formatSeconds(row.atMs) : '',
+      arrows: drawLanes(lanes, i === 0 && row.kind === 'arrows' ? row : undefined),
+      text,
+      row,
+    })),
+  );
+  // A row whose first line does not fit is left out.
+  const firstLine = lines.findIndex(({ time }, i) => i >= lines.length - lineCount && time !== '');
+
+  return (
+    <Panel title="Messages" note={<Muted>{countsText}</Muted>} {...size}>
+      <SpaceBetween>
+        <Span>
+          {' '.repeat(timeWidth)}
+          {ids.map((id) => drawLaneName(id, dashboard.nodes, lanes.width))}
+        </Span>
+        <Muted>{keysText}</Muted>
+      </SpaceBetween>
+      {lines.slice(firstLine).map(({ time, arrows, text, row }, i) => (
+        <Box key={i}>
+          <Muted>{alignRight(time, timeWidth)}</Muted>
+          <Span tone={row.kind === 'arrows' && time !== '' ? row.tone : 'muted'}>{arrows}</Span>
+          <Span tone={row.tone} bold={row.kind === 'note'}>
+            {text}
+          </Span>
+        </Box>
+      ))}
+    </Panel>
+  );
+}
+
+/** The symbol of a node's present role stands before its name, unless it is a follower. */
+function drawLaneName(id: number, nodes: readonly NodeSummary[], width: number): ReactNode {
+  const role = nodes.find((node) => node.id === id)?.role ?? 'gone';
+  const { symbol, tone } = ROLE_STYLES[role];
+  const name = `${role === 'follower' ? ' ' : symbol}${id > 9 && width < 4 ? '' : 'n'}${id}`;
+  return (
+    <Span key={id} tone={tone} bold>
+      {alignLeft(name, width)}
+    </Span>
+  );
+}
+
+/** Draws one line of the lanes. Each sender has a dot on its lane, and each receiver an arrowhead beside its lane. */
+function drawLanes({ ids, width }: Lanes, row: ArrowRow | undefined): string {
+  const findColumn = (id: number): number => 1 + ids.indexOf(id) * width;
+  const cells: string[] = Array.from({ length: ids.length * width + 1 }, (_, i) => (i % width === 1 ? '│' : ' '));
+  if (row === undefined) return cells.join('');
+
+  const callerColumn = findColumn(row.caller);
+  const peerColumns = [...row.countByPeer.keys()].map(findColumn);
+  cells.fill('─', Math.min(callerColumn, ...peerColumns), Math.max(callerColumn, ...peerColumns));
+  for (const peerColumn of peerColumns) {
+    const [from, to] = row.isReply ? [peerColumn, callerColumn] : [callerColumn, peerColumn];
+    cells[from] = '●';
+    cells[to] = '│';
+    cells[to + Math.sign(from - to)] = from < to ? '►' : '◄';
+  }
+  return cells.join('');
+}
+
+/** In a narrow terminal, a reply leaves out the name of its request, so that it fits one line. */
+function formatRow(row: MessageRow, isWide: boolean): string {
+  if (row.kind === 'arrows') return `${row.isReply && !isWide ? 'reply' : row.name} ${formatFields(row)}`;
+  const subject = row.node === 0 ? '' : `n${row.node} `;
+  return `${row.tone === 'action' ? '› ' : ''}${subject}${row.text}`;
+}
+
+function formatSeconds(ms: number): string {
+  return (ms / 1000).toFixed(2);
+}

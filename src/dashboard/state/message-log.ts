@@ -1,0 +1,187 @@
+/**
+ * Decides what the diagram of messages shows. Five nodes exchange almost a hundred messages a second, nearly all of
+ * them heartbeats and writes of the background load. A diagram of them all would show nothing, so these are only
+ * counted. Everything else gets a row, and so do the events that follow from it.
+ */
+import type { Arrivals, ReceivedMessage } from '../../cluster/arrivals.ts';
+import type { ClusterEvent } from '../../cluster/view.ts';
+import type { MessageOf } from '../../raft/core.ts';
+import type { VoteRejection } from '../../raft/messages.ts';
+import { describeEvent, describeVoteRejection } from './event-text.ts';
+import { makePrintable } from '../terminal/text.ts';
+import { type ArrowRow, type MessageRow, MessageRows } from './message-rows.ts';
+import { describeMessage, isBackgroundLoad } from './message-text.ts';
+
+/** For each follower, this many AppendEntries are remembered until their replies arrive. */
+const UNANSWERED_MAX = 64;
+/** The load's row has an arrow to each follower that got one of its messages within this time before the newest. */
+const LOAD_ARROW_MS = 1200;
+/** Besides the user's actions and some commits, events of these kinds get a row. */
+const NOTED_KINDS: ReadonlySet<string> = new Set(['role', 'truncate', 'snapshotInstalled', 'storageFailed', 'down']);
+
+/** What the diagram shows. */
+export interface MessageDiagram {
+  /** The recent rows, oldest first. */
+  readonly rows: readonly MessageRow[];
+  /** The messages that have no row of their own. Both counts include the replies. */
+  readonly heartbeatCount: number;
+  readonly loadCount: number;
+}
+
+/** A message with the circumstances of its arrival. */
+interface Arrival extends ReceivedMessage, Pick<Arrivals, 'atMs'> {
+  readonly to: number;
+  readonly receiverTerm: number;
+}
+
+interface UnansweredAppend {
+  readonly arrival: Arrival;
+  readonly append: MessageOf<'append'>;
+  readonly hasRow: boolean;
+}
+
+/** What is needed to explain the next reply of one node to another. */
+interface Link {
+  unanswered: readonly UnansweredAppend[];
+  /** Whether the last reply to an AppendEntries was a rejection. */
+  isRepairing: boolean;
+  /** Why the last request for a vote was rejected. The reply does not say so, but the voter's event does. */
+  voteRejection: VoteRejection | undefined;
+}
+
+export class MessageLog {
+  readonly #rows = new MessageRows();
+  /** The key names the caller and its peer. Node ids are bounded, and so is this map. */
+  readonly #links = new Map<string, Link>();
+  /** For each leader, its commit index, and the highest index that a reply with a row has acknowledged. */
+  readonly #commitIndexes = new Map<number, number>();
+  readonly #acknowledgedIndexes = new Map<number, number>();
+  /** The newest AppendEntries of the load that each follower has received. */
+  readonly #newestLoad = new Map<number, UnansweredAppend>();
+  #heartbeatCount = 0;
+  #loadCount = 0;
+
+  /** Events and arrivals must be added in the order of their times. */
+  add(item: ClusterEvent | Arrivals): void {
+    if (!('messages' in item)) return this.#addEvent(item);
+
+    const { atMs, node, term, messages, heartbeatCount, skippedCount } = item;
+    this.#heartbeatCount += heartbeatCount;
+    if (skippedCount > 0) {
+      const text = `received too many messages to show: ${skippedCount} were skipped`;
+      this.#rows.addNote(atMs, node, { text, tone: 'muted' });
+    }
+    for (const message of messages) this.#addArrival({ ...message, atMs, to: node, receiverTerm: term });
+  }
+
+  read(): MessageDiagram {
+    const rows = [...this.#rows.list(), ...this.#summarizeLoad()].toSorted((a, b) => a.atMs - b.atMs);
+    return { rows, heartbeatCount: this.#heartbeatCount, loadCount: this.#loadCount };
+  }
+
+  #addEvent(event: ClusterEvent): void {
+    const { atMs, node, detail } = event;
+    if (detail.kind === 'commit') return this.#addCommit(event, detail.index);
+    if (detail.kind === 'vote') this.#getLink(detail.candidate, node).voteRejection = detail.rejection;
+
+    // The arrows already show that a node asks for votes, or has heard from a leader.
+    const isObvious = detail.kind === 'role' && ['preVoteWon', 'leaderFound'].includes(detail.cause.kind);
+    const line = event.level === 0 || NOTED_KINDS.has(detail.kind) ? describeEvent(event) : undefined;
+    if (line !== undefined && !isObvious) this.#rows.addNote(atMs, node, { ...line, text: makePrintable(line.text) });
+  }
+
+  /** A commit gets a row if a reply that has a row has contributed to it. */
+  #addCommit({ atMs, node, text }: ClusterEvent, index: number): void {
+    const previousIndex = this.#commitIndexes.get(node) ?? 0;
+    const acknowledgedIndex = this.#acknowledgedIndexes.get(node) ?? 0;
+    this.#commitIndexes.set(node, index);
+    if (previousIndex < acknowledgedIndex && acknowledgedIndex <= index) {
+      this.#rows.addNote(atMs, node, { text, tone: 'good' });
+    }
+  }
+
+  #addArrival(arrival: Arrival): void {
+    const { from, to, envelope, receiverTerm } = arrival;
+    const message = envelope.kind === 'raft' ? envelope.message : undefined;
+    if (message?.kind === 'append') return this.#addAppend(arrival, message);
+    if (message?.kind === 'appendReply') return this.#addAppendReply(arrival, message);
+    if (message?.kind === 'appendReject') return this.#addAppendRejection(arrival, message);
+    if (message?.kind === 'vote') this.#getLink(from, to).voteRejection = undefined;
+
+    // A voter emits no event if it rejects a request only because of its term.
+    const fallback = message !== undefined && message.term > receiverTerm ? 'staleTerm' : undefined;
+    const rejection = (message?.kind === 'voteReply' ? this.#getLink(to, from).voteRejection : undefined) ?? fallback;
+    this.#addRow(arrival, rejection && describeVoteRejection(rejection, to));
+  }
+
+  #addAppend(arrival: Arrival, append: MessageOf<'append'>): void {
+    const link = this.#getLink(arrival.from, arrival.to);
+    // A follower that lacks committed entries is catching up, which is worth seeing even if they are from the load.
+    const isCatchUp = link.isRepairing || append.prev.index < append.commit;
+    const hasRow = isCatchUp || append.term !== arrival.receiverTerm || !isBackgroundLoad(arrival);
+    const request = { arrival, append, hasRow };
+    link.unanswered = [...link.unanswered, request].slice(-UNANSWERED_MAX);
+    if (hasRow) return this.#addRow(arrival);
+
+    this.#loadCount += 1;
+    this.#newestLoad.set(arrival.to, request);
+  }
+
+  /** A success is treated like the requests that it acknowledges. */
+  #addAppendReply(arrival: Arrival, { term, match }: MessageOf<'appendReply'>): void {
+    const link = this.#getLink(arrival.to, arrival.from);
+    const answered = link.unanswered.filter((each) => each.append.term === term && getLastIndex(each) <= match);
+    link.unanswered = link.unanswered.filter((each) => !answered.includes(each));
+    link.isRepairing = false;
+
+    if (answered.length > 0 && answered.every(({ hasRow }) => !hasRow)) {
+      this.#loadCount += 1;
+      return;
+    }
+    this.#addRow(arrival);
+    this.#acknowledgedIndexes.set(arrival.to, Math.max(match, this.#acknowledgedIndexes.get(arrival.to) ?? 0));
+  }
+
+  /** Only the rejection reveals that a message of the load was worth a row, so that message gets its row now. */
+  #addAppendRejection(arrival: Arrival, { term, rejectedIndex }: MessageOf<'appendReject'>): void {
+    const link = this.#getLink(arrival.to, arrival.from);
+    const request = link.unanswered.find(({ append }) => append.term === term && append.prev.index === rejectedIndex);
+    link.unanswered = link.unanswered.filter((each) => each !== request);
+    link.isRepairing = true;
+
+    if (request?.hasRow === false) {
+      this.#loadCount -= 1;
+      this.#addRow(request.arrival);
+    }
+    const termText = request === undefined ? "the leader's term" : `term ${request.append.prev.term}`;
+    this.#addRow(arrival, `it has no entry ${rejectedIndex} of ${termText}`);
+  }
+
+  #addRow(arrival: Arrival, reason?: string): void {
+    this.#rows.addMessage(arrival.atMs, arrival.from, arrival.to, describeMessage(arrival, reason));
+  }
+
+  /** Returns the one row that stands for the whole load, at the time of its newest message. */
+  #summarizeLoad(): readonly ArrowRow[] {
+    const requests = [...this.#newestLoad.values()].toSorted((a, b) => b.arrival.atMs - a.arrival.atMs);
+    const [newest] = requests;
+    if (newest === undefined) return [];
+
+    const { atMs, from: caller } = newest.arrival;
+    const recent = requests.filter(({ arrival }) => arrival.from === caller && atMs - arrival.atMs < LOAD_ARROW_MS);
+    const countByPeer = new Map(recent.map(({ arrival }) => [arrival.to, 1]));
+    const text = `of the load, up to entry ${Math.max(...recent.map(getLastIndex))}`;
+    return [{ kind: 'arrows', atMs, caller, countByPeer, name: 'AppendEntries', isReply: false, text, tone: 'muted' }];
+  }
+
+  #getLink(caller: number, peer: number): Link {
+    const key = `${caller}>${peer}`;
+    const link = this.#links.get(key) ?? { unanswered: [], isRepairing: false, voteRejection: undefined };
+    this.#links.set(key, link);
+    return link;
+  }
+}
+
+function getLastIndex({ append, arrival }: UnansweredAppend): number {
+  return append.prev.index + arrival.entryCount;
+}

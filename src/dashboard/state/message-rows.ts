@@ -1,0 +1,93 @@
+/**
+ * The rows of the diagram of messages, in the order of their arrival. Messages that are alike share a row: a request to
+ * four followers takes one row, and a candidate that asks again and again only raises a count.
+ */
+import type { EventText } from './event-text.ts';
+import type { MessageText } from './message-text.ts';
+
+export const ROWS_MAX = 500;
+/** A message is compared with this many rows at most. */
+const LOOKBACK_ROWS = 40;
+/** The copies of a request that was sent to several nodes arrive within this time, unless a link is slow. */
+const BROADCAST_MS = 200;
+
+/** A message, or several that are alike. */
+export interface ArrowRow extends MessageText {
+  readonly kind: 'arrows';
+  /** The time at which the first of the messages arrived. */
+  readonly atMs: number;
+  /** The node that sends the request, or receives the reply. */
+  readonly caller: number;
+  /** The nodes at the other end, each with its number of messages. */
+  readonly countByPeer: ReadonlyMap<number, number>;
+  /** The `leaderCommit` of the last of the messages. */
+  readonly lastLeaderCommit?: number | undefined;
+}
+
+/** What the user did, or what followed from the messages above. The subject of the text is `node`, unless that is 0. */
+export interface NoteRow extends EventText {
+  readonly kind: 'note';
+  readonly atMs: number;
+  readonly node: number;
+}
+
+export type MessageRow = ArrowRow | NoteRow;
+
+/** Formats what follows the name in a row, such as `term=2 leaderCommit=7…9 ×3`. */
+export function formatFields({ text, leaderCommit, lastLeaderCommit = leaderCommit, countByPeer }: ArrowRow): string {
+  const words = [text];
+  if (lastLeaderCommit !== leaderCommit) words.push(`leaderCommit=${leaderCommit}…${lastLeaderCommit}`);
+  else if (leaderCommit !== undefined) words.push(`leaderCommit=${leaderCommit}`);
+
+  const count = Math.max(...countByPeer.values());
+  if (count > 1) words.push(`×${count}`);
+  return words.join(' ');
+}
+
+/** A row is never changed but replaced, so a list of rows that was handed out stays as it is. */
+export class MessageRows {
+  readonly #rows: MessageRow[] = [];
+
+  list(): readonly MessageRow[] {
+    return [...this.#rows];
+  }
+
+  addNote(atMs: number, node: number, text: EventText): void {
+    this.#insert({ kind: 'note', atMs, node, ...text });
+  }
+
+  addMessage(atMs: number, from: number, to: number, text: MessageText): void {
+    const [caller, peer] = text.isReply ? [to, from] : [from, to];
+    const row: ArrowRow = { kind: 'arrows', atMs, caller, countByPeer: new Map([[peer, 1]]), ...text };
+    const sharedRow = this.#findRowToShare(row, peer);
+    if (sharedRow === undefined) return this.#insert(row);
+
+    const countByPeer = new Map(sharedRow.countByPeer).set(peer, (sharedRow.countByPeer.get(peer) ?? 0) + 1);
+    this.#rows[this.#rows.lastIndexOf(sharedRow)] = { ...sharedRow, countByPeer, lastLeaderCommit: text.leaderCommit };
+  }
+
+  /** Sharing a row moves a message up the diagram. It must not pass its cause, nor seem to cause what preceded it. */
+  #findRowToShare(message: ArrowRow, peer: number): ArrowRow | undefined {
+    let hasPassedNote = false;
+    for (const row of this.#rows.slice(-LOOKBACK_ROWS).toReversed()) {
+      if (row.kind === 'note') {
+        if (row.tone === 'action') return undefined;
+        hasPassedNote = true;
+      } else if (row.caller === message.caller && row.name === message.name && row.text === message.text) {
+        // A leader may commit before its request has reached the last follower.
+        const isLateCopy = !row.isReply && !row.countByPeer.has(peer) && message.atMs - row.atMs < BROADCAST_MS;
+        return !hasPassedNote || isLateCopy ? row : undefined;
+      } else if (message.isReply && !row.isReply && row.caller === message.caller && row.countByPeer.has(peer)) {
+        // This row may be the request.
+        return undefined;
+      }
+    }
+    return undefined;
+  }
+
+  #insert(row: MessageRow): void {
+    const position = this.#rows.findLastIndex(({ atMs }) => atMs <= row.atMs) + 1;
+    this.#rows.splice(position, 0, row);
+    if (this.#rows.length > ROWS_MAX) this.#rows.shift();
+  }
+}

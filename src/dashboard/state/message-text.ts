@@ -1,0 +1,67 @@
+/** Words a message that a node has received. The names and fields are those of the page, and so of Figure 2. */
+import type { ReceivedMessage } from '../../cluster/arrivals.ts';
+import { defined } from '../../lib/assert.ts';
+import { LOAD_KEYS } from '../../sim/script/workload.ts';
+import { describeEnvelope } from '../../sim/trace/trace-messages.ts';
+import type { Tone } from './event-text.ts';
+import { makePrintable } from '../terminal/text.ts';
+
+/** The arrow already shows the sender, and {@link MessageText.leaderCommit} stands apart. */
+const REQUEST_FIELDS_OMITTED: ReadonlySet<string> = new Set(['leaderId', 'candidateId', 'leaderCommit']);
+/** Figure 2 does not have these, and the reason for the rejection says the same. */
+const REPLY_FIELDS_OMITTED: ReadonlySet<string> = new Set(['prevLogIndex', 'hintTerm']);
+/** An AppendEntries names at most this many of its commands. */
+const COMMANDS_MAX = 3;
+
+export interface MessageText {
+  /** The name of the message, such as `RequestVote` or `RequestVote reply`. */
+  readonly name: string;
+  readonly isReply: boolean;
+  /** The fields, and the reason if the message is a rejection. */
+  readonly text: string;
+  /** This field is not part of `text`, because a leader repeats a request while its commit index advances. */
+  readonly leaderCommit?: number | undefined;
+  readonly tone: Tone;
+}
+
+/**
+ * Describes a message. The result is safe to print.
+ *
+ * @example
+ *   describeMessage(reply, 'already voted').text; // 'term=2 voteGranted=false: already voted'
+ *
+ * @param reason why the sender has rejected the request, if that is known
+ */
+export function describeMessage(message: ReceivedMessage, reason?: string): MessageText {
+  const content = describeEnvelope(message.envelope, { id: message.from, term: 0, leader: 0 });
+  const { name, kind, fields } = defined(content, 'description of a recorded message');
+  const isReply = kind !== 'request';
+
+  const omittedFields = isReply ? REPLY_FIELDS_OMITTED : REQUEST_FIELDS_OMITTED;
+  const words = fields.filter((field) => !omittedFields.has(field.name)).map((field) => `${field.name}=${field.value}`);
+  const rpc = message.envelope.kind === 'raft' ? message.envelope.message : undefined;
+  if (rpc?.kind === 'append') words.push(`entries=[${formatEntries(message, rpc.prev.index + 1)}]`);
+  const leaderCommit = rpc?.kind === 'append' || rpc?.kind === 'heartbeat' ? rpc.commit : undefined;
+
+  const text = words.join(' ');
+  if (kind !== 'rejected') return { name, isReply, text, leaderCommit, tone: 'plain' };
+  return { name, isReply, text: reason === undefined ? text : `${text}: ${reason}`, tone: 'warning' };
+}
+
+/** Whether an AppendEntries carries only writes of the demo's background load. */
+export function isBackgroundLoad({ entries, entryCount }: ReceivedMessage): boolean {
+  return entryCount > 0 && entries.filter(({ key }) => isLoadKey(key)).length === entryCount;
+}
+
+function isLoadKey(key: string | undefined): boolean {
+  return key !== undefined && LOAD_KEYS.includes(key);
+}
+
+/** Formats the entries as `17 x=1`, or as `14 to 17, with x=1 and no-op`. */
+function formatEntries({ entries, entryCount }: ReceivedMessage, firstIndex: number): string {
+  if (entryCount <= 1) return entries.map(({ text }) => `${firstIndex} ${makePrintable(text)}`).join();
+
+  const range = `${firstIndex} to ${firstIndex + entryCount - 1}`;
+  const commands = entries.filter(({ key }) => !isLoadKey(key)).map(({ text }) => makePrintable(text));
+  return commands.length === 0 ? range : `${range}, with ${commands.slice(0, COMMANDS_MAX).join(' and ')}`;
+}

@@ -1,0 +1,204 @@
+/** Tests how the diagram of messages folds, counts, skips and scrolls. The messages pass the threads' own recorder. */
+import { performance } from 'node:perf_hooks';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { ITEMS_PER_WINDOW_MAX, MessageRecorder } from '../../src/cluster/thread/message-recorder.ts';
+import type { EventDetail } from '../../src/cluster/view.ts';
+import { DashboardSession } from '../../src/dashboard/session.ts';
+import { createStoreSource } from '../../src/dashboard/source.ts';
+import { MessageLog } from '../../src/dashboard/state/message-log.ts';
+import { ROWS_MAX, formatFields } from '../../src/dashboard/state/message-rows.ts';
+import { encodeCommand } from '../../src/kv/command-codec.ts';
+import { createPut } from '../../src/kv/operation.ts';
+import { type MessageBody, withHeader } from '../../src/raft/core.ts';
+import { makeEntry } from '../../src/raft/entry.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { LONG } from '../support/tags.ts';
+import { SIZES, expectWellFormed } from './frames.ts';
+import { SMALL_TERMINAL, drawScreen } from './support.ts';
+
+/** Nodes in term 1 whose messages arrive a millisecond apart, unless the test advances `nowMs`. */
+class Traffic {
+  readonly log = new MessageLog();
+  nowMs = 1000;
+  readonly #recorders = new Map<number, MessageRecorder>();
+
+  deliver(from: number, to: number, body: MessageBody, term = 1): void {
+    const recorder =
+      this.#recorders.get(to) ?? new MessageRecorder(to, (each) => this.log.add({ ...each, atMs: this.nowMs }));
+    this.#recorders.set(to, recorder);
+    this.nowMs += 1;
+    const clock = vi.spyOn(performance, 'now').mockReturnValue(this.nowMs);
+    recorder.record(from, [{ kind: 'raft', message: withHeader(body, from, to, term) }], 1);
+    clock.mockRestore();
+  }
+
+  emit(node: number, detail: EventDetail, text = ''): void {
+    const level = detail.kind === 'heal' ? 0 : 2;
+    this.log.add({ atMs: this.nowMs, node, level, kind: detail.kind, text, detail });
+  }
+
+  /** Lets n1 replicate a put of `key` to the followers, and commit it after the first reply. */
+  write(index: number, key: string, followers: readonly number[] = [2, 3]): void {
+    for (const id of followers) this.deliver(1, id, createAppend(index, [key]));
+    for (const [i, id] of followers.entries()) {
+      this.deliver(id, 1, { kind: 'appendReply', match: index, round: 1 });
+      if (i === 0) this.emit(1, { kind: 'commit', index }, `commits up to ${index}`);
+    }
+  }
+
+  listRows(): readonly string[] {
+    return this.log.read().rows.map((row) => {
+      if (row.kind === 'note') return `n${row.node} ${row.text}`;
+      return `${row.caller}${row.isReply ? '<' : '>'}${[...row.countByPeer.keys()].join('')} ${formatFields(row)}`;
+    });
+  }
+}
+
+function createAppend(firstIndex: number, keys: readonly string[], commit = firstIndex - 1): MessageBody {
+  const entries = keys.map((key, i) => {
+    const payload = encodeCommand({ kind: 'operation', operation: createPut(key, '1'), session: undefined });
+    return makeEntry({ term: 1, index: firstIndex + i, kind: 'command', payload });
+  });
+  return { kind: 'append', prev: { index: firstIndex - 1, term: 1 }, entries, commit, round: 1 };
+}
+
+function askForPreVote(traffic: Traffic, lastIndex: number): void {
+  traffic.deliver(3, 2, { kind: 'vote', isPreVote: true, last: { index: lastIndex, term: 1 } }, 2);
+  traffic.emit(2, { kind: 'vote', candidate: 3, term: 2, isPreVote: true, rejection: 'logBehind' });
+  traffic.deliver(2, 3, { kind: 'voteReply', isPreVote: true, granted: false });
+}
+
+test('a write stays in sight while the load and the heartbeats are only counted', () => {
+  const traffic = new Traffic();
+  traffic.write(1, 'load/a');
+  traffic.write(2, 'x');
+  for (let index = 3; index <= 100; index++) {
+    traffic.nowMs += 500;
+    traffic.deliver(1, 2, { kind: 'heartbeat', commit: index - 1, round: index });
+    traffic.write(index, 'load/b');
+  }
+
+  expect(traffic.listRows()).toEqual([
+    '1>23 term=1 prevLogIndex=1 prevLogTerm=1 entries=[2 x=1] leaderCommit=1',
+    '1<2 term=1 success=true matchIndex=2',
+    'n1 commits up to 2',
+    '1<3 term=1 success=true matchIndex=2',
+    '1>32 of the load, up to entry 100',
+  ]);
+  expect(traffic.log.read()).toMatchObject({ heartbeatCount: 98, loadCount: 99 * 4 });
+});
+
+test('repeats fold, but a reply passes neither its request nor an action of the user', () => {
+  const traffic = new Traffic();
+  for (const lastIndex of [5, 5, 5, 6]) askForPreVote(traffic, lastIndex);
+  traffic.emit(0, { kind: 'heal' }, 'heals');
+  askForPreVote(traffic, 6);
+
+  const rejection = "3<2 term=1 voteGranted=false: n3's log is not up-to-date";
+  expect(traffic.listRows()).toEqual([
+    '3>2 term=2 lastLogIndex=5 lastLogTerm=1 ×3',
+    `${rejection} ×3`,
+    '3>2 term=2 lastLogIndex=6 lastLogTerm=1',
+    rejection,
+    'n0 heals',
+    '3>2 term=2 lastLogIndex=6 lastLogTerm=1',
+    rejection,
+  ]);
+});
+
+test('a rejected message of the load is drawn, and so is the repair that follows', () => {
+  const traffic = new Traffic();
+  traffic.deliver(1, 2, createAppend(6, ['load/a'], 3));
+  traffic.deliver(2, 1, { kind: 'appendReject', rejectedIndex: 5, hint: { index: 4, term: 1 }, round: 1 });
+  traffic.deliver(1, 2, createAppend(5, ['load/e', 'load/a'], 3));
+  traffic.deliver(2, 1, { kind: 'appendReply', match: 6, round: 1 });
+
+  expect(traffic.listRows().filter((row) => !row.includes('of the load'))).toEqual([
+    '1>2 term=1 prevLogIndex=5 prevLogTerm=1 entries=[6 load/a=1] leaderCommit=3',
+    '1<2 term=1 success=false hintIndex=4: it has no entry 5 of term 1',
+    '1>2 term=1 prevLogIndex=4 prevLogTerm=1 entries=[5 to 6] leaderCommit=3',
+    '1<2 term=1 success=true matchIndex=6',
+  ]);
+  expect(traffic.log.read().loadCount).toBe(0);
+});
+
+test('probes that get no reply share one row while the commit index advances', () => {
+  const traffic = new Traffic();
+  for (let commit = 7; commit <= 9; commit++) traffic.deliver(1, 2, createAppend(4, [], commit));
+  expect(traffic.listRows()).toEqual(['1>2 term=1 prevLogIndex=3 prevLogTerm=1 entries=[] leaderCommit=7…9 ×3']);
+});
+
+test('a heartbeat of a deposed leader is drawn with its rejection', () => {
+  const traffic = new Traffic();
+  traffic.deliver(1, 2, { kind: 'heartbeat', commit: 4, round: 9 }, 0);
+  traffic.deliver(2, 1, { kind: 'heartbeatReply', round: 0 }, 2);
+  expect(traffic.listRows()).toEqual(['1>2 term=0 leaderCommit=4', '1<2 term=2 success=false: stale term']);
+});
+
+test('a flood is skipped with a note, and the number of rows is bounded', () => {
+  const traffic = new Traffic();
+  const floodCount = ITEMS_PER_WINDOW_MAX + 40;
+  for (let index = 1; index <= floodCount; index++) {
+    traffic.nowMs = 1000;
+    traffic.deliver(2, 1, { kind: 'appendReply', match: index, round: 1 });
+  }
+  traffic.nowMs += 1000;
+  traffic.deliver(2, 1, { kind: 'heartbeatReply', round: 1 });
+  expect(traffic.listRows().slice(ITEMS_PER_WINDOW_MAX)).toEqual([
+    'n1 received too many messages to show: 40 were skipped',
+  ]);
+
+  for (let index = 1; index <= 100; index++) traffic.write(floodCount + index, 'x');
+  expect(traffic.listRows()).toHaveLength(ROWS_MAX);
+});
+
+/** Opens a session whose messages come from `traffic`. */
+async function openDiagram(traffic: Traffic, nodes = 3) {
+  const cluster = await VirtualCluster.start({ nodes, seed: 5 });
+  const session = new DashboardSession({ ...createStoreSource(cluster), messageLog: traffic.log }, () => undefined);
+  session.subscribe(() => undefined);
+  onTestFinished(async () => {
+    await session.close();
+    await cluster.stop();
+  });
+  const press = (keys: readonly string[], terminal = SMALL_TERMINAL): string => {
+    session.handleKeys(keys);
+    return drawScreen(session.getState(), terminal);
+  };
+  return { cluster, press };
+}
+
+function readArrowLines(screen: string): readonly string[] {
+  return screen.split('\n').filter((line) => /[►◄]/.test(line));
+}
+
+test('the diagram opens with the past, holds still while scrolled back, and lets faults through', async () => {
+  const traffic = new Traffic();
+  for (let index = 1; index <= 9; index++) traffic.write(index, `k${index}\u001b`);
+  const { cluster, press } = await openDiagram(traffic);
+
+  expect(press([])).toContain('i messages');
+  const opened = press(['i']);
+  expect(opened).toMatch(/ ●──►│──►│ +AppendEntries term=1 prevLogIndex=8 prevLogTerm=1 .*\n.* entries=\[9 k9␛=1\]/);
+  expect(opened).toMatch(/ │◄──────● +reply term=1 success=true matchIndex=9/);
+
+  const heldLines = readArrowLines(press(['pageUp']));
+  expect(heldLines).not.toEqual(readArrowLines(opened));
+  traffic.write(10, 'late');
+  expect(readArrowLines(press([':', ...'isolate n2'.split(''), 'return']))).toEqual(heldLines);
+  await expect.poll(() => cluster.view().nodes[1]?.isIsolated).toBe(true);
+
+  expect(press(['end', 'm', 'escape'])).toContain('late=1');
+  expect(press(['escape'])).not.toContain('Messages');
+});
+
+test.for([1, 3, 5, 9])('the diagram of %i nodes fits every terminal', LONG, async (nodes) => {
+  const traffic = new Traffic();
+  const followers = Array.from({ length: nodes - 1 }, (_, i) => i + 2);
+  for (let index = 100_000; index < 100_020; index++) traffic.write(index, 'k'.repeat(300), followers);
+  const { press } = await openDiagram(traffic, nodes);
+  press(['i']);
+  for (const keys of [[], ['pageUp'], ['home'], ['t']]) {
+    for (const size of SIZES) expectWellFormed(press(keys.splice(0), size), size);
+  }
+});
