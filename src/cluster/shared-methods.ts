@@ -8,6 +8,7 @@ import { NEWEST_REVISION_QUERY } from '../kv/operation.ts';
 import { OxideError, throwBadRequest } from '../lib/errors.ts';
 import { ALL_KEYS } from '../lib/key-range.ts';
 import { checkOptions } from '../lib/options.ts';
+import { hasStopped } from '../net/protocol.ts';
 import type { MemberChangeOptions, ClusterHandle, ClusterNode } from './api.ts';
 import { TIMEOUT_VALIDATORS } from './options.ts';
 import type { ClusterView } from './view.ts';
@@ -58,7 +59,7 @@ export async function resetCluster(
     if (hardware.clock !== 'normal') cluster.node(id).setClock('normal');
     // A node's last status may predate the failure of its storage. Every node with a failing or full disk is therefore
     // restarted, whatever its status says.
-    if (hardware.disk === 'failing' || hardware.disk === 'full' || status?.storage === 'failed') diskFaultIds.add(id);
+    if (hardware.disk === 'failing' || hardware.disk === 'full' || hasStopped(status?.storage)) diskFaultIds.add(id);
   }
 
   // Wiped nodes are replaced. If all nodes were wiped, they are restarted instead, and form a new cluster.

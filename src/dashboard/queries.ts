@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import type { ClusterView, NodeView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
-import { isLearner } from '../net/protocol.ts';
+import { hasStopped, isLearner } from '../net/protocol.ts';
 import { shortenForDisplay } from '../node/requests/keyspace-reader.ts';
 import type { LogPosition } from '../raft/messages.ts';
 
@@ -31,7 +31,7 @@ export function isFollowingLeader(view: ClusterView, { id, state, status }: Node
 
 /** A node that reports `full` without a full disk is only above its quota, and still votes and appends. */
 export function canWriteLog({ status, hardware }: NodeView): boolean {
-  return status?.storage !== 'failed' && status?.storage !== 'exhausted' && hardware.disk !== 'full';
+  return !hasStopped(status?.storage) && status?.storage !== 'exhausted' && hardware.disk !== 'full';
 }
 
 /** Whether a node is a voter, which during joint consensus includes the voters of both configurations. */

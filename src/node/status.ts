@@ -43,6 +43,9 @@ interface StatusContext {
 export function buildStatus(node: StatusContext): NodeStatus {
   const { raft, machine, peers, diskQuota, memoryQuota, logStore, checkpoints, options } = node;
   const { completedAtMs } = node.scrubber;
+  // A core that stops at a conflict keeps its last role and leader, but it no longer leads or follows.
+  const raftStatus: NodeStatus['raft'] =
+    diskQuota.state === 'conflict' ? { ...raft.status, role: 'follower', leader: 0, peers: [] } : raft.status;
   // The status reports whichever quota is closer to its limit.
   const { usedBytes, limitBytes } =
     memoryQuota.usage.ratio > diskQuota.usage.ratio ? memoryQuota.usage : diskQuota.usage;
@@ -50,9 +53,9 @@ export function buildStatus(node: StatusContext): NodeStatus {
   return {
     version: VERSION,
     cluster: options.cluster,
-    raft: raft.status,
+    raft: raftStatus,
     members: describeMembers(node),
-    leader: peers.getLeaderHint(raft.leader),
+    leader: peers.getLeaderHint(raftStatus.leader),
     client: peers.getClientAddress(raft.status.id),
     keys: machine.store.keyCount,
     dataBytes: checkpoints.fileBytes,
@@ -96,9 +99,9 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
 }
 
 function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTimer | undefined {
-  const { raft, diskQuota, env, options } = node;
+  const { raft, storageFailure, env, options } = node;
   const { id, role } = raft.status;
-  const canCampaign = isVoter(raft.log.config, id) && raft.abstainReason === undefined && diskQuota.state !== 'failed';
+  const canCampaign = isVoter(raft.log.config, id) && raft.abstainReason === undefined && storageFailure === undefined;
   if (role === 'leader' || !canCampaign || deadlineMs === Infinity) return undefined;
   const { electionMs } = resolveRaftConfig(options.raft ?? {});
   return { remainingMs: Math.max(0, deadlineMs - env.nowMs()), longestMs: 2 * electionMs };

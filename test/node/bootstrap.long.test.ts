@@ -262,7 +262,7 @@ describe('the only initial member of a cluster that has since grown, after losin
     network.heal();
     const expectedProblem = /^It has stopped: n[23] leads term \d+, and /;
     expect(
-      network.runUntil(() => network.host(1).runningNode.inspector.getInvariantState().storage === 'failed', 10_000),
+      network.runUntil(() => network.host(1).runningNode.inspector.getInvariantState().storage === 'conflict', 10_000),
     ).toBe(true);
     expect(network.host(1).runningNode.status().problems).toEqual([expect.stringMatching(expectedProblem)]);
     expect(network.submitAndWait(leader.id, createWriteRequest(createPut('k', 'v')))).toMatchObject({

@@ -294,6 +294,7 @@ function isDisputed({ status }: EndpointStatus): boolean {
 function formatState(node: EndpointStatus): string {
   const storage = getText(node, 'storage');
   if (storage === 'failed') return 'stopped';
+  if (storage === 'conflict') return 'stopped, conflict';
   if (isDisputed(node)) return `${formatRole(node)}, disputed`;
   const exhaustion = EXHAUSTION_LABELS.get(storage);
   return `${formatRole(node)}${formatLeaderNote(node)}${exhaustion === undefined ? '' : `, ${exhaustion}`}`;

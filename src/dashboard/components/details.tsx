@@ -95,7 +95,8 @@ function listRaftState({ raft, local }: InspectedStatus, isNodeUp: boolean): rea
   const volatileRows: Row[] = ['Volatile state', ['commitIndex', commit], ['lastApplied', applied]];
   const commonRows = ['Persistent state', ...persistentRows, ...volatileRows];
   if (role !== 'leader') {
-    const timeoutRows: Row[] = local === undefined ? [] : [['timeout', `${Math.round(local.timerTotalMs)} ms`]];
+    const timeoutMs = local?.timerTotalMs ?? Infinity;
+    const timeoutRows: Row[] = timeoutMs === Infinity ? [] : [['timeout', `${Math.round(timeoutMs)} ms`]];
     return [...commonRows, ['leader', formatNode(leader)], ...timeoutRows];
   }
 
@@ -109,7 +110,7 @@ function listRaftState({ raft, local }: InspectedStatus, isNodeUp: boolean): rea
 function listStorage({ storage, walBytes, snapshotIndex, keys, revision, engine }: InspectedStatus): readonly Row[] {
   return [
     'Storage',
-    ['log file', `${formatBytes(walBytes)}, disk ${storage}`],
+    ['log file', formatBytes(walBytes) + (storage === 'conflict' ? '' : `, disk ${storage}`)],
     ['snapshot', snapshotIndex === 0 ? 'none yet' : `up to index ${snapshotIndex}`],
     ['keys', `${keys} at revision ${revision}`],
     ...listEngineStats(engine),

@@ -3,7 +3,13 @@
  * prompt.
  */
 import { at } from '../../lib/assert.ts';
-import type { Controls, NodeFault, NodeSummary, DashboardState } from '../state/dashboard-state.ts';
+import {
+  type Controls,
+  type NodeFault,
+  type NodeSummary,
+  type DashboardState,
+  mustBeReplaced,
+} from '../state/dashboard-state.ts';
 import { isVoter } from '../queries.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
@@ -161,10 +167,13 @@ export function adviseRepairs(context: ActionContext): string {
   return steps.length === 0 ? '' : ` (No leader: ${steps.join(', ')}.)`;
 }
 
-/** Leaves out the voters that have lost their data. Their peers refuse them, unless no voter has data. */
+/**
+ * Leaves out the voters that must be replaced, and those that have lost their data. Their peers refuse them, unless no
+ * voter has data.
+ */
 function listUsefulVoters(nodes: readonly NodeSummary[]): readonly NodeSummary[] {
   const hasData = nodes.some(({ term }) => term > 0);
-  return nodes.filter((node) => isVoter(node) && node.role !== 'refused' && (node.term > 0 || !hasData));
+  return nodes.filter((node) => isVoter(node) && !mustBeReplaced(node) && (node.term > 0 || !hasData));
 }
 
 /** Returns a `toCommands` function that applies a fault to all links from the selected node. */

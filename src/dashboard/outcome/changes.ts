@@ -12,6 +12,7 @@ const NAMED_NODES_MAX = 3;
 const VERBS = {
   crashed: ['crashed', 'crashed'],
   stopped: ['stopped', 'stopped'],
+  conflict: ['stopped because of a conflict', 'stopped because of a conflict'],
   restarted: ['restarted', 'restarted'],
   wiped: ['was wiped', 'were wiped'],
   frozen: ['froze', 'froze'],
@@ -49,6 +50,7 @@ type FaultChanges = Readonly<Record<'begins' | 'ends', ChangeKind>>;
 const CHANGES_BY_FAULT: Readonly<Record<NodeFault, FaultChanges | 'consequence' | 'link'>> = {
   crashed: { begins: 'crashed', ends: 'restarted' },
   stopped: { begins: 'stopped', ends: 'restarted' },
+  conflict: { begins: 'conflict', ends: 'restarted' },
   frozen: { begins: 'frozen', ends: 'thawed' },
   isolated: { begins: 'cutOff', ends: 'reconnected' },
   minority: { begins: 'cutOff', ends: 'reconnected' },

@@ -15,7 +15,7 @@ import { MessageLog } from '../state/message-log.ts';
 import { type MessageRow, formatFields } from '../state/message-rows.ts';
 import { Outcomes } from '../outcome/outcomes.ts';
 import { findDirectory, findNode } from '../queries.ts';
-import { describeRefusal, describeTakenPort, describeViolation, summarizeNodes } from '../state/dashboard-state.ts';
+import { adviseReplacement, describeTakenPort, describeViolation, summarizeNodes } from '../state/dashboard-state.ts';
 import type { TourPage } from '../tour/tour.ts';
 
 const LINE_BYTES_MAX = 8192;
@@ -151,7 +151,7 @@ function describeStatus(executor: Executor): readonly string[] {
     leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
     ...nodes,
     ...[describeTakenPort(cluster.takenPort, view) ?? []].flat(),
-    ...[describeRefusal(summaries, view.quorum) ?? []].flat(),
+    ...[adviseReplacement(view, summaries) ?? []].flat(),
     `Acknowledged writes: ${summary.acknowledgedCount}. The history is ${VERDICT_TEXTS[summary.verdict]}`,
     ...[describeViolation(executor) ?? []].flat(),
   ];

@@ -149,6 +149,7 @@ export type NodeFault =
   | 'no answer'
   | 'full'
   | 'disputed'
+  | 'conflict'
   | 'no contact';
 
 /** The state of a node. The fields are named as in Figure 2 of the Raft paper. */
@@ -223,7 +224,7 @@ export function summarizeCluster(view: ClusterView, nodes: readonly NodeSummary[
     acknowledgedCount,
     countLabel: { wide: 'writes acknowledged', narrow: 'acked' },
     verdict: VERDICTS[verdict],
-    alert: [describeViolation(executor), describeRefusal(nodes, quorum)].join(' ').trim() || stallAlert,
+    alert: [describeViolation(executor), adviseReplacement(view, nodes)].join(' ').trim() || stallAlert,
     hasProgress: true,
     health: leader === 0 ? 'NO LEADER' : healthWithLeader,
     leader,
@@ -317,15 +318,26 @@ export function summarizeNodes(view: ClusterView, hasTimers = false): readonly N
   });
 }
 
-/** Explains why a node is refused, and what the user can do about it. Returns undefined if no node is refused. */
-export function describeRefusal(nodes: readonly NodeSummary[], quorum: number): string | undefined {
+/** Whether no restart can help a node, because its peers refuse it or it has stopped at a conflict. */
+export function mustBeReplaced({ role, faults }: NodeSummary): boolean {
+  return role === 'refused' || faults.includes('conflict');
+}
+
+/** Explains why a node must be replaced, and how the user can do that. Returns undefined if no node must be. */
+export function adviseReplacement(view: ClusterView, nodes: readonly NodeSummary[]): string | undefined {
+  const first = nodes.find(mustBeReplaced);
+  if (first === undefined) return undefined;
+
   const refusedNames = nodes.filter(({ role }) => role === 'refused').map(({ id }) => `n${id}`);
-  if (refusedNames.length === 0) return undefined;
+  const problem =
+    first.role === 'refused'
+      ? `${refusedNames.join(', ')}: refused by the peers, having lost votes and entries with the data directory`
+      : `n${first.id} has stopped for good: ${findNode(view, first.id)?.status?.local.failure}`;
   const remedy =
-    nodes.filter((node) => isVoter(node) && node.role !== 'refused').length < quorum
+    nodes.filter((node) => isVoter(node) && !mustBeReplaced(node)).length < view.quorum
       ? 'The other voters are no majority, so no member can be replaced: quit, and start a new cluster.'
-      : `While there is a leader, run the command "replace ${refusedNames[0]}" to put a new member in its place.`;
-  return `${refusedNames.join(', ')}: refused by the peers, having lost votes and entries with the data directory. ${remedy}`;
+      : `While there is a leader, run the command "replace n${first.id}" to put a new member in its place.`;
+  return `${problem}. ${remedy}`;
 }
 
 function findRole({ id, state, memberRole, status }: NodeView, { nodes }: ClusterView): NodeSummary['role'] {
@@ -357,9 +369,11 @@ function listFaults(node: NodeView, view: ClusterView): readonly NodeFault[] {
   const storage = status?.storage ?? 'ok';
   const candidates: readonly (NodeFault | false)[] = [
     state !== 'running' && state,
+    // The node has recorded the conflict on its disk, so the conflict outlasts a crash.
+    storage === 'conflict' && storage,
     node.memberRole === 'none' && 'no member',
     isIsolated ? 'isolated' : isInMinority(view, node) && 'minority',
-    isUp(node) && storage !== 'ok' && `disk ${storage}`,
+    isUp(node) && storage !== 'ok' && storage !== 'conflict' && `disk ${storage}`,
     disk !== 'healthy' && !(isUp(node) && disk === storage) && `disk ${disk}`,
     clock !== 'normal' && `clock ${clock}`,
     !isIsolated && isLinkCut && 'link cut',

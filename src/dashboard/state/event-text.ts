@@ -69,7 +69,7 @@ export function describeEvent(event: ClusterEvent): EventText | undefined {
       if (detail.term === 0 && detail.lastIndex === 0) return undefined;
       return createPlainText(`recovered term ${detail.term}, log up to ${detail.lastIndex}`);
     case 'storageFailed':
-      return createBadText(`storage failed: ${detail.reason}`);
+      return createBadText(`${detail.isConflict ? 'stops' : 'storage failed'}: ${detail.reason}`);
     case 'diskSpace':
       return detail.isLow ? createBadText('cannot write: disk full') : createGoodText('can write again');
     case 'down':

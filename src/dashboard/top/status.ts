@@ -127,7 +127,7 @@ export function parseStatus(document: StatusDocument): RemoteStatus {
     snapshotIndex: field('snapshot_index', natural),
     quotaUsedBytes: field('quota_used_bytes', natural),
     quotaBytes: field('quota_bytes', allowNull(natural)),
-    storage: field('storage', expectEnum('ok', 'full', 'exhausted', 'failed')),
+    storage: field('storage', expectEnum('ok', 'full', 'exhausted', 'failed', 'conflict')),
     isDisputed: field('is_disputed', expectBoolean),
     problems: field('problems', expectList(text, ITEMS_MAX)).slice(0, STATUS_PROBLEMS_MAX),
     engine: field('engine', engine),

@@ -65,8 +65,9 @@ function findRole({ role, status }: Member): NodeSummary['role'] {
 function listFaults(member: Member, leader: Leader | undefined): readonly NodeFault[] {
   const { status } = member;
   if (status === undefined) return ['no answer'];
+  const { storage } = status;
   const faults: readonly (NodeFault | false)[] = [
-    status.storage !== 'ok' && (status.storage === 'full' ? 'full' : `disk ${status.storage}`),
+    storage !== 'ok' && (storage === 'full' || storage === 'conflict' ? storage : `disk ${storage}`),
     status.isDisputed && 'disputed',
     leader?.status !== undefined && !isInContact(member, leader) && 'no contact',
   ];

@@ -51,6 +51,9 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   if (server.faults.includes('failed disk')) {
     return createUndeliverablePreview(`n${to} will ignore it`, 'Its disk has failed, so it has stopped');
   }
+  if (server.faults.includes('conflict')) {
+    return createUndeliverablePreview(`n${to} will ignore it`, 'It has stopped because of a conflict');
+  }
   if (lacksHandshake === true) {
     return createUndeliverablePreview(`n${to} would ignore it now`, `It has not accepted the connection from n${from}`);
   }

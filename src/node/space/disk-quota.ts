@@ -64,6 +64,7 @@ interface DiskQuotaContext extends EventSink {
   /** The time of the current turn. */
   readonly nowMs: number;
   readonly storageFailure: string | undefined;
+  readonly hasConflict: boolean;
 }
 
 export class DiskQuota implements DiskGuard {
@@ -191,7 +192,7 @@ export class DiskQuota implements DiskGuard {
 
   /** See {@link NodeStatus}. */
   get state(): NodeStatus['storage'] {
-    if (this.#node.storageFailure !== undefined) return 'failed';
+    if (this.#node.storageFailure !== undefined) return this.#node.hasConflict ? 'conflict' : 'failed';
     const reason = this.writeBlockReason ?? this.#exhaustedResource;
     if (reason === undefined) return 'ok';
     return reason === 'space' ? 'full' : 'exhausted';

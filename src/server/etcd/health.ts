@@ -1,6 +1,6 @@
 /** Implements gRPC's health checks, which Kubernetes and load-balancing clients use. */
 import type { TypeOf } from '../../lib/codec/schema.ts';
-import type { NodeService, Reply, Request as NodeRequest } from '../../net/protocol.ts';
+import { type NodeService, type Reply, type Request as NodeRequest, hasStopped } from '../../net/protocol.ts';
 import { type Context, type Input, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { HealthCheckRequest, HealthCheckResponse } from '../../net/grpc/etcd-messages.ts';
@@ -62,7 +62,7 @@ function checkHealth(service: NodeService, kind: ProbeKind, listener: Listener):
 /** Returns the reason why the node is not live or not ready, or undefined if the reply shows no problem. */
 export function findHealthProblem(reply: Reply): string | undefined {
   if (reply.kind === 'error') return reply.message;
-  if (reply.kind !== 'status' || reply.status.storage !== 'failed') return undefined;
+  if (reply.kind !== 'status' || !hasStopped(reply.status.storage)) return undefined;
   return reply.status.problems[0] ?? 'It has stopped';
 }
 

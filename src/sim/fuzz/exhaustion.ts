@@ -8,7 +8,7 @@
  */
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
-import type { Request } from '../../net/protocol.ts';
+import { type Request, hasStopped } from '../../net/protocol.ts';
 import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
 import type { RunState } from './run-state.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';
@@ -169,7 +169,7 @@ class ExhaustionMonitor {
 
   #check(nowMs: number): void {
     for (const { id, observation } of this.#nodes) {
-      if (observation === undefined || observation.storage === 'failed') fail(INVARIANT, `n${id} has stopped`);
+      if (observation === undefined || hasStopped(observation.storage)) fail(INVARIANT, `n${id} has stopped`);
     }
     if (this.#expectedLeader === undefined) return;
     const { node, term } = this.#expectedLeader;

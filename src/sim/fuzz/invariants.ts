@@ -6,6 +6,7 @@
  * The checker throws at the first violation, which ends the run.
  */
 import { assert, defined } from '../../lib/assert.ts';
+import { hasStopped } from '../../net/protocol.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition, RaftStatus } from '../../raft/messages.ts';
 import { ConfigChecker, isQuorum } from './config-checker.ts';
@@ -115,7 +116,7 @@ export class InvariantChecker {
     if (previous !== undefined && sentVotes.length === 0 && isUnchanged(previous, observation)) return;
 
     this.#checkVotes(tracked, observation.raft, sentVotes);
-    if (observation.storage === 'failed') {
+    if (hasStopped(observation.storage)) {
       this.#handleFailedDisk(tracked, observation);
       return;
     }

@@ -6,7 +6,7 @@
  */
 import { at } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
-import type { Reply, Request } from '../../net/protocol.ts';
+import { type Reply, type Request, hasStopped } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { listMembers } from '../../raft/membership.ts';
 import { ResponseChecker } from './responses.ts';
@@ -210,7 +210,7 @@ export class Simulation implements RunState, SchedulerObserver {
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
     for (const situation of listLossSituations(this, node, result)) this.#paths.add(`${LOSS_PATH}${situation}`);
-    if (result.observation.storage === 'failed') this.supervisor.scheduleKill(node);
+    if (hasStopped(result.observation.storage)) this.supervisor.scheduleKill(node);
     this.nemesis.onTurnFinished(node, result.observation);
   }
 

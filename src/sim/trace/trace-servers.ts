@@ -191,10 +191,12 @@ function findMembership(config: Config | undefined, id: number): ServerState['me
   return memberRole === 'promoting' ? 'learner' : memberRole;
 }
 
+const STORAGE_FAULTS = { full: 'full disk', exhausted: 'full disk', failed: 'failed disk', conflict: 'conflict' };
+
 function listFaults({ observation, syncMs, clock }: ScheduledNode): readonly string[] {
   const storage = observation?.storage ?? 'ok';
   return [
-    ...(storage === 'ok' ? [] : [storage === 'failed' ? 'failed disk' : 'full disk']),
+    ...(storage === 'ok' ? [] : [STORAGE_FAULTS[storage]]),
     ...(syncMs > 0 ? ['slow disk'] : []),
     ...(clock.rate === 1 ? [] : [clock.rate > 1 ? 'fast clock' : 'slow clock']),
   ];

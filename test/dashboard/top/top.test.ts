@@ -102,6 +102,18 @@ test.each([
   expect(summarizeRemoteCluster(observe([], ...answers))).toMatchObject({ health, leader });
 });
 
+test('top and status say that a node has stopped because of a conflict, and do not blame its disk', async () => {
+  const status = createStatus(1, 0, 3, { storage: 'conflict', members: [] });
+  const members = observe([], status, createStatus(2, 2, 3), createStatus(3, 2, 3));
+  expect(draw(members)).toMatch(/DEGRADED.*n1 ○ follower .* conflict/s);
+  expect(draw(members, LARGE_TERMINAL, 'details')).not.toContain('disk');
+
+  const service = new FakeService();
+  service.status = status;
+  const { port } = await startServer(service);
+  expect((await runInProcess(['status', '-e', `127.0.0.1:${port}`])).out).toContain('stopped, conflict');
+});
+
 test('the leader tells which of the members that cannot be asked follow it', () => {
   const members = observe([], createStatus(1, 1, 3, { silentPeers: [3] }), 'silence', 'silence');
   expect(summarizeRemoteCluster(members).outcome?.text).toBe(

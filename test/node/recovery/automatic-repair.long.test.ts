@@ -80,7 +80,7 @@ describe.each([
       spy.mockRestore();
     });
     expect(requestFromLeader(network, createPutRequest('k')).kind).toBe('done');
-    expect(network.runUntil(() => runningNode.status().storage === 'failed', 20_000)).toBe(true);
+    expect(network.runUntil(() => runningNode.status().storage === 'conflict', 20_000)).toBe(true);
     expect(runningNode.mustRestart).toBe(false);
     network.crash(3);
     expect(() => network.start(3)).toThrow(/contradict those of other nodes: At entry \d+ the state of a majority/);

@@ -1,5 +1,6 @@
 /** Tests gRPC's health checks for readiness and liveness. */
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { findHealthProblem } from '../../../src/server/etcd/health.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { until } from '../../support/until.ts';
@@ -34,6 +35,10 @@ function makeNodeLag(): void {
 function makeNodeFail(): void {
   service.intercept = () => ({ kind: 'status', status: { ...STATUS, storage: 'failed' } });
 }
+
+test.each(['failed', 'conflict'] as const)('a node whose storage state is "%s" is not live', (storage) => {
+  expect(findHealthProblem({ kind: 'status', status: { ...STATUS, storage } })).toBe('It has stopped');
+});
 
 async function waitForStatuses(call: Call, count: number): Promise<readonly unknown[]> {
   await until(() => call.responses.length >= count);
