@@ -1,6 +1,9 @@
 /** A scripted student who takes the tour on a simulated cluster. */
 import { expect, onTestFinished } from 'vitest';
+import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { wrapPage } from '../../src/dashboard/components/tour-panel.tsx';
+import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
+import { formatNodes } from '../../src/dashboard/tour/tour-prompts.ts';
 import { Tour, type TourPage } from '../../src/dashboard/tour/tour.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { parseCommand } from '../../src/sim/script/commands.ts';
@@ -71,6 +74,14 @@ export class Student {
     this.tour.turnPage();
   }
 
+  /** Follows the instructions until the tour asks for this command. */
+  async followUntilCommand(command: string): Promise<void> {
+    for (let iteration = 0; this.page.command !== command; iteration++) {
+      expect(iteration, this.page.text).toBeLessThan(ITERATIONS_MAX);
+      await this.followPage();
+    }
+  }
+
   /** Follows the instructions until the tour has ended, or has reached the step with this index. */
   async followTour(untilStepIndex = Infinity): Promise<void> {
     for (let iteration = 0; this.stepIndex < untilStepIndex; iteration++) {
@@ -116,10 +127,36 @@ export async function expectTrueExplanations({ nodes, seed }: { nodes: number; s
   const { commit, last } = defined(cluster.view().nodes[secondLeader - 1]?.status, 'a status').raft;
   expect(student.explanations[4]).toContain(`n${secondLeader} could not commit entries ${commit + 1} to ${last.index}`);
   expect(student.explanations[4]).toContain(`The majority elected n${student.leader}`);
-  await student.followTour();
+  await student.followTour(9);
+  await expectStaleNodeRefused(student);
   expect(student.explanations[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
   expect(student.explanations[6]).toMatch(/waits for a majority.*\n.*ReadIndex/);
   expect(student.explanations[7]).toContain('InstallSnapshot');
   expect(student.explanations[8]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
-  expect(student.explanations[9]).toContain(`n${student.leader} became leader in term ${cluster.view().term}`);
+}
+
+/** Takes the last step, and compares its explanation with the events. The step must leave a healthy cluster. */
+export async function expectStaleNodeRefused(student: Student): Promise<void> {
+  const { cluster } = student.executor;
+  await student.followUntilCommand('restart all');
+  const { nodes, atMs: startMs } = cluster.view();
+  const { id, last } = defined(nodes.find(({ state }) => state === 'running')?.status, 'a running node').raft;
+  const events: ClusterEvent[] = [];
+  cluster.onEvent((event) => void (event.atMs > startMs && events.push(event)));
+  await student.followTour();
+
+  const win = events.find(({ detail }) => detail.kind === 'role' && detail.to === 'leader');
+  const refusals = events.filter(
+    ({ detail }) => detail.kind === 'vote' && detail.candidate === id && detail.rejection === 'logBehind',
+  );
+  expect(refusals[0]?.atMs).toBeLessThan(defined(win, 'an election').atMs);
+  expect(win?.node).not.toBe(id);
+
+  const view = cluster.view();
+  const refusers = view.nodes.filter((node) => refusals.some((refusal) => refusal.node === node.id));
+  expect(student.explanations[9]).toContain(
+    `n${id} asked first, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in term ${last.term},`,
+  );
+  expect(student.explanations[9]).toContain(`n${view.leader} became leader in term ${view.term}`);
+  expect(summarizeNodes(view).flatMap(({ faults }) => faults)).toEqual([]);
 }

@@ -17,7 +17,7 @@ test.each([
   expect(student.explanations.filter(Boolean)).toHaveLength(10);
 });
 
-test.each([1, 2, 4, 6, 7, 8])('continues after %i steps were skipped', async (skipCount) => {
+test.each([1, 2, 4, 6, 7, 8, 9])('continues after %i steps were skipped', async (skipCount) => {
   const student = await startStudent(3, skipCount);
   while (student.stepIndex < skipCount) student.tour.turnPage();
   await student.followTour();

@@ -1,7 +1,7 @@
 /** Tests what the tour explains in simulated clusters of several sizes, and after rare turns of events. */
 import { expect, test, vi } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
-import { startStudent, expectTrueExplanations } from './student.ts';
+import { startStudent, expectStaleNodeRefused, expectTrueExplanations } from './student.ts';
 
 test.each([4, 5, 5, 9].map((nodes, i) => ({ nodes, seed: i + 1 })))(
   'explains what happens to $nodes nodes with seed $seed',
@@ -75,6 +75,38 @@ test('waits for the snapshot of a follower that stored entries after its last re
     await student.executor.time.runFor(1, () => false);
   }
   expect(student.page.text).toContain('A log cannot grow forever');
+});
+
+test.each([3, 4, 5, 6, 7, 8, 9])(
+  'a stale node is refused with three commands after the outage of %i nodes',
+  async (nodes) => {
+    const student = await startStudent(nodes, nodes);
+    while (student.stepIndex < 8) student.tour.turnPage();
+    await student.followTour(9);
+    student.typedCommands.length = 0;
+    await expectStaleNodeRefused(student);
+    expect(student.typedCommands).toEqual(['crash all', expect.stringMatching(/^restart n/), 'restart all']);
+  },
+);
+
+test.each([1, 2, 3])('a stale node is refused if the outage was skipped, and n%i leads', async (leader) => {
+  const student = await startStudent(3, 1, 'load 20', `transfer n${leader}`);
+  while (student.stepIndex < 9) student.tour.turnPage();
+  await expectStaleNodeRefused(student);
+});
+
+test('claims no refusal if the stale node was down during the election', async () => {
+  const student = await startStudent(3, 1);
+  while (student.stepIndex < 9) student.tour.turnPage();
+  await student.followUntilCommand('restart all');
+  // The tour does not look at the cluster until the others have elected a leader.
+  const { cluster, time } = student.executor;
+  for (const { id, state } of cluster.view().nodes) {
+    await student.executor.begin({ kind: state === 'running' ? 'crash' : 'restart', node: id });
+  }
+  await time.runFor(2000, () => false);
+  await student.followTour();
+  expect(student.explanations[9]).toMatch(/^This time no node refused/);
 });
 
 test.each([1, 2])('asks the user to add nodes to a cluster of size %i', async (nodes) => {

@@ -19,7 +19,7 @@ function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly 
   if (/t (next|finish)/.test(topBorder)) return ['t'];
   const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
   if (command !== undefined) return [':', command, 'Enter'];
-  const keys = /Press (\d) to select n\d, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
+  const keys = /Press (\w)(?: to select n\d)?, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
   return keys?.slice(1);
 }
 
@@ -53,7 +53,7 @@ test('plays the tour on a real cluster', async () => {
     pty.sendKeys(...(chooseKeys(page) ?? []));
   }
   expect(pages.join('\n')).toMatch(
-    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*Leader Completeness/s,
+    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*asked first, but n\d.*election restriction.*Leader Completeness/s,
   );
   await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 10/10'));
   pty.sendKeys('q');

@@ -3,8 +3,17 @@ import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import { findNode, findTerm } from '../queries.ts';
 
+/** A voter has refused a candidate whose log is not up-to-date. A view does not show that, but an event does. */
+export interface Refusal {
+  readonly atMs: number;
+  readonly voter: number;
+  readonly candidate: number;
+}
+
 export interface TourInput {
   readonly view: ClusterView;
+  /** The recent refusals, oldest first. */
+  readonly refusals: readonly Refusal[];
   readonly executor: Executor;
 }
 

@@ -1,7 +1,7 @@
 /**
  * The steps of the tour. Each step ends with an explanation of what happened. The explanation states only facts that
- * follow from comparing two views of the cluster, and cites the relevant rules from the Raft paper (§) or from Ongaro's
- * thesis.
+ * follow from comparing two views of the cluster, or from its events, and cites the relevant rules from the Raft paper
+ * (§) or from Ongaro's thesis.
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
@@ -98,7 +98,12 @@ export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
     introduce: promptToCrashMajority,
     checkEffect: checkOutage,
   },
-  { title: 'Recover', checkRepair: checkRecovery },
+  {
+    title: 'A stale node cannot be elected',
+    checkPreconditions: promptToRunStaleNodeAlone,
+    introduce: promptToRestartVoters,
+    checkEffect: checkRefusal,
+  },
 ];
 
 function explainLeader({ view }: TourInput): StepProgress {
@@ -361,9 +366,13 @@ function promptToLeaveFollowerBehind(input: TourInput): Prompt | undefined {
 
   const { id, first, applied } = defined(findLeader(view), 'the leader of a healthy cluster').raft;
   const nextIndex = follower.status.raft.last.index + 1;
-  if (applied < nextIndex) return { text: `Write something that n${follower.id} misses.`, command: 'set y 2' };
+  if (applied < nextIndex) return promptToWriteWithout(follower);
   if (first > nextIndex) return undefined;
   return { text: `n${follower.id} lacks entry ${nextIndex}. Compact the leader's log.`, command: `snapshot n${id}` };
+}
+
+function promptToWriteWithout({ id }: NodeView): Prompt {
+  return { text: `Write something that n${id} misses.`, command: 'set y 2' };
 }
 
 function promptToRestartFollower({ view }: TourInput): Prompt {
@@ -405,7 +414,11 @@ function findUnhealthyClusterPromptAllowingCrashes(input: TourInput): Prompt | u
   return findUnhealthyClusterPrompt(input, hasMajority(input.view) ? input.view.nodes : []);
 }
 
+/** The first node that crashes must miss a write, because the last step needs a stale node. */
 function promptToCrashMajority({ view }: TourInput): Prompt {
+  const [crashedNode] = listCrashed(view);
+  if (crashedNode !== undefined && findStaleNode(view) === undefined) return promptToWriteWithout(crashedNode);
+
   const { id } = at(listFollowers(view), 0);
   return createNodePrompt(
     `${describeRunningNodes(view)} Crash nodes until no majority is left.`,
@@ -432,37 +445,73 @@ function checkOutage(_: ClusterView, input: TourInput): StepProgress | undefined
   };
 }
 
-function checkRecovery(previousView: ClusterView, input: TourInput): StepProgress {
+/**
+ * Prompts until a node that lacks a committed entry runs alone, and asks for votes. A candidate asks each peer as soon
+ * as it connects. So the other nodes get the request when they restart, long before their own election timeouts.
+ */
+function promptToRunStaleNodeAlone(input: TourInput): Prompt | undefined {
   const { view } = input;
-  const crashedNodes = listCrashed(view);
-  if (listVoters(view).length - crashedNodes.length < view.quorum) {
-    const { id } = at(crashedNodes, 0);
-    return createNodePrompt(
-      `${describeRunningNodes(view)} Restart nodes until a majority runs.`,
-      `restart n${id}`,
-      id,
-      'r',
-    );
+  const staleNode = findStaleNode(view);
+  if (staleNode === undefined || findFaultPrompt(input, view.nodes) !== undefined) {
+    return findUnhealthyClusterPromptAllowingCrashes(input) ?? promptToCrashMajority(input);
   }
 
-  const index = findCommitIndex(previousView);
-  const leader = findLeader(view)?.raft;
-  if (leader === undefined || leader.commit < index) {
-    return findFaultPrompt(input, crashedNodes) ?? { text: 'Waiting for the majority to elect a leader.' };
+  const { id, state, status } = staleNode;
+  if (listVoters(view).some((node) => node.id !== id && node.state !== 'crashed')) {
+    const text = `n${id} lacks committed entries. Could it win if it asked for votes first? Crash all nodes to find out.`;
+    return { text, command: 'crash all', hotkeys: 'm, then k' };
   }
+  if (state === 'crashed') return createNodePrompt(`Give n${id} a head start: restart it.`, `restart n${id}`, id, 'r');
+  return status?.raft.role === 'preCandidate' ? undefined : { text: `Waiting for n${id} to ask for votes.` };
+}
+
+function promptToRestartVoters({ view }: TourInput): Prompt {
+  const { id } = at(listRunningVoters(view), 0);
+  return { text: `n${id} is asking for votes. Restart the others, so that they can answer.`, command: 'restart all' };
+}
+
+function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress | undefined {
+  const { view, refusals } = input;
+  const { id, status } = at(listRunningVoters(previousView), 0);
+  if (listVoters(view).every((node) => node.id === id || node.state === 'crashed')) return undefined;
+  const preconditionPrompt = findUnhealthyClusterPrompt(input);
+  if (preconditionPrompt !== undefined) return preconditionPrompt;
+
+  const { last } = defined(status, 'the status of a candidate').raft;
+  const leader = defined(findLeader(view), 'the leader of a healthy cluster').raft;
+  const newRefusals = refusals.filter(({ atMs, candidate }) => atMs > previousView.atMs && candidate === id);
+  const refusers = view.nodes.filter((node) => newRefusals.some(({ voter }) => voter === node.id));
+  const refusalText =
+    refusers.length > 0
+      ? `n${id} asked first, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in ` +
+        `term ${last.term}, was less up-to-date. This is the election restriction (§5.4.1). It already stopped ` +
+        `n${id} in the pre-vote, which compares logs as RequestVote does.`
+      : `This time no node refused n${id} because of its log, which is the election restriction (§5.4.1). A voter ` +
+        'checks other things first: the term, and with --lease-reads whether it has only just restarted.';
 
   return {
     pages: [
-      `A majority is back, and n${leader.id} became leader in term ${leader.term}. The log was committed up to ` +
-        `index ${index} before the outage, and the leader's commitIndex has reached ${leader.commit}. A ` +
-        'committed entry is in the log of every leader of a later term: this is the Leader Completeness property ' +
-        '(Figure 3, §5.4).',
-      'That was Raft: leader election, log replication and safety. Try next: restart the other nodes; read ' +
-        'your key with "get x"; freeze the leader, and thaw it after the election; isolate a follower, and see ' +
-        'that pre-vote keeps its term from rising. With "oxide-kv demo --slow" you can follow each phase of an ' +
-        'election.',
+      refusalText,
+      'Every majority has a node with each committed entry, so a node that lacks one cannot be elected. The log ' +
+        `was committed up to index ${findCommitIndex(previousView)} before the outage. n${leader.id} became leader ` +
+        `in term ${leader.term}, and its commitIndex has reached ${leader.commit}. A committed entry is in the log ` +
+        'of every leader of a later term: this is Leader Completeness (Figure 3, §5.4).',
+      'That was Raft: leader election, log replication and safety. Try next: read your key with "get x"; freeze ' +
+        'the leader, and thaw it after the election; isolate a follower, and see that pre-vote keeps its term from ' +
+        'rising. With "oxide-kv demo --slow" you can follow each phase of an election.',
     ],
   };
+}
+
+/**
+ * Returns the voter with the shortest log, if it lacks a committed entry. While a majority runs, a running node does
+ * not count, because it will have the entry in a moment.
+ */
+function findStaleNode(view: ClusterView): NodeView | undefined {
+  const getLastIndex = ({ status }: NodeView): number => status?.raft.last.index ?? Infinity;
+  const nodes = hasMajority(view) ? listCrashed(view) : listVoters(view);
+  const staleNodes = nodes.filter((node) => getLastIndex(node) < findCommitIndex(view));
+  return staleNodes.toSorted((a, b) => getLastIndex(a) - getLastIndex(b))[0];
 }
 
 function hasMajority(view: ClusterView): boolean {

@@ -1,12 +1,13 @@
 /**
- * The guided tour. It only compares views of the cluster. It never acts on the cluster, and never learns which keys
- * were pressed.
+ * The guided tour. It only observes the cluster. It never acts on it, and never learns which keys were pressed.
  */
 import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../sim/script/executor.ts';
 import type { ClusterView } from '../../cluster/view.ts';
-import { type Prompt, findUnhealthyClusterPrompt } from './tour-prompts.ts';
+import { type Prompt, type Refusal, findUnhealthyClusterPrompt } from './tour-prompts.ts';
 import { type StepProgress, STEPS } from './tour-steps.ts';
+
+const REFUSALS_MAX = 100;
 
 /** One page of the tour. A page without a command is either an explanation, or says what the tour is waiting for. */
 export interface TourPage extends Prompt {
@@ -28,9 +29,15 @@ export class Tour {
   #viewBeforeAction: ClusterView | undefined;
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
+  #refusals: readonly Refusal[] = [];
 
+  /** The tour listens to the events of the cluster for as long as the cluster exists. */
   constructor(executor: Executor) {
     this.#executor = executor;
+    executor.cluster.onEvent(({ atMs, node, detail }) => {
+      if (detail.kind !== 'vote' || detail.rejection !== 'logBehind') return;
+      this.#refusals = [...this.#refusals, { atMs, voter: node, candidate: detail.candidate }].slice(-REFUSALS_MAX);
+    });
   }
 
   /** Starts the tour, whatever the state of the cluster. Returns false if the tour is already running. */
@@ -76,7 +83,7 @@ export class Tour {
 
   #advance(index: number, view: ClusterView): StepProgress {
     const step = at(STEPS, index);
-    const input = { view, executor: this.#executor };
+    const input = { view, refusals: this.#refusals, executor: this.#executor };
     if ('checkRepair' in step) return step.checkRepair(this.#viewBeforeAction ?? view, input);
 
     const progress = this.#viewBeforeAction && step.checkEffect(this.#viewBeforeAction, input);
