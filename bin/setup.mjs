@@ -3,8 +3,9 @@
  * builds unless the build is current. `--install-only` never builds, and `--rebuild` always does. This file is plain
  * JavaScript, because it runs before there is a compiler.
  *
- * The build depends only on the names and contents of its inputs. It always begins with an empty dist/, and is current
- * while the inputs have the hash that it has recorded.
+ * The build depends only on the names and contents of its inputs. It is current while the inputs have the hash that it
+ * has recorded. A running cluster needs dist/ to restart a node, so a build writes over the old files, and removes
+ * those that it has not written only after it has succeeded.
  */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -13,6 +14,7 @@ import {
   accessSync,
   constants,
   existsSync,
+  lstatSync,
   mkdirSync,
   readFileSync,
   readdirSync,
@@ -180,18 +182,34 @@ async function install() {
   process.exit(1);
 }
 
+/** Returns the time at which each file of the build was written, by its name in dist/. Throws unless all are writable. */
+function readOutputTimes() {
+  const timesMs = new Map();
+  for (const name of readdirSync(DIST, { recursive: true, encoding: 'utf8' })) {
+    if (name.startsWith(basename(LOCKS))) continue;
+    requireWritable(join(DIST, name));
+    const stats = lstatSync(join(DIST, name));
+    if (!stats.isDirectory()) timesMs.set(name, stats.mtimeMs);
+  }
+  return timesMs;
+}
+
 /** Builds, and repeats the build if an input was saved meanwhile, because its steps may have read different versions. */
 async function build() {
   requireWritable(DIST);
   for (let attempt = 0; attempt < BUILD_ATTEMPTS_MAX; attempt++) {
-    await remove(DIST, basename(BUILD_RECORD));
-    for (const name of readdirSync(DIST)) {
-      if (name !== basename(LOCKS)) await remove(DIST, name);
-    }
+    writeFileSync(BUILD_RECORD, '');
+    const oldTimesMs = readOutputTimes();
 
     const inputs = readInputs();
     await run('Building Oxide-KV', 'npm run --silent build:steps', 'npm run build');
     if (!isDeepStrictEqual(readInputs(), inputs)) continue;
+
+    // Some file systems count in whole seconds, so a file with the time of the start may have been written again.
+    const startMs = oldTimesMs.get(basename(BUILD_RECORD));
+    for (const [name, timeMs] of readOutputTimes()) {
+      if (timeMs === oldTimesMs.get(name) && timeMs !== startMs) await remove(DIST, name);
+    }
     writeFileSync(BUILD_RECORD, inputs.hash);
     return;
   }

@@ -120,6 +120,29 @@ test('the output of a failed build does not count once the change is undone', as
   expect(readdirSync(join(clone, 'dist/src'))).toEqual([]);
 });
 
+test.each([0, 2])('a build that exits with %i takes no file from a program that is running', async (code) => {
+  for (const name of ['kept', 'deleted']) writeFileSync(join(clone, `src/${name}.ts`), '');
+  writeFileSync(join(clone, 'during-build'), 'touch dist/thread.js');
+  await launch().result;
+
+  rmSync(join(clone, 'src/deleted.ts'));
+  writeFileSync(join(clone, 'during-build'), `ls dist > seen; [ ${code} = 0 ] || exit ${code}; touch dist/thread.js`);
+  expect(await launch().result).toMatchObject({ code });
+  expect(readFileSync(join(clone, 'seen'), 'utf8')).toContain('thread.js');
+  expect(existsSync(join(clone, 'dist/thread.js'))).toBe(true);
+  expect(readdirSync(join(clone, 'dist/src')).toSorted()).toEqual(code === 0 ? ['kept.ts'] : ['deleted.ts', 'kept.ts']);
+});
+
+test('the compiler overwrites nothing if a source has a syntax error', () => {
+  const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'));
+  writeFileSync(join(clone, 'tsconfig.json'), '{ "compilerOptions": { "outDir": "dist" }, "include": ["src"] }');
+  writeFileSync(join(clone, 'src/a.ts'), 'if (');
+  const env = { ...process.env, PATH: `${join(ROOT, 'node_modules/.bin')}:${process.env['PATH']}` };
+  const { stdout } = spawnSync(scripts['build:steps'], { cwd: clone, env, shell: true, encoding: 'utf8' });
+  expect(stdout).toMatch(/^src\/a\.ts.*error/);
+  expect(existsSync(join(clone, 'dist'))).toBe(false);
+});
+
 test('launchers that start together install and build once', async () => {
   writeFileSync(join(clone, 'hold'), '');
   const launchers = [launch(), launch(), launch()];

@@ -23,7 +23,7 @@ export function resolvePackageFile(name: string): URL {
   try {
     return pathToFileURL(createRequire(ownRequire.resolve('oxide-kv/package.json')).resolve(name));
   } catch (cause) {
-    const remedy = 'install the package oxide-kv where the bundle runs, or use only connect()';
-    throw new Error(`This bundle lacks the files that run a cluster: ${remedy}`, { cause });
+    const remedy = 'build the clone, or install the package oxide-kv where the bundle runs, or use only connect()';
+    throw new Error(`The files that run a cluster are missing: ${remedy}`, { cause });
   }
 }
