@@ -1,9 +1,11 @@
 /** Tests the supervisor's calls to the thread of a node. */
-import { expect, test } from 'vitest';
+import { syncBuiltinESMExports } from 'node:module';
+import threads from 'node:worker_threads';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { collectGarbage } from '../support/garbage.ts';
 import { until } from '../support/until.ts';
-import { startCluster } from './support.ts';
+import { collectEvents, startCluster } from './support.ts';
 
 test('the supervisor lets the result of a call be garbage-collected while the node’s thread is still running', async () => {
   const cluster = await startCluster({ nodes: 1 });
@@ -29,3 +31,39 @@ test('overlapping restart() calls start only one thread and emit one restart eve
   await until('the last restart is reported', () => threadIds.includes(lastId));
   expect(threadIds).toEqual([expect.any(Number), lastId]);
 });
+
+/** Makes the creation of threads fail, as at a limit of the system, until the returned function is called. */
+function refuseThreads(): () => void {
+  const spy = vi.spyOn(threads, 'Worker').mockImplementation(function refuse() {
+    throw new Error('no thread is left');
+  });
+  syncBuiltinESMExports();
+  const allowThreads = (): void => {
+    spy.mockRestore();
+    syncBuiltinESMExports();
+  };
+  onTestFinished(allowThreads);
+  return allowThreads;
+}
+
+test.each(['a restart after a crash', 'a restart while it runs', 'an automatic restart'])(
+  'a node whose thread cannot be created for %s is down, and can be restarted',
+  async (start) => {
+    const cluster = await startCluster({ nodes: 1, autoRestart: start === 'an automatic restart' });
+    const node = cluster.node(1);
+    const events = collectEvents(cluster);
+    await cluster.client().set('x', '1');
+
+    const allowThreads = refuseThreads();
+    if (start !== 'a restart while it runs') await node.crash();
+    if (start === 'an automatic restart') await until(() => events.some(({ text }) => text.includes('cannot start')));
+    else await expect(node.restart()).rejects.toThrow('no thread is left');
+    expect(cluster.view().nodes[0]).toMatchObject({ state: 'crashed', reason: 'no thread is left' });
+
+    allowThreads();
+    await node.restart();
+    expect(String(await cluster.client().get('x'))).toBe('1');
+    await until(() => events.some(({ detail }) => detail.kind === 'restart' && detail.threadId !== undefined));
+    expect(events.filter(({ detail }) => detail.kind === 'restart')).toHaveLength(1);
+  },
+);
