@@ -69,6 +69,7 @@ test('a sequence may be cut anywhere, and then adds at most the Escape key', LON
 
 test('a paste stays text, wherever it is cut', async () => {
   const send = await openKeyboard();
+  holdClock();
   const bytes = `${ESC}[200~crash [201~q${ESC}[201~z`;
   for (let cut = 2; cut < bytes.length; cut++) {
     const keys = await send(bytes.slice(0, cut), bytes.slice(cut));
@@ -81,6 +82,45 @@ test('Ctrl-C works even if the end of a paste never arrives', () => {
   const decodePiece = createKeyDecoder();
   decodePiece('[200~', {}, false);
   expect(decodePiece('c', { ctrl: true }, false)).toEqual(['ctrl+c']);
+});
+
+/** Returns a function that lets time pass for the code that reads `performance.now()`. */
+function holdClock(): (ms: number) => void {
+  let nowMs = performance.now();
+  const clock = vi.spyOn(performance, 'now').mockImplementation(() => nowMs);
+  onTestFinished(() => clock.mockRestore());
+  return (ms) => void (nowMs += ms);
+}
+
+test.each([
+  ['q', 'q'],
+  [ESC, 'escape'],
+  ['\r', 'return'],
+  [`${ESC}[A`, 'upArrow'],
+])('after a paste without its end and a pause, %j is a key again', async (bytes, key) => {
+  const send = await openKeyboard();
+  const pause = holdClock();
+  await send(`${ESC}[200~hello`);
+  pause(1500);
+  expect(await send(bytes, 'c')).toEqual([key, 'c']);
+});
+
+test('a paste that is slow or held up stays text', async () => {
+  const send = await openKeyboard();
+  const pause = holdClock();
+  await send(`${ESC}[200~`);
+  for (const character of 'crash') {
+    pause(400);
+    expect(await send(character)).toEqual([`paste:${character}`]);
+  }
+  pause(60_000);
+  expect(await send('rcq', 'c', `${ESC}[201~z`)).toEqual(['paste:rcq', 'paste:c', 'z']);
+});
+
+test('the mark of a paste is neither text nor keys if its partner was lost', async () => {
+  const send = await openKeyboard();
+  holdClock();
+  expect(await send(`${ESC}[201~`, `${ESC}[200~a`, `${ESC}[200~b${ESC}[201~z`)).toEqual(['paste:a', 'paste:b', 'z']);
 });
 
 test('words that arrive at once are a paste even without marks, unless a prompt takes them', () => {
@@ -107,8 +147,6 @@ test('keys work after something that only began like a sequence', async () => {
   expect(await send(`${ESC}]11;rg`, '\u0003', 'q')).toEqual(['ctrl+c', 'q']);
 
   await send(`${ESC}[`);
-  const laterMs = performance.now() + 1000;
-  const clock = vi.spyOn(performance, 'now').mockReturnValue(laterMs);
-  onTestFinished(() => clock.mockRestore());
+  holdClock()(1000);
   expect(await send('q')).toEqual(['q']);
 });

@@ -38,6 +38,8 @@ const CONTROL_CHARACTERS: Readonly<Record<string, string>> = {
 /** A terminal sends these marks around pasted text. Ink removes the ESC before each. */
 const PASTE_START = '[200~';
 const PASTE_END = '[201~';
+/** A terminal may lose the end mark. A single key that follows such a long pause is therefore no part of the paste. */
+const PASTE_PAUSE_MS_MAX = 1000;
 /** A key that begins with this prefix carries pasted text. */
 const PASTED = 'paste:';
 
@@ -46,9 +48,14 @@ const PASTED = 'paste:';
  */
 export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTyping: boolean) => readonly string[] {
   let isPasting = false;
+  let lastInputMs = 0;
   return (input, key, isTyping) => {
-    if (input === (isPasting ? PASTE_END : PASTE_START)) {
-      isPasting = !isPasting;
+    const nowMs = performance.now();
+    if (input.length <= 1 && nowMs - lastInputMs > PASTE_PAUSE_MS_MAX) isPasting = false;
+    lastInputMs = nowMs;
+
+    if (input === PASTE_START || input === PASTE_END) {
+      isPasting = input === PASTE_START;
       return [];
     }
 
