@@ -130,6 +130,35 @@ describe('the keyspace of a simulated cluster', () => {
     expect(await readRows(cluster, reader)).toEqual(['changed=3 = = ?', 'kept=3 = = 1']);
   });
 
+  test('forgets an overwritten value of a crashed replica, although the others have overwritten it again', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    const reader = new KeyspaceWindowReader(cluster);
+    await runUntilDone(Promise.all(['changed', 'deleted', 'kept'].map((key) => client.set(key, '1'))));
+    await waitForReplication();
+    await readRows(cluster, reader);
+
+    await runUntilDone(Promise.all([client.set('changed', '2'), client.delete('deleted')]));
+    await waitForReplication();
+    await cluster.node(3).crash();
+    await runUntilDone(Promise.all(['changed', 'deleted', 'kept'].map((key) => client.set(key, '3'))));
+    await waitForReplication();
+    expect(await readRows(cluster, reader)).toEqual(['changed=3 = = ?', 'deleted=3 = = ?', 'kept=3 = = 1']);
+  });
+
+  test('claims no value for a replica while no other can tell what it has overwritten', async () => {
+    const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
+    const reader = new KeyspaceWindowReader(cluster);
+    await runUntilDone(client.set('x', '1'));
+    await waitForReplication();
+    await readRows(cluster, reader);
+
+    await runUntilDone(client.set('x', '2'));
+    await waitForReplication();
+    for (const node of cluster.nodes) await node.crash();
+    expect(await readRows(cluster, reader)).toEqual(['x=1 ? ? ?']);
+    expect(reader.current.staleRevision).toBe(2);
+  });
+
   test('ranks other keys above those of the load, and pins the last one that any client wrote', async () => {
     const { cluster, client, runUntilDone, waitForReplication } = await startSimulatedCluster();
     const reader = new KeyspaceWindowReader(cluster);

@@ -78,6 +78,11 @@ interface ReplicaValues {
   readonly values: Map<string, ValuePreview | undefined>;
 }
 
+/** `revision` is that of the values. They are outdated if the replica has reported a later revision since. */
+interface Reading extends Replica, ReplicaValues {
+  readonly isOutdated: boolean;
+}
+
 /** Reads windows of the keyspace. It starts no timers, and `update` does not reject if a node fails. */
 export class KeyspaceWindowReader {
   /** The result of the last update. */
@@ -120,6 +125,7 @@ export class KeyspaceWindowReader {
 
   async #readWindow(replicas: readonly Replica[], window: KeyspaceWindow): Promise<void> {
     const newestFirst = replicas.toSorted((a, b) => b.revision - a.revision);
+    for (const replica of replicas) await this.#forgetOverwritten(replica, newestFirst);
     await this.#updateListing(newestFirst, textToLatin1(window.filter));
     await this.#updatePinnedKey(newestFirst);
 
@@ -130,12 +136,15 @@ export class KeyspaceWindowReader {
     const keys = pinnedKey === undefined || windowKeys.includes(pinnedKey) ? windowKeys : [...windowKeys, pinnedKey];
 
     const readings = await Promise.all(replicas.map((replica) => this.#readValues(replica, keys)));
-    for (const replica of replicas) this.#forgetOverwritten(replica, readings);
     const rows = keys.flatMap((key) => buildRow(key, readings, key === pinnedKey) ?? []);
+    const hasOutdatedRow = rows.some(({ unknownNodeIds }) => unknownNodeIds.length === replicas.length);
+    const outdatedRevisions = readings.filter(({ isOutdated }) => isOutdated).map(({ revision }) => revision);
+    const staleRevision = hasOutdatedRow ? Math.max(...outdatedRevisions) : undefined;
+
     // A pinned key outside the window was appended to `keys`, and gets a row of its own above the window.
     const hasPinnedRow = keys !== windowKeys && rows.at(-1)?.isPinned === true;
     const pinnedRow = hasPinnedRow ? rows.pop() : undefined;
-    this.current = { rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated };
+    this.current = { rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated, staleRevision };
   }
 
   /**
@@ -154,34 +163,33 @@ export class KeyspaceWindowReader {
    * Reads values from a replica. If the replica does not respond, the result has the values that were last read from
    * it.
    */
-  async #readValues(replica: Replica, keys: readonly string[]): Promise<Replica & ReplicaValues> {
+  async #readValues(replica: Replica, keys: readonly string[]): Promise<Reading> {
     const { id, revision } = replica;
     const page = await this.#readReplica(replica, { keys });
     if (page !== undefined) {
       this.#lastRead.set(id, { revision, values: new Map(keys.map((key, i) => [key, page.values[i]])) });
     }
-    return { ...replica, values: new Map(), ...this.#findLastRead(replica) };
+    const lastRead = this.#findLastRead(replica) ?? { revision, values: new Map() };
+    return { ...replica, ...lastRead, isOutdated: lastRead.revision < revision };
   }
 
   /**
-   * A replica may have applied more entries between its last read and its crash or freeze. The values that those
-   * entries overwrote become unknown. Otherwise two replicas would seem to differ after applying the same entries.
+   * A replica may have applied more entries between its last read and its crash or freeze. This asks another replica
+   * what the keys held at the silent replica's revision, and forgets the values that were overwritten by then. Until
+   * one can tell, all values of the silent replica are outdated.
    */
-  #forgetOverwritten({ id, revision }: Replica, readings: readonly ReplicaValues[]): void {
+  async #forgetOverwritten({ id, revision, isRunning }: Replica, replicas: readonly Replica[]): Promise<void> {
     const lastRead = this.#lastRead.get(id);
-    if (lastRead === undefined || lastRead.revision === revision) return;
+    if (isRunning || lastRead === undefined || lastRead.revision >= revision) return;
 
-    for (const later of readings.filter((reading) => reading.revision > lastRead.revision)) {
-      for (const [key, value] of later.values) {
-        // A missing key has no revision, but it was deleted no later than it was read.
-        const hasAppliedWrite = (value?.revision ?? later.revision) <= revision;
-        const isDifferent = lastRead.values.has(key) && !isSameValue(value, lastRead.values.get(key));
-        if (!hasAppliedWrite || !isDifferent) continue;
+    const entries = [...lastRead.values];
+    for (const witness of replicas) {
+      const page = await this.#readReplica({ ...witness, revision }, { keys: entries.map(([key]) => key) });
+      if (page === undefined) continue;
 
-        lastRead.values.delete(key);
-        // The key may have been listed only because this replica had it.
-        this.#cacheKey = '';
-      }
+      const keptEntries = entries.filter(([, value], i) => isSameValue(value, page.values[i]));
+      this.#lastRead.set(id, { revision, values: new Map(keptEntries) });
+      return;
     }
   }
 
@@ -261,11 +269,16 @@ export class KeyspaceWindowReader {
   }
 }
 
-/** Compares the replicas' values of a key. Returns undefined if no replica is known to have the key. */
-function buildRow(key: string, readings: readonly (Replica & ReplicaValues)[], isPinned: boolean): KeyRow | undefined {
-  const knownReadings = readings.filter(({ values }) => values.has(key));
-  const [newest] = knownReadings.toSorted((a, b) => b.revision - a.revision);
-  if (newest === undefined || knownReadings.every(({ values }) => values.get(key) === undefined)) return undefined;
+/**
+ * Compares the replicas' values of a key. Returns undefined if no replica is known to have the key. An outdated value
+ * never counts for its replica, but it keeps the row on the screen if there is no other.
+ */
+function buildRow(key: string, readings: readonly Reading[], isPinned: boolean): KeyRow | undefined {
+  const keyReadings = readings.filter(({ values }) => values.has(key));
+  const knownReadings = keyReadings.filter(({ isOutdated }) => !isOutdated);
+  const sources = knownReadings.length > 0 ? knownReadings : keyReadings;
+  const [newest] = sources.toSorted((a, b) => b.revision - a.revision);
+  if (newest === undefined || sources.every(({ values }) => values.get(key) === undefined)) return undefined;
 
   const newestValue = newest.values.get(key);
   return {
@@ -275,7 +288,7 @@ function buildRow(key: string, readings: readonly (Replica & ReplicaValues)[], i
       .filter((replica) => !replica.isKeepingUp || replica.revision === newest.revision)
       .filter(({ values }) => !isSameValue(values.get(key), newestValue))
       .map(({ id, values }) => ({ node: id, value: formatValue(values.get(key)) })),
-    unknownNodeIds: readings.filter(({ values }) => !values.has(key)).map(({ id }) => id),
+    unknownNodeIds: readings.filter((reading) => !knownReadings.includes(reading)).map(({ id }) => id),
     isPinned,
   };
 }
