@@ -132,6 +132,8 @@ export async function expectTrueExplanations({ nodes, seed }: { nodes: number; s
   expect(student.explanations[5]).toMatch(new RegExp(`deleted its entries \\d+ to ${last.index}`));
   expect(student.explanations[6]).toMatch(/waits for a majority.*\n.*ReadIndex/);
   expect(student.explanations[7]).toContain('InstallSnapshot');
+  const explanationsOfRpcs = student.explanations.filter((text) => /AppendEntries|RequestVote|InstallSnap/.test(text));
+  for (const text of explanationsOfRpcs) expect(text).toContain('The messages (key i) show');
   expect(student.explanations[8]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
 }
 
@@ -155,7 +157,7 @@ export async function expectStaleNodeRefused(student: Student): Promise<void> {
   const view = cluster.view();
   const refusers = view.nodes.filter((node) => refusals.some((refusal) => refusal.node === node.id));
   expect(student.explanations[9]).toContain(
-    `n${id} asked first, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in term ${last.term},`,
+    `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in term ${last.term},`,
   );
   expect(student.explanations[9]).toContain(`n${view.leader} became leader in term ${view.term}`);
   expect(summarizeNodes(view).flatMap(({ faults }) => faults)).toEqual([]);

@@ -53,7 +53,7 @@ test('plays the tour on a real cluster', async () => {
     pty.sendKeys(...(chooseKeys(page) ?? []));
   }
   expect(pages.join('\n')).toMatch(
-    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*asked first, but n\d.*election restriction.*Leader Completeness/s,
+    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*asked for votes, but n\d.*election restriction.*Leader Completeness/s,
   );
   await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 10/10'));
   pty.sendKeys('q');

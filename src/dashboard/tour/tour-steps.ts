@@ -150,7 +150,7 @@ function checkWrite(previousView: ClusterView, { view }: TourInput): StepProgres
     pages: [
       `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as ` +
         `the entry at index ${index}, marked with term ${term}, and sent it to the followers in an AppendEntries ` +
-        'request (§5.3). In the paper, a heartbeat is an empty AppendEntries.',
+        `request (§5.3). In the paper, a heartbeat is an empty AppendEntries. ${pointToMessages('it and the replies')}`,
       "Once a majority had stored this entry of the leader's term, it was committed: it can no longer be lost. " +
         `commitIndex is the highest index that a node knows to be committed. Only then did n${id} apply the ` +
         'entry to its state machine, the keyspace, and answer you. All nodes apply the same entries in the same ' +
@@ -187,7 +187,7 @@ function checkElection(previousView: ClusterView, input: TourInput): StepProgres
         '§9.6).',
       `Then n${id} became a candidate: it moved to term ${term}, voted for itself, and sent RequestVote to the ` +
         'others. It received a majority of the votes, and became the leader. A node votes for at most one ' +
-        `candidate in a term (§5.2).${skippedTermText}`,
+        `candidate in a term (§5.2).${skippedTermText} ${pointToMessages('each vote')}`,
       'A node votes only for a candidate whose log is at least as up-to-date as its own: the last entry has a ' +
         'later term, or the same term and at least the same index (§5.4.1). Each committed entry is on some node ' +
         `of every majority, so the winner, n${id}, had them all.`,
@@ -293,8 +293,9 @@ function checkHeal(previousView: ClusterView, input: TourInput): StepProgress {
     pages: [
       `${formatNodes(rejoinedNodes)} caught up with the majority, led by n${view.leader} in term ${view.term}. ` +
         'Each AppendEntries names the index and term of the entry before the new ones, and a follower refuses it ' +
-        'unless its log has that entry. After this consistency check fails, the leader goes back until the logs ' +
-        'agree, and sends its entries from there (§5.3).',
+        'unless its log has that entry.',
+      'After this consistency check fails, the leader goes back until the logs agree, and sends its entries from ' +
+        `there (§5.3). ${pointToMessages('these two fields as prevLogIndex and prevLogTerm')}`,
       overwriteTexts.length > 0
         ? `${overwriteTexts[0]} No deleted entry was committed or acknowledged, but a client may have retried its ` +
           'write. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
@@ -405,7 +406,7 @@ function checkSnapshot(previousView: ClusterView, input: TourInput): StepProgres
         `leader had discarded its log up to ${compactedIndex}.`,
       `So the leader sent its snapshot in an InstallSnapshot request. n${id} replaced its state machine with ` +
         `it, and now has everything up to index ${first - 1} without having seen the entries that it missed. ` +
-        'AppendEntries continues from there (§7).',
+        `AppendEntries continues from there (§7). ${pointToMessages('both')}`,
     ],
   };
 }
@@ -446,35 +447,42 @@ function checkOutage(_: ClusterView, input: TourInput): StepProgress | undefined
 }
 
 /**
- * Prompts until a node that lacks a committed entry runs alone, and asks for votes. A candidate asks each peer as soon
- * as it connects. So the other nodes get the request when they restart, long before their own election timeouts.
+ * Prompts until a node that lacks a committed entry runs alone, with a fast clock. When the other nodes restart, it
+ * then asks them for their votes several times before their own election timeouts.
  */
 function promptToRunStaleNodeAlone(input: TourInput): Prompt | undefined {
   const { view } = input;
   const staleNode = findStaleNode(view);
-  if (staleNode === undefined || findFaultPrompt(input, view.nodes) !== undefined) {
-    return findUnhealthyClusterPromptAllowingCrashes(input) ?? promptToCrashMajority(input);
+  if (staleNode === undefined) return findUnhealthyClusterPromptAllowingCrashes(input) ?? promptToCrashMajority(input);
+
+  const { id, state, hardware } = staleNode;
+  if (!areOthersDown(view, id)) {
+    const text = `n${id} lacks committed entries. Could it win if it asked for votes first? Crash all nodes to find out.`;
+    return findFaultPrompt(input, view.nodes) ?? { text, command: 'crash all', hotkeys: 'm, then k' };
   }
 
-  const { id, state, status } = staleNode;
-  if (listVoters(view).some((node) => node.id !== id && node.state !== 'crashed')) {
-    const text = `n${id} lacks committed entries. Could it win if it asked for votes first? Crash all nodes to find out.`;
-    return { text, command: 'crash all', hotkeys: 'm, then k' };
-  }
-  if (state === 'crashed') return createNodePrompt(`Give n${id} a head start: restart it.`, `restart n${id}`, id, 'r');
-  return status?.raft.role === 'preCandidate' ? undefined : { text: `Waiting for n${id} to ask for votes.` };
+  if (state === 'crashed') return { text: `Give n${id} a head start: restart only it.`, command: `restart n${id}` };
+  if (state !== 'running') return findFaultPrompt(input, view.nodes) ?? { text: `Waiting for n${id} to start.` };
+  if (hardware.clock === 'fast') return undefined;
+  return {
+    text: `Speed up the clock of n${id}, so that it times out before the others.`,
+    command: `clock n${id} fast`,
+  };
 }
 
 function promptToRestartVoters({ view }: TourInput): Prompt {
   const { id } = at(listRunningVoters(view), 0);
-  return { text: `n${id} is asking for votes. Restart the others, so that they can answer.`, command: 'restart all' };
+  return { text: `Restart the others, so that they can answer n${id}.`, command: 'restart all' };
 }
 
 function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress | undefined {
   const { view, refusals } = input;
   const { id, status } = at(listRunningVoters(previousView), 0);
-  if (listVoters(view).every((node) => node.id === id || node.state === 'crashed')) return undefined;
-  const preconditionPrompt = findUnhealthyClusterPrompt(input);
+  if (areOthersDown(view, id)) return undefined;
+
+  // The fast clock is part of the experiment, and counts as a fault only once the election is over.
+  const expectedView = view.leader === 0 ? ignoreClockFault(view, id) : view;
+  const preconditionPrompt = findUnhealthyClusterPrompt({ ...input, view: expectedView });
   if (preconditionPrompt !== undefined) return preconditionPrompt;
 
   const { last } = defined(status, 'the status of a candidate').raft;
@@ -483,9 +491,9 @@ function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress
   const refusers = view.nodes.filter((node) => newRefusals.some(({ voter }) => voter === node.id));
   const refusalText =
     refusers.length > 0
-      ? `n${id} asked first, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in ` +
+      ? `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in ` +
         `term ${last.term}, was less up-to-date. This is the election restriction (§5.4.1). It already stopped ` +
-        `n${id} in the pre-vote, which compares logs as RequestVote does.`
+        `n${id} in the pre-vote, which compares logs as RequestVote does. ${pointToMessages('the replies')}`
       : `This time no node refused n${id} because of its log, which is the election restriction (§5.4.1). A voter ` +
         'checks other things first: the term, and with --lease-reads whether it has only just restarted.';
 
@@ -503,6 +511,15 @@ function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress
   };
 }
 
+function areOthersDown(view: ClusterView, id: number): boolean {
+  return listVoters(view).every((node) => node.id === id || node.state === 'crashed');
+}
+
+function ignoreClockFault(view: ClusterView, id: number): ClusterView {
+  const repair = (node: NodeView): NodeView => ({ ...node, hardware: { ...node.hardware, clock: 'normal' } });
+  return { ...view, nodes: view.nodes.map((node) => (node.id === id ? repair(node) : node)) };
+}
+
 /**
  * Returns the voter with the shortest log, if it lacks a committed entry. While a majority runs, a running node does
  * not count, because it will have the entry in a moment.
@@ -512,6 +529,11 @@ function findStaleNode(view: ClusterView): NodeView | undefined {
   const nodes = hasMajority(view) ? listCrashed(view) : listVoters(view);
   const staleNodes = nodes.filter((node) => getLastIndex(node) < findCommitIndex(view));
   return staleNodes.toSorted((a, b) => getLastIndex(a) - getLastIndex(b))[0];
+}
+
+/** The sentence holds whether or not the messages are open, which the tour does not know. */
+function pointToMessages(subject: string): string {
+  return `The messages (key i) show ${subject}.`;
 }
 
 function hasMajority(view: ClusterView): boolean {
