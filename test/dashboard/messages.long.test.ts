@@ -65,8 +65,9 @@ function summarizeEnvelope(envelope: Envelope): readonly string[] {
   if (message.kind === 'voteReply') return [`${vote} reply ${term} voteGranted=${message.granted}`];
   if (message.kind === 'append') return [`AppendEntries ${term} prevLogIndex=${message.prev.index}`];
   if (message.kind === 'appendReply') return [`AppendEntries reply ${term} success=true matchIndex=${message.match}`];
-  if (message.kind === 'appendReject')
+  if (message.kind === 'appendReject') {
     return [`AppendEntries reply ${term} success=false hintIndex=${message.hint.index}`];
+  }
   return [];
 }
 
@@ -199,7 +200,7 @@ test('the diagram draws or counts every message that has crossed a channel, and 
 
   const diagram = log.read();
   const heartbeats = deliveries.filter(
-    ({ envelope }) => envelope.kind === 'raft' && /^heartbeat/.test(envelope.message.kind),
+    ({ envelope }) => envelope.kind === 'raft' && envelope.message.kind.startsWith('heartbeat'),
   );
   expect(diagram.loadCount).toBeGreaterThan(0);
   expect(diagram.heartbeatCount).toBeLessThanOrEqual(heartbeats.length);

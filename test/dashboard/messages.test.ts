@@ -180,7 +180,7 @@ test('the diagram opens with the past, holds still while scrolled back, and lets
   expect(press([])).toContain('i messages');
   const opened = press(['i']);
   expect(opened).toMatch(/ ●──►│──►│ +AppendEntries term=1 prevLogIndex=8 prevLogTerm=1 .*\n.* entries=\[9 k9␛=1\]/);
-  expect(opened).toMatch(/ │◄──────● +reply term=1 success=true matchIndex=9/);
+  expect(opened).toMatch(/ │◄──────● +AppendEntries reply term=1 success=true matchIndex=9/);
 
   const heldLines = readArrowLines(press(['pageUp']));
   expect(heldLines).not.toEqual(readArrowLines(opened));

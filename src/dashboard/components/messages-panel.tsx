@@ -37,7 +37,7 @@ export function Messages({ dashboard, diagram, ...size }: FixedSizeProps & { dia
   const textWidth = size.width - 4 - timeWidth - ids.length * lanes.width - 1;
 
   const lines = rows.flatMap((row) =>
-    wrap(formatRow(row, size.width >= 99), textWidth, Math.min(LINES_PER_ROW_MAX, lineCount)).map((text, i) => ({
+    wrap(formatRow(row, textWidth), textWidth, Math.min(LINES_PER_ROW_MAX, lineCount)).map((text, i) => ({
       time: i === 0 ? formatSeconds(row.atMs) : '',
       arrows: drawLanes(lanes, i === 0 && row.kind === 'arrows' ? row : undefined),
       text,
@@ -99,9 +99,14 @@ function drawLanes({ ids, width }: Lanes, row: ArrowRow | undefined): string {
   return cells.join('');
 }
 
-/** In a narrow terminal, a reply leaves out the name of its request, so that it fits one line. */
-function formatRow(row: MessageRow, isWide: boolean): string {
-  if (row.kind === 'arrows') return `${row.isReply && !isWide ? 'reply' : row.name} ${formatFields(row)}`;
+/** A reply leaves out the name of its request if that makes it fit one line. */
+function formatRow(row: MessageRow, width: number): string {
+  if (row.kind === 'arrows') {
+    const fullText = `${row.name} ${formatFields(row)}`;
+    const shortText = row.isReply ? `reply ${formatFields(row)}` : fullText;
+    return fullText.length > width && shortText.length <= width ? shortText : fullText;
+  }
+
   const subject = row.node === 0 ? '' : `n${row.node} `;
   return `${row.tone === 'action' ? '› ' : ''}${subject}${row.text}`;
 }
