@@ -133,7 +133,7 @@ export async function expectTrueExplanations({ nodes, seed }: { nodes: number; s
   expect(student.explanations[6]).toMatch(/waits for a majority.*\n.*ReadIndex/);
   expect(student.explanations[7]).toContain('InstallSnapshot');
   const explanationsOfRpcs = student.explanations.filter((text) => /AppendEntries|RequestVote|InstallSnap/.test(text));
-  for (const text of explanationsOfRpcs) expect(text).toContain('The messages (key i) show');
+  for (const text of explanationsOfRpcs) expect(text).toContain('in the messages: i opens');
   expect(student.explanations[8]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
 }
 

@@ -63,9 +63,9 @@ test('every experiment is played, and every step but the undoing of the edit has
 for (const round of ROUNDS) {
   for (const [i, experiments] of SITTINGS.entries()) {
     const { edit } = at(experiments, 0);
-    const name = `round ${round}: ${experiments.map(({ title }) => title).join(' and ')}`;
+    const titles = experiments.map(({ title }) => title).join(' and ');
 
-    test(name, edit === undefined ? {} : requirePrograms('git'), async () => {
+    test(`round ${round}: ${titles}`, edit === undefined ? {} : requirePrograms('git'), async () => {
       const folder = temporaryDirectory();
       if (edit !== undefined) createEditedClone(folder, edit);
       const pty = openPty();

@@ -150,7 +150,7 @@ function checkWrite(previousView: ClusterView, { view }: TourInput): StepProgres
     pages: [
       `Each node keeps a log: a sequence of commands, called entries. n${id} appended your write to its log as ` +
         `the entry at index ${index}, marked with term ${term}, and sent it to the followers in an AppendEntries ` +
-        `request (§5.3). In the paper, a heartbeat is an empty AppendEntries. ${pointToMessages('it and the replies')}`,
+        `request (§5.3). In the paper, a heartbeat is an empty AppendEntries. ${pointToMessages('it')}`,
       "Once a majority had stored this entry of the leader's term, it was committed: it can no longer be lost. " +
         `commitIndex is the highest index that a node knows to be committed. Only then did n${id} apply the ` +
         'entry to its state machine, the keyspace, and answer you. All nodes apply the same entries in the same ' +
@@ -294,8 +294,8 @@ function checkHeal(previousView: ClusterView, input: TourInput): StepProgress {
       `${formatNodes(rejoinedNodes)} caught up with the majority, led by n${view.leader} in term ${view.term}. ` +
         'Each AppendEntries names the index and term of the entry before the new ones, and a follower refuses it ' +
         'unless its log has that entry.',
-      'After this consistency check fails, the leader goes back until the logs agree, and sends its entries from ' +
-        `there (§5.3). ${pointToMessages('these two fields as prevLogIndex and prevLogTerm')}`,
+      'If this consistency check fails, the leader goes back until the logs agree, and sends its entries from ' +
+        `there (§5.3). ${pointToMessages('prevLogIndex and prevLogTerm')}`,
       overwriteTexts.length > 0
         ? `${overwriteTexts[0]} No deleted entry was committed or acknowledged, but a client may have retried its ` +
           'write. A leader never overwrites its own log, and a committed entry is never overwritten (Figure 3).'
@@ -481,8 +481,8 @@ function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress
   if (areOthersDown(view, id)) return undefined;
 
   // The fast clock is part of the experiment, and counts as a fault only once the election is over.
-  const expectedView = view.leader === 0 ? ignoreClockFault(view, id) : view;
-  const preconditionPrompt = findUnhealthyClusterPrompt({ ...input, view: expectedView });
+  const nodes = view.nodes.map((node) => (node.id === id && view.leader === 0 ? ignoreClockFault(node) : node));
+  const preconditionPrompt = findUnhealthyClusterPrompt({ ...input, view: { ...view, nodes } });
   if (preconditionPrompt !== undefined) return preconditionPrompt;
 
   const { last } = defined(status, 'the status of a candidate').raft;
@@ -515,9 +515,8 @@ function areOthersDown(view: ClusterView, id: number): boolean {
   return listVoters(view).every((node) => node.id === id || node.state === 'crashed');
 }
 
-function ignoreClockFault(view: ClusterView, id: number): ClusterView {
-  const repair = (node: NodeView): NodeView => ({ ...node, hardware: { ...node.hardware, clock: 'normal' } });
-  return { ...view, nodes: view.nodes.map((node) => (node.id === id ? repair(node) : node)) };
+function ignoreClockFault(node: NodeView): NodeView {
+  return { ...node, hardware: { ...node.hardware, clock: 'normal' } };
 }
 
 /**
@@ -525,7 +524,6 @@ function ignoreClockFault(view: ClusterView, id: number): ClusterView {
  * not count, because it will have the entry in a moment.
  */
 function findStaleNode(view: ClusterView): NodeView | undefined {
-  const getLastIndex = ({ status }: NodeView): number => status?.raft.last.index ?? Infinity;
   const nodes = hasMajority(view) ? listCrashed(view) : listVoters(view);
   const staleNodes = nodes.filter((node) => getLastIndex(node) < findCommitIndex(view));
   return staleNodes.toSorted((a, b) => getLastIndex(a) - getLastIndex(b))[0];
@@ -533,7 +531,11 @@ function findStaleNode(view: ClusterView): NodeView | undefined {
 
 /** The sentence holds whether or not the messages are open, which the tour does not know. */
 function pointToMessages(subject: string): string {
-  return `The messages (key i) show ${subject}.`;
+  return `See ${subject} in the messages: i opens and closes them, and PgUp goes back.`;
+}
+
+function getLastIndex({ status }: NodeView): number {
+  return status?.raft.last.index ?? Infinity;
 }
 
 function hasMajority(view: ClusterView): boolean {
