@@ -28,7 +28,7 @@ export interface MessageText {
  * Describes a message. The result is safe to print.
  *
  * @example
- *   describeMessage(reply, 'already voted').text; // 'term=2 voteGranted=false: already voted'
+ *   describeMessage(message, 'already voted').text; // for a reply: 'term=2 voteGranted=false: already voted'
  *
  * @param reason why the sender has rejected the request, if that is known
  */
