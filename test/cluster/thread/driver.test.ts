@@ -23,6 +23,9 @@ test('a node that always has work gets one turn per event loop iteration, even a
       driver.wake();
     },
     stop: () => undefined,
+    // On a busy machine, the test lasts long enough for a report.
+    takeEvents: () => [],
+    localStatus: () => ({}),
   };
   const { port1: reportPort } = new MessageChannel();
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fake has only the members that the driver uses
