@@ -2,7 +2,7 @@
  * Reads and atomically writes small JSON files that are protected by a checksum. Such a file has one line. Its last
  * field, called the trailer, is the CRC-32 of all bytes before that field:
  *
- * `{"format":8,…,"crc32":"1a2b3c4d"}`
+ * `{"format":9,…,"crc32":"1a2b3c4d"}`
  */
 import { toLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../lib/bytes.ts';
 import { crc32 } from './checksum.ts';
@@ -11,7 +11,7 @@ import { type Validator, tryValidate, expectObject, parseJson } from '../lib/val
 import { OtherFormatError, describeOtherFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 
-export const JSON_FILE_FORMAT = 8;
+export const JSON_FILE_FORMAT = 9;
 const TRAILER_PATTERN = /^,"crc32":"([0-9a-f]{8})"\}\n$/;
 const TRAILER_LENGTH = ',"crc32":"00000000"}\n'.length;
 

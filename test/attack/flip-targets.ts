@@ -16,6 +16,7 @@ import type { FlipTarget } from './flip-attack.ts';
 import { captureImage } from './images.ts';
 import { createExampleNode } from './node-scenarios.ts';
 import { formatContents, writeVersionBatch } from './versions.ts';
+import { TAG } from '../storage/wal/support.ts';
 
 const FILE_BYTES = 4096;
 const DIRECTORY = 'data';
@@ -27,7 +28,7 @@ function createDisk(): CrashFileSystem {
 }
 
 function recoverLog(fs: FileSystem): string {
-  const { wal, records } = Wal.open({ fs, directory: DIRECTORY });
+  const { wal, records } = Wal.open({ fs, tag: TAG, directory: DIRECTORY });
   wal.close();
   return records.map(({ payload }) => Buffer.from(payload).toString()).join();
 }
@@ -38,7 +39,7 @@ function recoverLog(fs: FileSystem): string {
  */
 function createLogTarget(hasNextSegment: boolean): FlipTarget {
   const fs = createDisk();
-  const { wal } = Wal.open({ fs, directory: DIRECTORY });
+  const { wal } = Wal.open({ fs, tag: TAG, directory: DIRECTORY });
   const texts: string[] = [];
   const appendRecord = (bytes: number): void => {
     const text = `${texts.length}`.padEnd(bytes, 'r');

@@ -7,6 +7,7 @@ import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import { type Scenario, type Oracle, Violation } from './oracle.ts';
+import { TAG } from '../storage/wal/support.ts';
 
 const DIRECTORY = 'wal';
 
@@ -20,7 +21,7 @@ interface TextRecord {
 }
 
 function open(fs: FileSystem): { readonly wal: Wal; readonly records: readonly TextRecord[] } {
-  const { wal, records } = Wal.open({ fs, directory: DIRECTORY });
+  const { wal, records } = Wal.open({ fs, tag: TAG, directory: DIRECTORY });
   return {
     wal,
     records: records.map(({ segment, payload }) => ({ segment, text: Buffer.from(payload).toString() })),

@@ -11,7 +11,7 @@ let backup: string;
 let basePort: number;
 
 beforeEach(async () => {
-  backup = copyFixture('format-8-backup.db');
+  backup = copyFixture('format-9-backup.db');
   basePort = await findFreePorts(6);
 });
 

@@ -248,7 +248,7 @@ describe('Cluster.start() rejects', () => {
   });
 
   test('a cluster in which most initial members have lost their files, until they are back', async () => {
-    const dataDir = copyFixture('format-8-memory');
+    const dataDir = copyFixture('format-9-memory');
     for (const id of [1, 2]) renameSync(`${dataDir}/node-${id}`, `${dataDir}.${id}`);
     mkdirSync(`${dataDir}/node-2`);
     await expect(Cluster.start({ dataDir })).rejects.toThrow('the directories of node-1, node-2 are missing');

@@ -157,7 +157,7 @@ describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
     expect(snapshotIndex).toBeGreaterThanOrEqual(index);
     await until('the log is compacted', () => cluster.view().nodes[0]?.status?.raft.first === snapshotIndex + 1);
     const record: unknown = JSON.parse(readFileSync(join(cluster.dataDir, 'cluster.json'), 'utf8'));
-    expect(record).toMatchObject({ format: 8, nodes: 3, nextId: 4, removed: [], engine: 'memory' });
+    expect(record).toMatchObject({ format: 9, nodes: 3, nextId: 4, removed: [], engine: 'memory' });
   });
 
   test('a transfer to an unreachable node has an unknown outcome, and the old leader continues', async () => {

@@ -12,14 +12,17 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { Tree } from '../../src/storage/lsm/tree.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';
 import { recoverLog } from '../../src/storage/wal/recovery.ts';
+import { scanSegment } from '../../src/storage/wal/segment.ts';
+import { Wal } from '../../src/storage/wal/wal.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
 import { sharedDirectory } from '../support/directories.ts';
 import { findCodeBlocks, readPage } from '../support/readme.ts';
 import { VersionWriter, finishBackgroundWork } from '../support/version-model.ts';
 import { DIRECTORY, newDisk, openStore } from './lsm/lsm-support.ts';
+import { newDisk as newWalDisk } from './wal/support.ts';
 
 const PAGE = readPage('src/storage/README.md');
-const RECORD_OFFSET = 70;
+const RECORD_OFFSET = 74;
 
 function readQuotation(tag: string): readonly string[] {
   return at(findCodeBlocks(tag, PAGE), 0).trimEnd().split('\n');
@@ -46,7 +49,16 @@ describe('the data directory', () => {
 
   afterAll(() => cluster.stop());
 
-  const readSegment = (): Buffer => readFileSync(join(directory, 'wal', '000001.wal'));
+  /** Returns the node's log with the tag of the quoted record, because that of the node is random. */
+  function readSegment(): Buffer {
+    const fs = newWalDisk();
+    const { wal } = Wal.open({ fs, directory: 'wal', tag: record.readUInt32LE(13) });
+    for (const { type, payload } of scanSegment(readFileSync(join(directory, 'wal', '000001.wal')), 1).records) {
+      wal.append(type, [payload]);
+      wal.sync();
+    }
+    return Buffer.from(fs.peekFile('wal/000001.wal'));
+  }
 
   /** Recovers a copy of the log in which one bit of the quoted record is flipped. */
   function recoverWithFlippedBit(name: string, segment: Buffer): ReturnType<typeof recoverLog> {

@@ -41,7 +41,7 @@ describe('DataDirectory', () => {
     const crashedFs = crashWorstCase(fs);
     expect(crashedFs.list(PATH)).toEqual(['node.json', 'snapshots', 'wal']);
     expect(Buffer.from(crashedFs.peekFile(`${PATH}/node.json`)).toString()).toBe(
-      '{"format":8,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"20dcc968"}\n',
+      '{"format":9,"cluster":"demo","nodeId":1,"dataDirectoryId":"first","engine":"memory","crc32":"d7109566"}\n',
     );
   });
 
@@ -112,10 +112,10 @@ describe('DataDirectory', () => {
 
   test('open() rejects a node.json that has a newer format, is damaged or is incomplete, and never overwrites it', () => {
     const cases: readonly (readonly [string, new (message: string) => Error, RegExp])[] = [
-      ['{"format":9,"anything":true}', StorageError, /has format 9, but this program supports only formats up to 8/],
-      ['{"format":8,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
+      ['{"format":10,"anything":true}', StorageError, /has format 10, but this program supports only formats up to 9/],
+      ['{"format":9,"cluster":"demo","nodeId":1,"dataDirectoryId":"x"}', CorruptionError, /with its checksum$/],
       ['', CorruptionError, /it is not a JSON object$/],
-      ['{"format":8,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
+      ['{"format":9,"cluster":"demo","nodeId":1,"incarn', CorruptionError, /it is not a JSON object$/],
       ['[]', CorruptionError, /it is not a JSON object$/],
       ['null', CorruptionError, /it is not a JSON object$/],
       [

@@ -15,6 +15,7 @@ import { readChecksummedJson, writeChecksummedJson } from '../../src/storage/che
 import { encodeSegmentHeader } from '../../src/storage/wal/segment.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import { temporaryDirectory } from '../support/directories.ts';
+import { TAG } from './wal/support.ts';
 
 /** Opens a cluster whose cluster.json has this format. */
 function openCluster(format: number): void {
@@ -27,16 +28,16 @@ describe('a newer format', () => {
   test('is rejected in node.json and peers.json', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('data');
-    writeChecksummedJson(fs, 'data', 'node.json', { format: 9 });
+    writeChecksummedJson(fs, 'data', 'node.json', { format: 10 });
     expect(() => readChecksummedJson(fs, 'data/node.json', expectObject)).toThrow(
       new StorageError(
-        'Cannot read "data/node.json": it has format 9, but this program supports only formats up to 8; upgrade oxide-kv',
+        'Cannot read "data/node.json": it has format 10, but this program supports only formats up to 9; upgrade oxide-kv',
       ),
     );
   });
 
   test('is rejected in a log segment, and is not reported as damage', () => {
-    const header = encodeSegmentHeader(1, 0);
+    const header = encodeSegmentHeader(1, 0, TAG);
     const view = new DataView(header.buffer);
     // The format version is at offset 8 of the header, and the checksum is at offset 20.
     view.setUint32(8, 9, true);
@@ -44,16 +45,16 @@ describe('a newer format', () => {
     const fs = new CrashFileSystem();
     fs.makeDirectory('wal');
     fs.overwriteFile('wal/000001.wal', header);
-    expect(() => Wal.open({ fs, directory: 'wal' })).toThrow(
+    expect(() => Wal.open({ fs, tag: TAG, directory: 'wal' })).toThrow(
       new StorageError(
-        'Cannot open segment "wal/000001.wal": it has format 9, but this program supports only formats up to 3; upgrade oxide-kv',
+        'Cannot open segment "wal/000001.wal": it has format 9, but this program supports only formats up to 4; upgrade oxide-kv',
       ),
     );
   });
 
   test('is rejected in cluster.json', () => {
-    expect(() => openCluster(9)).toThrow(
-      /^Cannot read ".*\/cluster.json": it has format 9, but this program supports only formats up to 8; upgrade oxide-kv$/,
+    expect(() => openCluster(10)).toThrow(
+      /^Cannot read ".*\/cluster.json": it has format 10, but this program supports only formats up to 9; upgrade oxide-kv$/,
     );
   });
 });

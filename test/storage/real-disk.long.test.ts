@@ -11,7 +11,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { appendText, decodeTexts } from './wal/support.ts';
+import { TAG, appendText, decodeTexts } from './wal/support.ts';
 import { requireKernel } from '../support/requirements.ts';
 
 /** This script calls EXT4_IOC_SHUTDOWN without flushing the journal. */
@@ -41,7 +41,7 @@ function openWal(name: string): ReturnType<typeof Wal.open> {
   fs.makeDirectory(`${root}/${name}/wal`);
   fs.syncDirectory(`${root}/${name}`);
   fs.syncDirectory(root);
-  return Wal.open({ fs, directory: `${root}/${name}/wal`, segmentBytesMax: 300_000 });
+  return Wal.open({ fs, tag: TAG, directory: `${root}/${name}/wal`, segmentBytesMax: 300_000 });
 }
 
 /** Fills the disk to the last kilobyte. */

@@ -3,7 +3,7 @@
  * of initial members, the used ids, and the storage engine. The current members are in the logs of the nodes.
  *
  * ```text
- * {"format":8,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","hasCreatedNodes":true}
+ * {"format":9,"cluster":"…","nodes":3,"nextId":5,"removed":[2],"engine":"memory","hasCreatedNodes":true}
  * ```
  */
 import { encodeUtf8 } from '../../lib/bytes.ts';

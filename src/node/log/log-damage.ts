@@ -9,12 +9,14 @@
  * damaged/    the truncated segments, as they were before the truncation
  * ```
  */
+import { encodeUtf8 } from '../../lib/bytes.ts';
 import { DiskDamageError, getErrorMessage } from '../../lib/errors.ts';
 import { expectNatural, allowMissing, expectFields } from '../../lib/validate.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { type Config, decodeConfig } from '../../raft/membership.ts';
 import type { HardState, LogPosition, LostLog } from '../../raft/messages.ts';
 import { RULES } from '../../raft/rules.ts';
+import { crc32 } from '../../storage/checksum.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { listSegmentNumbers } from '../../storage/wal/recovery.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../../storage/checksummed-json.ts';
@@ -67,6 +69,8 @@ export interface LogOptions {
   readonly fs: FileSystem;
   /** The data directory. */
   readonly directory: string;
+  /** The random id of the directory. Clients never learn it, so the tag of the log's records is derived from it. */
+  readonly dataDirectoryId: string;
   readonly segmentBytesMax?: number | undefined;
   /**
    * Returns whether peers can restore entries that this node loses. `config` is the newest configuration in the
@@ -82,7 +86,8 @@ export interface LogOptions {
  */
 export function openLog(options: LogOptions): OpenedLog {
   const { fs, directory, canRestoreFromPeers, segmentBytesMax } = options;
-  const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax };
+  const tag = crc32(encodeUtf8(options.dataDirectoryId));
+  const walOptions = { fs, directory: `${directory}/wal`, segmentBytesMax, tag };
 
   let lossRecord = readLossFile(fs, directory);
   if (lossRecord?.truncationPoint !== undefined) {
@@ -93,7 +98,7 @@ export function openLog(options: LogOptions): OpenedLog {
     return { ...Wal.open(walOptions), loss: lossRecord, damageReason: undefined };
   } catch (error) {
     if (!(error instanceof DiskDamageError)) throw error;
-    const walDamage = findDamage(fs, walOptions.directory);
+    const walDamage = findDamage(fs, walOptions.directory, walOptions.tag);
     const loss = walDamage === undefined ? undefined : computeLoss(walDamage, lossRecord);
     if (walDamage === undefined || loss === undefined || !canRestoreFromPeers(findConfigBeforeDamage(walDamage))) {
       throw error;

@@ -4,7 +4,7 @@
  * directory at first contact, the member's newest boot id, and its client address.
  *
  * ```text
- * {"format":8,"initialMembers":[1,2,3],"peers":[
+ * {"format":9,"initialMembers":[1,2,3],"peers":[
  *   {"id":2,"addedAtIndex":0,"dataDirectoryId":"…","bootCount":3,"progressCounter":0,"runId":7}],"crc32":"…"}
  * ```
  */

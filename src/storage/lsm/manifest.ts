@@ -34,6 +34,8 @@ import {
 
 const EDIT_RECORD = 1;
 const SYNC_MARK_RECORD = 2;
+/** The tag of the records need not be secret, because an edit is UTF-8 text, which never has the byte 0xff. */
+const RECORD_TAG = 0xffff_ffff;
 
 /** A new manifest is started when the edits exceed both this size and the size of the state itself. */
 const MANIFEST_EDIT_BYTES_MAX: number = 256 * 1024;
@@ -237,7 +239,7 @@ export class Manifest {
     edit?: TreeEdit,
   ): number {
     const parts = edit === undefined ? [] : [encodeUtf8(formatEdit(edit))];
-    const record = this.#encoder.encode({ type, syncedOffset, segment: this.#number, offset }, parts);
+    const record = this.#encoder.encode({ type, syncedOffset, segment: this.#number, offset, tag: RECORD_TAG }, parts);
     file.write(record, offset);
     return record.length;
   }
@@ -333,7 +335,11 @@ function checkTailIsTorn(
 ): void {
   const description = `damaged at offset ${invalidRecord.endOffset}: ${invalidRecord.reason}`;
   if (invalidRecord.endOffset < invalidRecord.durableOffset) throw createDamageError(path, description);
-  const tailKind = classifyTail(bytes, invalidRecord.number, invalidRecord.endOffset);
+  const tailKind = classifyTail(bytes, {
+    segment: invalidRecord.number,
+    offset: invalidRecord.endOffset,
+    tag: RECORD_TAG,
+  });
   if (tailKind !== 'torn') throw createDamageError(path, `${description}; ${tailKind.reason}`);
 }
 

@@ -19,7 +19,7 @@ import { EMPTY_LEVELS, type Levels, type LevelTable, iterateTables, applyLevelsE
 import { LEVELS_MAX, type TableMeta } from './table-format.ts';
 
 /** The format version of the manifest. This program writes this version, and cannot read a newer one. */
-export const LSM_FORMAT = 2;
+export const LSM_FORMAT = 3;
 
 /** Describes a checkpoint's state file (state-file.ts), and gives the log position of the checkpoint. */
 export interface StateFile {

@@ -11,11 +11,10 @@ import { recordNewestSegment } from './newest-segment.ts';
 import { rewriteAndTruncate, listSegmentNumbers } from './recovery.ts';
 import {
   type WalRecord,
-  SEARCH_BYTES_MAX,
   SEGMENT_HEADER_BYTES,
   decodeSegmentHeader,
   findContentEnd,
-  findRecord,
+  findNextRecord,
   classifyTail,
   scanSegment,
   formatSegmentName,
@@ -42,12 +41,13 @@ export interface WalDamage {
 /**
  * Examines a log that recovery has rejected, and changes nothing.
  *
+ * @param tag the tag with which the log was written. It stands in for that of a damaged segment header.
  * @returns undefined if the log cannot be salvaged, because no later record proves that the damaged bytes were durable,
  *   or because the last record may be damaged too
  * @throws CorruptionError when a whole segment is missing, StorageError when the log cannot be read
  */
-export function findDamage(fs: FileSystem, directory: string): WalDamage | undefined {
-  const search = new DamageSearch();
+export function findDamage(fs: FileSystem, directory: string, tag: number): WalDamage | undefined {
+  const search = new DamageSearch(tag);
   const numbers = listSegmentNumbers(fs, directory);
   const last = numbers.at(-1);
   for (const number of numbers) {
@@ -126,7 +126,12 @@ class DamageSearch {
   readonly recordsBefore: WalRecord[] = [];
   recordsAfter: WalRecord[] = [];
   #previousSegment: { readonly number: number; readonly bytes: number } | undefined;
-  readonly #budget = { bytesLeft: SEARCH_BYTES_MAX };
+  /** The tag in the newest intact segment header. */
+  #tag: number;
+
+  constructor(tag: number) {
+    this.#tag = tag;
+  }
 
   /** Reads the next segment. Returns false if the log cannot be salvaged. */
   addSegment(number: number, bytes: Uint8Array, isLast: boolean): boolean {
@@ -147,6 +152,7 @@ class DamageSearch {
       this.#markGap({ segment: previous.number, offset: previous.bytes });
     }
 
+    if ('tag' in header) this.#tag = header.tag;
     return this.#addRecords(number, bytes, isLast);
   }
 
@@ -162,12 +168,12 @@ class DamageSearch {
 
       // Invalid bytes can be a torn write only if they are the first ones, and lie in the last segment.
       const mayBeTorn = this.truncationPoint === undefined && isLast;
-      const verdict = mayBeTorn ? classifyTail(bytes, number, end) : undefined;
-      if (verdict === 'torn' || verdict?.isProven === false) return false;
+      const invalidRecord = { segment: number, offset: end, tag: this.#tag };
+      if (mayBeTorn && classifyTail(bytes, invalidRecord) === 'torn') return false;
       this.#markGap({ segment: number, offset: end });
-      start = findRecord(bytes, { segment: number, offset: end + 1, syncedOffsetMin: 0 }, this.#budget);
+      start = findNextRecord(bytes, invalidRecord);
     }
-    return this.#budget.bytesLeft >= 0;
+    return true;
   }
 
   #markGap(gapStart: TruncationPoint): void {

@@ -7,17 +7,20 @@
  * 4       4     checksum: CRC-32 of [segment number u32, offset of the record u32, length u32], followed by the record from byte 8 on
  * 8       1     type, 1..255
  * 9       4     synced offset: when the record was written, this segment was known to be durable up to this offset
- * 13      n     payload
+ * 13      4     tag: the same number in all records of a file
+ * 17      n     payload
  * ```
  *
- * The checksum covers the position of the record, which is not stored. So a record that was copied, moved, or written
- * by a client into a payload is invalid. The synced offset distinguishes a torn tail from corruption: see segment.ts.
+ * The checksum covers the position of the record, which is not stored. So a record that was copied or moved is invalid.
+ * The synced offset distinguishes a torn tail from corruption, and the tag lets recovery find the records after an
+ * invalid one: see segment.ts.
  */
 import { assert } from '../../lib/assert.ts';
 import { formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
 
-export const RECORD_HEADER_BYTES = 13;
+export const RECORD_HEADER_BYTES = 17;
+const TAG_OFFSET = 13;
 
 /**
  * The maximum payload size. It is far above the size of any request, and limits the length that a damaged record can
@@ -52,7 +55,7 @@ export class RecordEncoder {
    * @returns a view that the next call overwrites
    */
   encode(
-    fields: RecordLocation & { readonly type: number; readonly syncedOffset: number },
+    fields: RecordLocation & { readonly type: number; readonly syncedOffset: number; readonly tag: number },
     parts: readonly Uint8Array[],
   ): Uint8Array {
     assert(Number.isInteger(fields.type) && fields.type >= 1 && fields.type <= 255, 'Record type out of range');
@@ -67,6 +70,7 @@ export class RecordEncoder {
     view.setUint32(0, length, true);
     buffer[8] = fields.type;
     view.setUint32(9, fields.syncedOffset, true);
+    view.setUint32(TAG_OFFSET, fields.tag, true);
     let position = RECORD_HEADER_BYTES;
     for (const part of parts) {
       buffer.set(part, position);
@@ -108,9 +112,9 @@ export function decodeRecord(bytes: Uint8Array, location: RecordLocation): Decod
   return { type, syncedOffset, payload, bytes: totalBytes };
 }
 
-/** Reads two header fields without verifying the record, so that a search for records can skip most checksums. */
-export function peekRecord(view: DataView, offset: number): { readonly length: number; readonly syncedOffset: number } {
-  return { length: view.getUint32(offset, true), syncedOffset: view.getUint32(offset + 9, true) };
+/** Returns whether a record at `offset` would have this tag. A whole header must fit at that offset. */
+export function hasTag(view: DataView, offset: number, tag: number): boolean {
+  return view.getUint32(offset + TAG_OFFSET, true) === tag;
 }
 
 const checksumPrefix = new Uint8Array(12);

@@ -29,6 +29,8 @@ interface RecoveredLog {
   readonly segments: readonly SegmentFile[];
   readonly records: readonly WalRecord[];
   readonly truncation: WalTruncation | undefined;
+  /** The tag of the last segment, or undefined for a new log. */
+  readonly tag: number | undefined;
 }
 
 /** Recovers the log in `directory`. The whole log is durable on return. */
@@ -47,6 +49,7 @@ export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
   const segments: SegmentFile[] = [];
   const records: WalRecord[] = [];
   let truncation: WalTruncation | undefined;
+  let tag: number | undefined;
   for (const number of numbers) {
     const path = getSegmentPath(directory, number);
     const bytes = readFile(fs, path);
@@ -66,8 +69,9 @@ export function recoverLog(fs: FileSystem, directory: string): RecoveredLog {
     if (isLast) rewriteAndTruncate(fs, path, { from: segment.durableOffset, to: segment.end });
     for (const record of segment.records) records.push(record);
     segments.push({ number, bytes: segment.end });
+    ({ tag } = segment);
   }
-  return { segments, records, truncation };
+  return { segments, records, truncation, tag };
 }
 
 /**

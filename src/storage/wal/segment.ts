@@ -4,7 +4,8 @@
  *
  * ```text
  * offset  size  field
- * 0       8     magic, "OXIDEWAL"
+ * 0       4     magic, "OXID"
+ * 4       4     tag, which every record of this segment repeats
  * 8       4     format version, u32; all integers are little-endian
  * 12      4     number of this segment
  * 16      4     final size of the previous segment, which shows whether records are missing at its end; 0 for segment 1
@@ -17,18 +18,12 @@
 import { describeOtherFormat } from '../files.ts';
 import { equalBytes, createView, formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, peekRecord } from './record.ts';
+import { RECORD_HEADER_BYTES, type RecordLocation, decodeRecord, hasTag } from './record.ts';
 
 export const SEGMENT_HEADER_BYTES = 24;
-const SEGMENT_FORMAT = 3;
+const SEGMENT_FORMAT = 4;
 
-const MAGIC = Uint8Array.from('OXIDEWAL', (c) => c.charCodeAt(0));
-
-/**
- * A search for records computes checksums over at most this many bytes. Searching an ordinary torn tail takes far fewer
- * bytes. The limit keeps a payload that imitates many record headers from delaying a node's start for hours.
- */
-export const SEARCH_BYTES_MAX: number = 1 << 30;
+const MAGIC = Uint8Array.from('OXID', (c) => c.charCodeAt(0));
 
 /** A record of the log. `payload` is a view of the segment's bytes. */
 export interface WalRecord {
@@ -53,10 +48,11 @@ export function parseSegmentNumber(name: string): number | undefined {
 }
 
 /** Encodes the header of segment `number`. `previousSegmentBytes` is the final size of the previous segment. */
-export function encodeSegmentHeader(number: number, previousSegmentBytes: number): Uint8Array {
+export function encodeSegmentHeader(number: number, previousSegmentBytes: number, tag: number): Uint8Array {
   const bytes = new Uint8Array(SEGMENT_HEADER_BYTES);
   const view = new DataView(bytes.buffer);
   bytes.set(MAGIC, 0);
+  view.setUint32(4, tag, true);
   view.setUint32(8, SEGMENT_FORMAT, true);
   view.setUint32(12, number, true);
   view.setUint32(16, previousSegmentBytes, true);
@@ -77,7 +73,7 @@ interface InvalidHeader {
 export function decodeSegmentHeader(
   bytes: Uint8Array,
   number: number,
-): { readonly previousSegmentBytes: number } | InvalidHeader {
+): { readonly previousSegmentBytes: number; readonly tag: number } | InvalidHeader {
   if (bytes.length < SEGMENT_HEADER_BYTES) {
     return { reason: `its header is truncated to ${bytes.length} bytes`, isDamaged: true };
   }
@@ -93,7 +89,7 @@ export function decodeSegmentHeader(
   }
 
   // The header is intact, so whatever else is wrong with it is not damage by the disk.
-  if (!equalBytes(bytes.subarray(0, 8), MAGIC)) return { reason: 'it is not a log segment', isDamaged: false };
+  if (!equalBytes(bytes.subarray(0, 4), MAGIC)) return { reason: 'it is not a log segment', isDamaged: false };
   const format = view.getUint32(8, true);
   if (format !== SEGMENT_FORMAT) {
     return { reason: describeOtherFormat(format, SEGMENT_FORMAT), isDamaged: false, isOtherFormat: true };
@@ -101,7 +97,7 @@ export function decodeSegmentHeader(
 
   const storedNumber = view.getUint32(12, true);
   if (storedNumber !== number) return { reason: `its header names segment ${storedNumber}`, isDamaged: false };
-  return { previousSegmentBytes: view.getUint32(16, true) };
+  return { previousSegmentBytes: view.getUint32(16, true), tag: view.getUint32(4, true) };
 }
 
 /** The records of a segment up to its end or its first invalid record. */
@@ -157,6 +153,8 @@ interface ReadSegmentResult {
   /** Whether the bytes from `end` to `bytes` are a torn tail, which never became durable. */
   readonly isTorn: boolean;
   readonly problems: readonly SegmentProblem[];
+  /** The tag is absent if the header is invalid. */
+  readonly tag?: number;
 }
 
 /**
@@ -188,7 +186,7 @@ export function readSegment(
     return { records: [], end: 0, durableOffset: 0, bytes: bytes.length, isTorn, problems };
   }
 
-  const { previousSegmentBytes } = header;
+  const { previousSegmentBytes, tag } = header;
   if (previous !== undefined && previous.bytes !== previousSegmentBytes) {
     const reason = `its size is ${previous.bytes} bytes, expected ${previousSegmentBytes}`;
     addProblem(previous.number, Math.min(previous.bytes, previousSegmentBytes), reason);
@@ -196,66 +194,49 @@ export function readSegment(
 
   const { records, end, durableOffset, invalidReason } = scanSegment(bytes, number);
   const contentEnd = findContentEnd(bytes, end);
-  if (contentEnd === end) return { records, end, durableOffset, bytes: end, isTorn: false, problems };
+  if (contentEnd === end) return { records, end, durableOffset, bytes: end, isTorn: false, problems, tag };
 
   // Invalid bytes follow the records. They may be cut off only if they were never durable, and so never acknowledged.
-  const verdict = isLast ? classifyTail(bytes, number, end) : { reason: 'more segments follow' };
-  if (verdict === 'torn') return { records, end, durableOffset, bytes: contentEnd, isTorn: true, problems };
+  const verdict = isLast
+    ? classifyTail(bytes, { segment: number, offset: end, tag })
+    : { reason: 'more segments follow' };
+  if (verdict === 'torn') return { records, end, durableOffset, bytes: contentEnd, isTorn: true, problems, tag };
   addProblem(number, end, `${invalidReason}; ${verdict.reason}`);
-  return { records, end, durableOffset, bytes: bytes.length, isTorn: false, problems };
+  return { records, end, durableOffset, bytes: bytes.length, isTorn: false, problems, tag };
 }
 
 /**
- * Decides whether the invalid bytes at `invalidOffset` of the last segment are a torn tail or damage. A power cut may
+ * Decides whether the invalid bytes at this position of the last segment are a torn tail or damage. A power cut may
  * lose, tear or reorder writes that were never synced (etcd issue 6378: the second append survived, the first did not).
  * So a later valid record proves damage only if its `syncedOffset` shows that the invalid bytes were already durable
  * when it was written.
  *
- * @returns `torn`, or the reason why the bytes count as damage. `isProven` is false if the search for such a record
- *   reached `SEARCH_BYTES_MAX`.
+ * @returns `torn`, or the reason why the bytes count as damage
  */
-export function classifyTail(
-  bytes: Uint8Array,
-  number: number,
-  invalidOffset: number,
-): 'torn' | { readonly isProven: boolean; readonly reason: string } {
-  const budget = { bytesLeft: SEARCH_BYTES_MAX };
-  const proofOffset = findRecord(
-    bytes,
-    { segment: number, offset: invalidOffset + 1, syncedOffsetMin: invalidOffset + 1 },
-    budget,
-  );
-
-  if (proofOffset !== undefined) {
-    return { isProven: true, reason: `the record at offset ${proofOffset} shows that it was durable` };
-  }
-  if (budget.bytesLeft >= 0) return 'torn';
-  return { isProven: false, reason: 'it is unknown whether it was ever durable' };
+export function classifyTail(bytes: Uint8Array, invalid: InvalidRecord): 'torn' | { readonly reason: string } {
+  const proofOffset = findNextRecord(bytes, invalid, invalid.offset + 1);
+  if (proofOffset === undefined) return 'torn';
+  return { reason: `the record at offset ${proofOffset} shows that it was durable` };
 }
 
-/**
- * Searches for a valid record after an invalid one.
- *
- * @param from.syncedOffsetMin the lowest `syncedOffset` that a matching record may have
- * @param budget the number of bytes that may still be checksummed. It becomes negative if the search was abandoned.
- * @returns the offset of the record, or undefined if none was found
- */
-export function findRecord(
-  bytes: Uint8Array,
-  from: RecordLocation & { readonly syncedOffsetMin: number },
-  budget: { bytesLeft: number },
-): number | undefined {
-  const view = createView(bytes);
-  const { segment, syncedOffsetMin } = from;
-  for (let { offset } = from; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
-    const { length, syncedOffset } = peekRecord(view, offset);
-    // These cheap checks rule out nearly every offset, so that few checksums must be computed.
-    if (syncedOffset < syncedOffsetMin || syncedOffset > offset) continue;
-    if (length > bytes.length - offset - RECORD_HEADER_BYTES) continue;
+/** The position of an invalid record, and the tag of the records in its file. */
+type InvalidRecord = RecordLocation & { readonly tag: number };
 
-    budget.bytesLeft -= length;
-    if (budget.bytesLeft < 0) return undefined;
-    if (typeof decodeRecord(bytes, { segment, offset }) !== 'string') return offset;
+/**
+ * Searches for a valid record after an invalid one. The length of the invalid record cannot be trusted, so the next one
+ * may begin at any offset. A checksum at each of them would take quadratic time, and a client could put a valid record
+ * into a value. The tag solves both problems: it is a random number that no client knows, so it stands only in headers.
+ *
+ * @param syncedOffsetMin the lowest `syncedOffset` that a matching record may have
+ * @returns the offset of the record, or undefined if there is none
+ */
+export function findNextRecord(bytes: Uint8Array, invalid: InvalidRecord, syncedOffsetMin = 0): number | undefined {
+  const view = createView(bytes);
+  const { segment, tag } = invalid;
+  for (let offset = invalid.offset + 1; offset <= bytes.length - RECORD_HEADER_BYTES; offset++) {
+    if (!hasTag(view, offset, tag)) continue;
+    const record = decodeRecord(bytes, { segment, offset });
+    if (typeof record !== 'string' && record.syncedOffset >= syncedOffsetMin) return offset;
   }
   return undefined;
 }

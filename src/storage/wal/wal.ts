@@ -35,6 +35,8 @@ interface WalOptions {
   readonly fs: FileSystem;
   /** The directory must exist. Its parent holds the marker of the newest segment, and so cannot hold a second log. */
   readonly directory: string;
+  /** The tag of a new log: a random 32-bit number that no client knows (segment.ts). An existing log keeps its own. */
+  readonly tag: number;
   /** Defaults to {@link SEGMENT_BYTES_MAX}. A segment keeps growing beyond this size until the caller rolls. */
   readonly segmentBytesMax?: number | undefined;
 }
@@ -61,6 +63,7 @@ export class Wal {
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #segmentBytesMax: number;
+  readonly #tag: number;
   readonly #encoder = new RecordEncoder();
   /** The segments before the current one, oldest first. */
   #finishedSegments: readonly SegmentFile[];
@@ -97,13 +100,13 @@ export class Wal {
    */
   static open(options: WalOptions): OpenWalResult {
     const { fs, directory } = options;
-    const { segments, records, truncation } = recoverLog(fs, directory);
+    const { segments, records, truncation, tag = options.tag } = recoverLog(fs, directory);
     const markedSegment = readNewestSegment(fs, directory);
 
     const last = segments.at(-1);
     const file =
       last === undefined
-        ? createSegment(fs, directory, 1, 0)
+        ? createSegment(fs, directory, 1, encodeSegmentHeader(1, 0, tag))
         : fs.open(`${directory}/${formatSegmentName(last.number)}`, 'readWrite');
     const current = last ?? { number: 1, bytes: SEGMENT_HEADER_BYTES };
 
@@ -111,7 +114,8 @@ export class Wal {
     const hasRecord = newestRecord?.segment === current.number;
     const lastRecordOffset = hasRecord ? current.bytes - newestRecord.payload.length - RECORD_HEADER_BYTES : 0;
 
-    const wal = new Wal(options, segments.slice(0, -1), { ...current, lastRecordOffset, markedSegment }, file);
+    const currentState = { ...current, lastRecordOffset, markedSegment };
+    const wal = new Wal({ ...options, tag }, segments.slice(0, -1), currentState, file);
     try {
       wal.#markCurrentSegment();
     } catch (error) {
@@ -132,6 +136,7 @@ export class Wal {
     this.#fs = options.fs;
     this.#directory = options.directory;
     this.#segmentBytesMax = options.segmentBytesMax ?? SEGMENT_BYTES_MAX;
+    this.#tag = options.tag;
     this.#finishedSegments = finishedSegments;
     this.currentSegment = current.number;
     this.#file = file;
@@ -191,7 +196,13 @@ export class Wal {
       this.#undoInterruptedWrite();
       this.#markCurrentSegment();
 
-      const fields = { segment: this.currentSegment, offset: this.#endOffset, type, syncedOffset: this.#syncedOffset };
+      const fields = {
+        segment: this.currentSegment,
+        offset: this.#endOffset,
+        type,
+        syncedOffset: this.#syncedOffset,
+        tag: this.#tag,
+      };
       const record = this.#encoder.encode(fields, parts);
       assert(this.#endOffset + record.length <= OFFSET_MAX, 'The segment is too large for 32-bit offsets');
 
@@ -230,8 +241,9 @@ export class Wal {
 
       // The old segment is durable before the new one exists, so only the last segment can have a torn tail.
       this.#hasLeftoverSegment = true;
+      const header = encodeSegmentHeader(this.currentSegment + 1, this.#endOffset, this.#tag);
       const nextFile = runRetryable(
-        () => createSegment(this.#fs, this.#directory, this.currentSegment + 1, this.#endOffset),
+        () => createSegment(this.#fs, this.#directory, this.currentSegment + 1, header),
         () => this.#undoInterruptedWrite(),
       );
       this.#hasLeftoverSegment = false;
@@ -385,10 +397,10 @@ function runRetryable<T>(call: () => T, undo?: () => void): T {
 }
 
 /** Creates an empty segment, which is durable on return. */
-function createSegment(fs: FileSystem, directory: string, number: number, previousBytes: number): File {
+function createSegment(fs: FileSystem, directory: string, number: number, header: Uint8Array): File {
   const file = fs.open(`${directory}/${formatSegmentName(number)}`, 'create');
   try {
-    file.write(encodeSegmentHeader(number, previousBytes), 0);
+    file.write(header, 0);
     runWithoutRetry(() => file.sync());
     syncDirectoryOrFail(fs, directory);
     return file;

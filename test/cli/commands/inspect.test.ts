@@ -29,14 +29,14 @@ describe('oxide-kv inspect', () => {
       out: [
         `Data directory ${path}`,
         '  owner       node 1 of cluster "test", directory id directory1',
-        '  format      8, engine memory',
+        '  format      9, engine memory',
         '  initially   n1 n2 n3',
         '  members     n1 n2 n3 (as of index 4)',
         '  hard state  term 2, vote n3, commit 6',
-        '  log         entries 1 to 10, terms 1 to 2, 2 segments, 656 B',
-        '    wal/000001.wal  411 B, 2 records',
+        '  log         entries 1 to 10, terms 1 to 2, 2 segments, 672 B',
+        '    wal/000001.wal  419 B, 2 records',
         '      7 entries, 1 to 6, terms 1 to 2',
-        '    wal/000002.wal  245 B, 2 records',
+        '    wal/000002.wal  253 B, 2 records',
         '      4 entries, 7 to 10, term 2',
         '  snapshot    snapshots/snapshot-00000000000000000004.jsonl: index 4, term 1, 3 versions, 513 B, format 6',
         '  Valid: 6 files, 1.4 KiB, every byte read',
@@ -160,7 +160,7 @@ describe('oxide-kv inspect', () => {
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
       const { err } = await inspect([createDirectory('bar'), '--verify'], true);
-      expect(err).toMatch(/\r▓+░+ +\d+% {2}411 B of 1\.1 KiB {2}wal\/000001\.wal/);
+      expect(err).toMatch(/\r▓+░+ +\d+% {2}419 B of 1\.1 KiB {2}wal\/000001\.wal/);
       expect(err.endsWith('\r\u001b[K')).toBe(true);
     } finally {
       clock.mockRestore();
@@ -171,7 +171,7 @@ describe('oxide-kv inspect', () => {
 test('inspect --keys prints the key-values of one node as JSON lines', async () => {
   // This test uses a fixture, because the log that `fillDirectory` writes holds commands that a state machine cannot
   // apply.
-  const path = join(copyFixture('format-8-lsm'), 'node-1');
+  const path = join(copyFixture('format-9-lsm'), 'node-1');
   expect(await inspect([path, '--keys', 'log/c'])).toEqual({
     code: 0,
     out: '{"key":"log/color","value":"blue"}\n',

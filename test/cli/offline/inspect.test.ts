@@ -47,7 +47,7 @@ describe.each(['memory', 'lsm'] as const)('inspect() of a directory with engine 
       const report = inspectDirectory(makeReadOnly(fs), verify);
       expect(report).toMatchObject({
         path: DIRECTORY,
-        format: 8,
+        format: 9,
         identity: { cluster: 'test', nodeId: 1, dataDirectoryId: 'directory1' },
         engine: kind,
         initialMembers: [1, 2, 3],

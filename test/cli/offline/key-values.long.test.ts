@@ -60,7 +60,7 @@ test.each<[string, number, (path: string, bytes: Buffer) => void]>([
   ['is cut off', 5, (path) => truncateSync(path, 100)],
   ['has a damaged filter', 10, (path, bytes) => flipBit(path, bytes.readUInt32LE(bytes.length - FOOTER_BYTES))],
 ])('a table that %s leaves %i of 10 keys', async (_, count, damage) => {
-  const directory = `${copyFixture('format-8-lsm')}/node-1`;
+  const directory = `${copyFixture('format-9-lsm')}/node-1`;
   const table = findFile(directory, '.sst');
   damage(table, readFileSync(table));
   const { lines, err } = await rescue(directory);
@@ -73,7 +73,7 @@ test.each([
   ['lsm', '.state', 5],
   ['memory', '.jsonl', 4],
 ])('on %s, any flipped bit of the %s file is named, and leaves at least %i keys', async (engine, suffix, countMin) => {
-  const directory = `${copyFixture(`format-8-${engine}`)}/node-1`;
+  const directory = `${copyFixture(`format-9-${engine}`)}/node-1`;
   const path = findFile(directory, suffix);
   for (const offset of sampleRows([...readFileSync(path).keys()], 53)) {
     flipBit(path, offset, 1 << (offset % 8));
@@ -89,7 +89,7 @@ test.each([
   ['"revision":10,"sub', '"revision":90,"sub'],
   ['checkpoint/bytes', 'sheckpoint/bytes'],
 ])('a snapshot in which %s became %s yields all keys, with a warning', async (text, damagedText) => {
-  const directory = `${copyFixture('format-8-memory')}/node-1`;
+  const directory = `${copyFixture('format-9-memory')}/node-1`;
   const path = findFile(directory, '.jsonl');
   writeFileSync(path, readFileSync(path, 'utf8').replace(text, damagedText));
   const { lines, err } = await rescue(directory);
@@ -120,9 +120,12 @@ test.each(ENGINES)('on %s, a damaged line of the state costs no write of the log
 
 describe.each(ENGINES)('data of %s that were set aside', (engine) => {
   test('are read until the node is repaired', async () => {
-    const directory = `${copyFixture(`format-8-${engine}`)}/node-1`;
+    const directory = `${copyFixture(`format-9-${engine}`)}/node-1`;
     cpSync(directory, `${directory}.repaired`, { recursive: true });
-    quarantineData({ fs: new NodeFileSystem(), directory, canRestoreFromPeers: () => true }, 'a bit has flipped');
+    quarantineData(
+      { fs: new NodeFileSystem(), directory, dataDirectoryId: 'id', canRestoreFromPeers: () => true },
+      'a bit has flipped',
+    );
     const { lines, err } = await rescue(directory);
     expect(lines).toHaveLength(10);
     expect(err).toContain('set them aside');

@@ -18,6 +18,7 @@ import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../../src/storage/memory-store.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import { VersionWriter } from '../../support/version-model.ts';
+import { TAG } from '../../storage/wal/support.ts';
 
 export const DIRECTORY = 'data/node-1';
 const CONFIG = bootstrapConfig([1, 2, 3]);
@@ -59,7 +60,7 @@ export function openStore(fs: FileSystem, path: string, kind: 'memory' | 'lsm'):
 }
 
 function writeLog(fs: FileSystem, path: string): void {
-  const { wal } = Wal.open({ fs, directory: `${path}/wal` });
+  const { wal } = Wal.open({ fs, tag: TAG, directory: `${path}/wal` });
   appendEntries(wal, { term: 1, vote: 1, commit: 0 }, 0, [1, 2, 3, 4, 5]);
   wal.sync();
   // A new leader replaces entry 5.

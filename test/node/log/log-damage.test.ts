@@ -30,7 +30,12 @@ function damageRecord(fs: CrashFileSystem, recordIndex: number, path = FIRST_SEG
   fs.overwriteFile(path, bytes);
 }
 
-const OPTIONS = { directory: 'data', safetyHooks: SAFETY_HOOKS, canRestoreFromPeers: (): boolean => false };
+const OPTIONS = {
+  directory: 'data',
+  dataDirectoryId: 'id',
+  safetyHooks: SAFETY_HOOKS,
+  canRestoreFromPeers: (): boolean => false,
+};
 
 /** Creates a disk with entries 1 to 4 of terms 1 and 2, one per write, followed by a vote in term 3. */
 function createDiskWithFourEntries(): CrashFileSystem {

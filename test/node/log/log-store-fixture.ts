@@ -41,6 +41,7 @@ export class Replica {
     const snapshot = memoryStore.newestCheckpoint;
     this.checkpoints = new Checkpoints(memoryStore);
     const { store, recovered } = LogStore.open({
+      dataDirectoryId: 'id',
       fs,
       directory: 'data',
       checkpoints: this.checkpoints,

@@ -338,7 +338,7 @@ describe('Handshakes', () => {
     expect(handshakes.isAccepted(2)).toBe(false);
   });
 
-  test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":8,"initialMembers":[],"peers":[]}'])(
+  test.each(['', 'null', '7', '{', '{}', '\u00ff\u00fe', '{"format":9,"initialMembers":[],"peers":[]}'])(
     'rejects a damaged peers.json: %j',
     (text) => {
       const fs = createDurableDisk();

@@ -175,7 +175,7 @@ describe('flipBit()', () => {
     for (let seed = 0; seed < 200; seed++) {
       const fs = new CrashFileSystem();
       fs.makeDirectory('data/wal');
-      const options = { fs, directory: 'data/wal', segmentBytesMax: 256 };
+      const options = { fs, directory: 'data/wal', segmentBytesMax: 256, tag: 1234567 };
       const { wal } = Wal.open(options);
       for (let i = 0; i < 10; i++) {
         if (wal.shouldRoll()) wal.roll();

@@ -144,13 +144,15 @@ describe('Manifest', () => {
 
   test('rejects a newer format with a clear error', () => {
     const files = new Map(readFiles(writeManifest(0)));
-    const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":2', '"format":3');
-    expect(text).toContain('"format":3');
-    const record = new RecordEncoder().encode({ type: 1, syncedOffset: 0, segment: 1, offset: 0 }, [encodeUtf8(text)]);
+    const text = formatEdit(createFullEdit(EMPTY_STATE)).replace('"format":3', '"format":4');
+    expect(text).toContain('"format":4');
+    const record = new RecordEncoder().encode({ type: 1, syncedOffset: 0, segment: 1, offset: 0, tag: 0 }, [
+      encodeUtf8(text),
+    ]);
     files.set('MANIFEST-000001', record.slice());
     expect(() => readState(createDisk(files))).toThrow(
       new StorageError(
-        'Cannot open manifest "data/lsm/MANIFEST-000001": it has format 3, but this program supports only formats up to 2; upgrade oxide-kv',
+        'Cannot open manifest "data/lsm/MANIFEST-000001": it has format 4, but this program supports only formats up to 3; upgrade oxide-kv',
       ),
     );
   });

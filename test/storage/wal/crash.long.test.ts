@@ -10,7 +10,7 @@ import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, CallInterceptor } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scaleIterations } from '../../support/iterations.ts';
-import { newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
+import { TAG, newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
 import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 /**
@@ -328,7 +328,7 @@ class WalStressTest {
   }
 
   #open(): Wal {
-    const { wal, records, truncation } = Wal.open({ fs: this.#fs, directory: 'wal', segmentBytesMax: 400 });
+    const { wal, records, truncation } = Wal.open({ fs: this.#fs, tag: TAG, directory: 'wal', segmentBytesMax: 400 });
     if (truncation !== undefined) this.tornTails += 1;
     const recovered = decodeTexts(records);
     const skippedCount =

@@ -8,7 +8,7 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
-import { newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
+import { TAG, newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
 import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 /**
@@ -46,7 +46,7 @@ function flipBit(fs: CrashFileSystem, path: string, offset: number): void {
 
 /** Summarizes the records before and after the damage, or returns undefined if the log cannot be salvaged. */
 function summarizeDamage(fs: CrashFileSystem): unknown {
-  const damage = findDamage(fs, 'wal');
+  const damage = findDamage(fs, 'wal', TAG);
   return damage === undefined
     ? undefined
     : [damage.truncationPoint, decodeTexts(damage.recordsBefore), decodeTexts(damage.recordsAfter)];
@@ -131,7 +131,7 @@ describe('findDamage()', () => {
       for (let offset = 0; offset < end; offset++) {
         const fs = crashWorstCase(createLogWithThreeSegments().fs);
         flipBit(fs, `wal/${name}`, offset);
-        const damage = findDamage(fs, 'wal');
+        const damage = findDamage(fs, 'wal', TAG);
         if (damage === undefined) {
           // Salvaging may fail only for a flip in a segment header, which can change the format, the segment number or
           // a size.
@@ -164,15 +164,15 @@ describe('quarantineDamage()', () => {
   test('truncates the log even if there is no space to copy the damaged segment', () => {
     const { fs } = createLogWithThreeSegments();
     fs.capacityBytes = fs.usedBytes;
-    quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 39 }));
-    expect(fs.peekFile('wal/000002.wal')).toHaveLength(39);
+    quarantineDamage(fs, createQuarantineOptions({ segment: 2, offset: 43 }));
+    expect(fs.peekFile('wal/000002.wal')).toHaveLength(43);
   });
 
   test('can be completed by a second call after a power cut at any point', () => {
-    // Offset 39 is the end of the first record: a segment header of 24 bytes, a record header of 13, and the payload
+    // Offset 43 is the end of the first record: a segment header of 24 bytes, a record header of 17, and the payload
     // "a2".
-    const truncationPoint = { segment: 2, offset: 39 };
-    for (const offset of [0, 39]) {
+    const truncationPoint = { segment: 2, offset: 43 };
+    for (const offset of [0, 43]) {
       for (let n = 1; ; n++) {
         const { fs } = createLogWithThreeSegments();
         fs.intercept = failNthCall(fs.callCount + n, { kind: 'powerCut' });

@@ -9,6 +9,7 @@ import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage } from '../../../src/storage/wal/damage.ts';
 import {
+  TAG,
   createDiskWithSegments,
   newDisk,
   openWal,
@@ -106,7 +107,7 @@ describe('segment preallocation', () => {
     const damaged = fs.peekFile(FIRST_SEGMENT);
     damaged.fill(0, SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 'a1'.length);
     fs.overwriteFile(FIRST_SEGMENT, damaged);
-    const { truncationPoint, recordsBefore, recordsAfter } = defined(findDamage(fs, 'wal'), 'damage');
+    const { truncationPoint, recordsBefore, recordsAfter } = defined(findDamage(fs, 'wal', TAG), 'damage');
     expect([truncationPoint.segment, decodeTexts(recordsBefore), decodeTexts(recordsAfter)]).toEqual([
       1,
       ['a1'],

@@ -8,6 +8,8 @@ import type { OpenWalResult } from '../../../src/storage/wal/wal.ts';
 import type { WalRecord } from '../../../src/storage/wal/segment.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 
+export const TAG = 0x5eed_1234;
+
 export function newDisk(): CrashFileSystem {
   const fs = new CrashFileSystem();
   fs.makeDirectory('wal');
@@ -16,7 +18,7 @@ export function newDisk(): CrashFileSystem {
 }
 
 export function openWal(fs: FileSystem, segmentBytesMax?: number): OpenWalResult {
-  return Wal.open({ fs, directory: 'wal', ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }) });
+  return Wal.open({ fs, tag: TAG, directory: 'wal', ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }) });
 }
 
 /** Appends `text` as a record of type 1. */

@@ -8,6 +8,7 @@ import { SEGMENT_HEADER_BYTES, encodeSegmentHeader } from '../../../src/storage/
 import type { Wal } from '../../../src/storage/wal/wal.ts';
 import { Random } from '../../../src/lib/random.ts';
 import {
+  TAG,
   createDiskWithSegments,
   newDisk,
   openWal,
@@ -142,7 +143,7 @@ describe('Wal', () => {
     // This simulates a log that has run for years, and whose first million segments are gone.
     fs.remove(FIRST_SEGMENT);
     fs.rename('newest-segment.1', 'newest-segment.999999');
-    fs.overwriteFile('wal/999999.wal', encodeSegmentHeader(999_999, 0));
+    fs.overwriteFile('wal/999999.wal', encodeSegmentHeader(999_999, 0, TAG));
     ({ wal } = openWal(fs));
     appendText(wal, 'a');
     wal.roll();
@@ -235,7 +236,7 @@ describe('Wal.open() and torn tails', () => {
 
   test('a segment that was torn during its creation is removed, and appends go to the previous segment', () => {
     const fs = createThreeSegments();
-    const header = encodeSegmentHeader(4, fs.peekFile('wal/000003.wal').length);
+    const header = encodeSegmentHeader(4, fs.peekFile('wal/000003.wal').length, TAG);
     for (let length = 0; length < header.length; length++) {
       for (const tail of [
         header.slice(0, length),
@@ -341,13 +342,13 @@ describe('Wal.open() and damage', () => {
   });
 
   test('a newer format and a foreign file are rejected with specific errors', () => {
-    const header = encodeSegmentHeader(1, 0);
+    const header = encodeSegmentHeader(1, 0, TAG);
     const view = new DataView(header.buffer);
     // The format version is at offset 8 of the header, and the checksum is at offset 20.
-    view.setUint32(8, 4, true);
+    view.setUint32(8, 5, true);
     view.setUint32(20, crc32(header, 0, 20), true);
     expect(() => openWal(createDiskWithSegments({ '000001.wal': header }))).toThrow(
-      /it has format 4, but this program supports only formats up to 3; upgrade oxide-kv$/,
+      /it has format 5, but this program supports only formats up to 4; upgrade oxide-kv$/,
     );
     for (const name of ['000001.wal.bak', '1.wal', '0000001.wal', '000000.wal', 'notes']) {
       const fs = createDiskWithSegments({ [name]: new Uint8Array(0) });

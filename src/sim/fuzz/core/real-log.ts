@@ -175,6 +175,7 @@ export class RealLog {
     const result = LogStore.open({
       fs: safetyHooks.wrapFileSystem(fs),
       directory: DIRECTORY,
+      dataDirectoryId: 'simulated',
       checkpoints: this.#checkpoint,
       safetyHooks,
       // A power cut never damages durable data.
