@@ -122,7 +122,11 @@ export interface NodeOptions {
   readonly readWorkPerTurn?: number | undefined;
   /** How many tombstones are worth remembering (kv/empty-ranges.ts). Only tests and the fuzzer set it. */
   readonly skippedWorkMin?: number;
-  /** How often and how fast the files are verified (recovery/scrubber.ts). Only tests and the fuzzer set it. */
+  /** The time since the files were created or last renewed (recovery/renewal.ts). Default 0. */
+  readonly filesAgeMs?: number;
+  /** How often the files are renewed. Only tests and the fuzzer set it. */
+  readonly renewalIntervalMs?: number | undefined;
+  /** How often and how fast the tables are verified (recovery/scrubber.ts). Only tests and the fuzzer set it. */
   readonly scrubPace?: { readonly intervalMs: number; readonly bytesPerTurn: number } | undefined;
   readonly segmentBytesMax?: number;
   /**

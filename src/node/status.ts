@@ -36,6 +36,7 @@ interface StatusContext {
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers' | 'dataLossText'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
   readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs'>;
+  readonly renewal: { readonly renewedAtMs: number };
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
   readonly writeStall: { readonly problem: string | undefined };
 }
@@ -43,6 +44,7 @@ interface StatusContext {
 export function buildStatus(node: StatusContext): NodeStatus {
   const { raft, machine, peers, diskQuota, memoryQuota, logStore, checkpoints, options } = node;
   const { completedAtMs } = node.scrubber;
+  const intactAtMs = completedAtMs === undefined ? undefined : Math.min(completedAtMs, node.renewal.renewedAtMs);
   // A core that stops at a conflict keeps its last role and leader, but it no longer leads or follows.
   const raftStatus: NodeStatus['raft'] =
     diskQuota.state === 'conflict' ? { ...raft.status, role: 'follower', leader: 0, peers: [] } : raft.status;
@@ -63,7 +65,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     quotaUsedBytes: Math.ceil(usedBytes),
     quotaBytes: Number.isFinite(limitBytes) ? Math.ceil(limitBytes) : undefined,
     walBytes: logStore.walBytes,
-    scrubAgeMs: completedAtMs === undefined ? undefined : Math.max(0, Math.round(node.env.nowMs() - completedAtMs)),
+    scrubAgeMs: intactAtMs === undefined ? undefined : Math.max(0, Math.round(node.env.nowMs() - intactAtMs)),
     snapshotIndex: checkpoints.position.index,
     storage: diskQuota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : diskQuota.state,
     isDisputed: peers.corruptionCheck.disputeReason !== undefined,

@@ -72,6 +72,7 @@ function formatRaftMetrics({ raft, leader, members, version }: NodeStatus): read
 function formatStorageMetrics(status: NodeStatus): readonly string[] {
   const { quotaUsedBytes, quotaBytes, freeBytes, problems, storage, scrubAgeMs } = status;
   const scrubbedAtSeconds = scrubAgeMs === undefined ? 0 : Math.floor((Date.now() - scrubAgeMs) / 1000);
+  const scrubHelp = 'Since this time, all tables were verified and all other files were written';
   const usageHelp = 'Used part of the fuller quota, of the disk or of the heap';
   return [
     ...formatGauge('etcd_server_quota_backend_bytes', 'Size of the fuller quota, at which writes stop', quotaBytes),
@@ -83,7 +84,7 @@ function formatStorageMetrics(status: NodeStatus): readonly string[] {
     ...formatGauge('etcd_debugging_mvcc_compact_revision', 'Oldest readable revision', status.compactedRevision),
     ...formatGauge('oxide_kv_disk_free_bytes', 'Free space on the disk of the data directory', freeBytes),
     ...formatGauge('oxide_kv_storage_ok', 'Whether the node can write to its disk', Number(storage === 'ok')),
-    ...formatGauge('oxide_kv_last_scrub_timestamp_seconds', 'When all files were last verified', scrubbedAtSeconds),
+    ...formatGauge('oxide_kv_last_scrub_timestamp_seconds', scrubHelp, scrubbedAtSeconds),
     ...formatGauge('oxide_kv_problems', 'Problems that "oxide-kv status" lists', problems.length),
   ];
 }

@@ -130,13 +130,14 @@ export interface CheckpointStore {
    */
   openSource(): SnapshotSource;
   /**
-   * Verifies the files of the newest checkpoint, past the block cache. Each step reads a slice, and yields its size in
-   * bytes. A file that is replaced between two steps is skipped.
+   * Verifies the files whose contents are not in memory, if the store has such files. Each step reads a slice, and
+   * yields its size in bytes. A file that is replaced between two steps is skipped.
    *
-   * @throws SnapshotDamageError if the next checkpoint replaces the damaged file, DiskDamageError for other damage, and
-   *   StorageError if a file cannot be read
+   * @throws DiskDamageError if a file is damaged, and StorageError if it cannot be read
    */
-  scrub(): Generator<number, void>;
+  scrub?(): Generator<number, void>;
+  /** Makes the next checkpoint replace all files that {@link scrub} leaves out, unless every checkpoint does that. */
+  renewWithNextCheckpoint?(): void;
   /**
    * Begins to receive a checkpoint from a peer, or resumes an earlier attempt. Other incoming checkpoints are deleted.
    */

@@ -2,7 +2,7 @@
  * The data directory of a node: its identity and its files.
  *
  * ```text
- * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","restoreId","crc32"}: written once
+ * node.json     {"format","cluster","nodeId","dataDirectoryId","engine","restoreId","crc32"}: its contents never change
  * LOCK.…        the lock of the process that uses the directory, taken before this module is used:
  *               cluster/directory/directory-lock.ts
  * wal/          the write-ahead log: wal/wal.ts
@@ -52,7 +52,7 @@ export interface DataDirectoryOptions {
 /** The name prefix of lock files, which may be in a directory that is otherwise empty. */
 export const LOCK_PREFIX = 'LOCK.';
 
-const IDENTITY_NAME = 'node.json';
+export const IDENTITY_NAME = 'node.json';
 const IDENTITY_VALIDATOR = expectFields({
   cluster: allowMissing(expectText()),
   nodeId: expectNatural(1),
@@ -145,8 +145,13 @@ function createIdentity(options: DataDirectoryOptions): NodeIdentity {
   const { fs, path, cluster, nodeId, engine = 'memory', restoreId } = options;
   const identity = { cluster, nodeId, dataDirectoryId: options.createDirectoryId(), engine, restoreId };
   syncAncestors(fs, path);
-  writeChecksummedJson(fs, path, IDENTITY_NAME, identity);
+  writeIdentity(fs, path, identity);
   return identity;
+}
+
+/** Writes `node.json`, atomically and durably. */
+export function writeIdentity(fs: FileSystem, path: string, identity: NodeIdentity): void {
+  writeChecksummedJson(fs, path, IDENTITY_NAME, { ...identity });
 }
 
 function checkIdentity(options: DataDirectoryOptions, stored: NodeIdentity): void {

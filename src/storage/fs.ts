@@ -41,6 +41,12 @@ export interface File {
    * @param buffer a buffer to use for the result, if it is large enough
    */
   read(offset: number, length: number, buffer?: Uint8Array): Uint8Array;
+  /**
+   * Reads up to 128 KiB from the disk itself, past the system's cache. `offset` must be a multiple of 4,096.
+   *
+   * @returns a view that the next call overwrites, or undefined if the system does not allow such a read
+   */
+  readUncached?(offset: number, length: number): Uint8Array | undefined;
   size(): number;
   truncate(size: number): void;
   /**
@@ -267,6 +273,11 @@ export function retryWhileHeld<T>(call: () => T, transientCode?: string): T {
   }
 }
 
+const PAGE_BYTES = 4096;
+const UNCACHED_BYTES_MAX = 2 ** 17;
+/** O_DIRECT needs memory that begins at a page. V8 maps whole pages for a resizable buffer. */
+const PAGE_ALIGNED_BYTES = new Uint8Array(new ArrayBuffer(UNCACHED_BYTES_MAX, { maxByteLength: UNCACHED_BYTES_MAX }));
+
 class NodeFile implements File {
   readonly #path: string;
   /** The descriptor is cleared on close, because its number may then be reused for another file. */
@@ -303,6 +314,25 @@ class NodeFile implements File {
         readBytes += count;
       }
       return readBytes === bytes.length ? bytes : bytes.subarray(0, readBytes);
+    });
+  }
+
+  readUncached(offset: number, length: number): Uint8Array | undefined {
+    if (!('O_DIRECT' in constants)) return undefined;
+    return wrapErrors('read', this.#path, () => {
+      let descriptor: number | undefined;
+      try {
+        descriptor = openSync(this.#path, OPEN_FLAGS.read | constants.O_DIRECT);
+        const count = readSync(descriptor, PAGE_ALIGNED_BYTES, 0, Math.ceil(length / PAGE_BYTES) * PAGE_BYTES, offset);
+        // A short read before the end of the file must not look like damage.
+        const isComplete = count >= length || offset + count >= this.size();
+        return isComplete ? PAGE_ALIGNED_BYTES.subarray(0, Math.min(count, length)) : undefined;
+      } catch (error) {
+        if (getErrorCode(error) === 'EINVAL' || getErrorCode(error) === 'EINTR') return undefined;
+        throw error;
+      } finally {
+        if (descriptor !== undefined) closeSync(descriptor);
+      }
     });
   }
 

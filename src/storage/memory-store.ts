@@ -4,7 +4,7 @@
  * newest file into memory.
  */
 import { assert } from '../lib/assert.ts';
-import { IncompleteFileChangeError, SnapshotDamageError, StorageError } from '../lib/errors.ts';
+import { IncompleteFileChangeError, StorageError } from '../lib/errors.ts';
 import { StepwiseCheckpointWriter, collectStateLines } from './checkpoint-steps.ts';
 import type {
   Checkpoint,
@@ -17,7 +17,7 @@ import type {
 import type { FileSystem } from './fs.ts';
 import { IncomingSnapshot } from './incoming-snapshot.ts';
 import { MemoryEngine } from './memory-engine.ts';
-import { SLICES_PER_STEP, SNAPSHOT_SLICE_BYTES, type SnapshotFields, type SnapshotFile } from './snapshot-file.ts';
+import type { SnapshotFields, SnapshotFile } from './snapshot-file.ts';
 import { SnapshotStore } from './snapshot-store.ts';
 import type { Version } from './version-engine.ts';
 import { readVersions, formatVersion, measureEscapes } from './version-lines.ts';
@@ -74,19 +74,6 @@ export class MemoryStore implements CheckpointStore {
     const file = this.#snapshots.open(this.newestCheckpoint.meta.index);
     assert(file !== undefined, 'Expected the newest checkpoint on disk');
     return file;
-  }
-
-  *scrub(): Generator<number, void> {
-    const checkpoint = this.newestCheckpoint;
-    if (checkpoint === undefined) return;
-    const file = this.#snapshots.open(checkpoint.meta.index);
-    if (file === undefined) throw new SnapshotDamageError(`The file of snapshot ${checkpoint.meta.index} is missing`);
-
-    try {
-      while (this.newestCheckpoint === checkpoint && !file.verifyNext()) yield SLICES_PER_STEP * SNAPSHOT_SLICE_BYTES;
-    } finally {
-      file.close();
-    }
   }
 
   receive(identity: SnapshotIdentity): IncomingSnapshot {

@@ -39,7 +39,7 @@ export const SNAPSHOT_FORMAT = 6;
 export const SNAPSHOT_SLICE_BYTES: number = 64 * 1024;
 
 /** Verifying this many slices takes a few milliseconds. */
-export const SLICES_PER_STEP = 16;
+const SLICES_PER_STEP = 16;
 const END_LINE_BYTES_MAX = 256;
 const NEWLINE = 0x0a;
 

@@ -1,6 +1,6 @@
 /** A node's thread opens the data directory, recovers the node, opens the client port, and serves the control plane. */
 import { randomInt } from 'node:crypto';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import * as comlink from 'comlink';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
@@ -19,7 +19,7 @@ import { computeClientBytes, computeHeadroomBytes } from '../../node/space/heap-
 import { Node } from '../../node/node.ts';
 import { SERVER_LIMITS } from '../../server/connection.ts';
 import type { NodeServer, ServerSettings } from '../../server/node-server.ts';
-import { type NodeIdentity, openDataDirectory } from '../../storage/data-directory.ts';
+import { IDENTITY_NAME, type NodeIdentity, openDataDirectory } from '../../storage/data-directory.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../storage/lsm/table-format.ts';
 import { openStore } from '../../storage/open-store.ts';
@@ -241,6 +241,7 @@ function createNodeOptions(config: WorkerConfig, identity: NodeIdentity, threadC
     dataDirectoryId: identity.dataDirectoryId,
     restoreId: identity.restoreId,
     directory: config.directory,
+    filesAgeMs: Math.max(0, Date.now() - statSync(`${config.directory}/${IDENTITY_NAME}`).mtimeMs),
     raft: config.raft,
     slowDiskRemedy: config.slowDiskRemedy,
     shouldCampaignOnBootstrap: true,

@@ -201,6 +201,20 @@ export class LogStore {
     return this.#lastIndex > checkpoint.index ? { index: this.#lastIndex, term: 0 } : checkpoint;
   }
 
+  /** The index at which the records written so far end the log. */
+  get lastIndex(): LogIndex {
+    return this.#lastIndex;
+  }
+
+  /** Begins a segment with the term and the vote. A checkpoint at {@link lastIndex} makes all older ones needless. */
+  beginSegment(): void {
+    this.write({}, 0);
+    for (const [segment, index] of this.#lastIndexBySegment) {
+      // The entries beyond the end of the log have been replaced.
+      this.#lastIndexBySegment.set(segment, Math.min(index, this.#lastIndex));
+    }
+  }
+
   /** Makes every write so far durable. */
   sync(): void {
     this.#wal.sync();

@@ -140,6 +140,10 @@ export class Handshakes {
     return this.#peerStore.initialMembers;
   }
 
+  renewPeersFile(): void {
+    this.#peerStore.renew();
+  }
+
   /** The other members, as recorded when a node last ran on this directory. */
   get knownPeers(): readonly NodeId[] {
     const { initialMembers, recordedPeers } = this.#peerStore;

@@ -142,6 +142,11 @@ export class PeerStore {
     }
   }
 
+  /** Writes the file again from memory. */
+  renew(): void {
+    this.#write();
+  }
+
   /** Forgets all nodes except `members`. The file is updated with the next write. */
   keepOnly(members: readonly NodeId[]): void {
     for (const id of this.#identities.keys()) if (!members.includes(id)) this.#identities.delete(id);

@@ -1,14 +1,13 @@
 /**
- * Finds damage in data that nobody reads, as the scrubbers of ZFS and TigerBeetle do. Without it, flipped bits would
- * add up on one node after another, until no intact copy is left. A _pass_ reads all files of the newest checkpoint, a
- * slice at a time, and verifies their checksums.
+ * Finds damage in tables that nobody reads, as the scrubbers of ZFS and TigerBeetle do. Without it, flipped bits would
+ * add up on one node after another, until no intact copy is left. A _pass_ reads all tables of the LSM engine, a slice
+ * at a time, and verifies their checksums. All other files are written again instead (renewal.ts).
  *
- * If the content of a damaged file is still in memory, the node saves it again. A damaged table can only be repaired by
- * setting all data aside (state-loss.ts). That would make things worse if the peers were damaged too, or down. So the
- * node goes on serving, and asks the other voters to scrub. It gives up its data only when a majority of all voters
- * confirms a clean pass that began after the request.
+ * A damaged table can only be repaired by setting all data aside (state-loss.ts). That would make things worse if the
+ * peers were damaged too, or down. So the node goes on serving, and asks the other voters to scrub. It gives up its
+ * data only when a majority of all voters confirms a clean pass that began after the request.
  */
-import { CorruptionError, DiskDamageError, SnapshotDamageError, StorageError } from '../../lib/errors.ts';
+import { DiskDamageError, StorageError, isUnreadable } from '../../lib/errors.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { isVoter } from '../../raft/membership.ts';
@@ -29,6 +28,8 @@ export const SCRUB_RETRY_MS = 5000;
 /** After a slice, and after a pass that is to be repeated, the scrubber rests for this multiple of its duration. */
 const REST_FACTOR = 10;
 const REST_MS_MIN = 10;
+/** A table that this many passes in a row cannot read counts as damaged. */
+const UNREADABLE_PASSES_MAX = 3;
 
 interface Pass {
   readonly slices: Generator<number, void>;
@@ -54,7 +55,6 @@ interface ScrubberContext extends EventSink {
   readonly handshakes: Pick<Handshakes, 'handshakenPeers'>;
   readonly outbox: Pick<Outbox, 'add'>;
   readonly diskQuota: Pick<DiskGuard, 'canWrite' | 'isRetryableError'>;
-  readonly snapshotter: { replaceDamagedSnapshot(error: SnapshotDamageError): void };
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -69,6 +69,7 @@ export class Scrubber {
   #repeatAtMs = -Infinity;
   /** Why the last pass failed. It is undefined after a clean pass. */
   #error: Error | undefined;
+  #unreadablePassCount = 0;
   #ownRequest: OwnRequest | undefined;
   /** The id of each peer's newest request. */
   readonly #requestIds: Map<NodeId, number> = new Map();
@@ -96,12 +97,11 @@ export class Scrubber {
   }
 
   #describe(error: Error): string {
-    const finding = error instanceof CorruptionError ? 'a damaged file' : 'an unreadable file';
+    const finding = error instanceof DiskDamageError ? 'a damaged file' : 'an unreadable file';
     return `${finding}: ${error.message}; ${this.#describeRemedy()}`;
   }
 
   #describeRemedy(): string {
-    if (this.#error instanceof SnapshotDamageError) return 'it saves that file again';
     if (this.#ownRequest === undefined) return 'check the disk, and put the file back or replace this node';
 
     const { raft, options } = this.#node;
@@ -173,7 +173,7 @@ export class Scrubber {
       }
       this.#nextSliceMs = env.nowMs() + Math.max(REST_MS_MIN, REST_FACTOR * (env.nowMs() - startMs));
     } catch (error) {
-      if (!(error instanceof StorageError || error instanceof CorruptionError)) throw error;
+      if (!(error instanceof StorageError || error instanceof DiskDamageError)) throw error;
       this.#failPass(pass, error);
     }
   }
@@ -190,6 +190,7 @@ export class Scrubber {
       this.#node.logEvent('notice', 'storage', 'has verified that its data are intact again');
     }
     this.#error = undefined;
+    this.#unreadablePassCount = 0;
     this.#ownRequest = undefined;
     this.completedAtMs = this.#node.nowMs;
 
@@ -197,26 +198,29 @@ export class Scrubber {
     for (const [peer, id] of pass.requestIds) this.#confirm(peer, id);
   }
 
-  #failPass(pass: Pass, error: Error): void {
-    const { env, diskQuota, snapshotter, nowMs } = this.#node;
+  #failPass(pass: Pass, cause: Error): void {
+    const { diskQuota, nowMs } = this.#node;
     this.#endPass(pass);
     this.#nextPassMs = Math.max(this.#repeatAtMs, nowMs + SCRUB_RETRY_MS);
     this.#answeredIds = new Map();
     // A lack of file descriptors says nothing about the data.
-    if (diskQuota.isRetryableError(error)) return;
+    if (diskQuota.isRetryableError(cause)) return;
 
-    const isNew = error.message !== this.#error?.message;
+    this.#unreadablePassCount = isUnreadable(cause) ? this.#unreadablePassCount + 1 : 0;
+    const error = this.#unreadablePassCount < UNREADABLE_PASSES_MAX ? cause : new DiskDamageError(cause.message);
+    if (error instanceof DiskDamageError && this.#hasCleanMajority) throw error;
+    this.#recordError(error);
+  }
+
+  #recordError(error: Error): void {
+    const { env, nowMs } = this.#node;
+    const isNew = error.message !== this.#error?.message || error.name !== this.#error.name;
+    const isDamage = error instanceof DiskDamageError;
     this.#error = error;
-    const needsPeers = error instanceof DiskDamageError && !(error instanceof SnapshotDamageError);
-    if (needsPeers && this.#hasCleanMajority) throw error;
-    if (needsPeers) this.#ownRequest ??= { id: env.ids.uint32(), cleanPeers: new Set(), resendAtMs: nowMs };
+    if (isDamage) this.#ownRequest ??= { id: env.ids.uint32(), cleanPeers: new Set(), resendAtMs: nowMs };
     else this.#ownRequest = undefined;
 
-    if (error instanceof SnapshotDamageError) {
-      snapshotter.replaceDamagedSnapshot(error);
-    } else if (isNew) {
-      this.#node.logEvent('notice', needsPeers ? 'damage' : 'storage', `finds ${this.#describe(error)}`);
-    }
+    if (isNew) this.#node.logEvent('notice', isDamage ? 'damage' : 'storage', `finds ${this.#describe(error)}`);
   }
 
   /** Earlier confirmations end here, so that a peer that has since gone down or found damage no longer counts. */

@@ -130,8 +130,13 @@ export class Checkpoints {
   }
 
   /** See {@link CheckpointStore.scrub}. */
-  scrub(): Generator<number, void> {
-    return this.#store.scrub();
+  *scrub(): Generator<number, void> {
+    yield* this.#store.scrub?.() ?? [];
+  }
+
+  /** See {@link CheckpointStore.renewWithNextCheckpoint}. */
+  renewWithNextCheckpoint(): void {
+    this.#store.renewWithNextCheckpoint?.();
   }
 
   /** Receives a checkpoint from a peer. */

@@ -4,7 +4,7 @@
  * here means a failed or corrupt disk, and stops the node.
  */
 import { defined, unreachable } from '../../lib/assert.ts';
-import { CorruptionError, SnapshotDamageError } from '../../lib/errors.ts';
+import { CorruptionError, SnapshotDamageError, isUnreadable } from '../../lib/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import { computeResendMs } from '../../raft/config.ts';
@@ -38,7 +38,7 @@ interface TransferContext extends EventSink {
   readonly diskQuota: Pick<DiskGuard, 'spareBytes' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
-  readonly snapshotter: { abort(): void; replaceDamagedSnapshot(error: Error): void; isNewestDamaged: boolean };
+  readonly snapshotter: { abort(): void; replaceDamagedSnapshot(error: Error): void; mustReplaceNewest: boolean };
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -191,11 +191,12 @@ export class SnapshotTransfer {
    * transfers end, and the core probes the followers again.
    */
   #trySending(run: () => void): void {
-    const { raft, diskQuota, snapshotter, nowMs } = this.#node;
+    const { raft, diskQuota, snapshotter, checkpoints, nowMs } = this.#node;
     try {
-      if (!snapshotter.isNewestDamaged && diskQuota.tryInBackground('sending a snapshot', run)) return;
+      if (!snapshotter.mustReplaceNewest && diskQuota.tryInBackground('sending a snapshot', run)) return;
     } catch (error) {
-      if (!(error instanceof SnapshotDamageError)) throw error;
+      const isInMemory = error instanceof SnapshotDamageError || (checkpoints.kind === 'memory' && isUnreadable(error));
+      if (!isInMemory) throw error;
       snapshotter.replaceDamagedSnapshot(error);
     }
 

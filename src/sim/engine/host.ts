@@ -30,7 +30,8 @@ export interface SimNodeSettings
       NodeOptions,
       'id' | 'voters' | 'cluster' | 'requestTimeoutMs' | 'snapshotEntries' | 'shouldCampaignOnBootstrap'
     >,
-    Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn' | 'scrubPace'> {
+    Pick<NodeOptions, 'soleVoterWaitMs' | 'historyBytesMax' | 'memoryBytesMax' | 'readWorkPerTurn'>,
+    Pick<NodeOptions, 'scrubPace' | 'renewalIntervalMs' | 'filesAgeMs'> {
   /** Seeds the node's random numbers, together with its id and its boot id. */
   readonly seed: string;
   readonly storage: StorageChoice;

@@ -103,6 +103,10 @@ export class LsmStore implements CheckpointStore {
     return scrubTree(this.#tree);
   }
 
+  renewWithNextCheckpoint(): void {
+    this.#tree.renewManifestWithNextEdit();
+  }
+
   receive(identity: SnapshotIdentity): IncomingCheckpoint {
     const tree = this.#tree;
     this.#incoming?.close();

@@ -15,7 +15,7 @@
 import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../checksum.ts';
-import { CorruptionError, DiskDamageError, SnapshotDamageError, StorageError } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { describeOtherFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord } from '../wal/record.ts';
@@ -77,6 +77,11 @@ export interface StoredManifest {
 export class Manifest {
   /** Whether a torn tail was dropped when the manifest was opened. */
   readonly hadTornTail: boolean;
+  /**
+   * Whether the next edit starts a new manifest. The flag is also set before each write, and cleared once the write
+   * succeeds. After a failure it is unknown which manifest on disk is current, or where that manifest ends.
+   */
+  mustReplace: boolean = false;
   readonly #fs: FileSystem;
   readonly #directory: string;
   readonly #editBytesMax: number;
@@ -88,11 +93,6 @@ export class Manifest {
   /** The file is durable up to this offset. */
   #durableOffset = 0;
   #firstRecordBytes = 0;
-  /**
-   * Whether a write has failed. The flag is set before each write and cleared once the write succeeds. After a failure
-   * it is unknown which manifest on disk is current, or where that manifest ends.
-   */
-  #hasFailedWrite = false;
   /** The numbers of older manifests, which are removed once a newer one is current. */
   #supersededNumbers: number[] = [];
 
@@ -143,13 +143,13 @@ export class Manifest {
     if (typeof newState === 'string') assert(false, `Bad edit of the tree: ${newState}`);
 
     const isTooLarge = this.#endOffset - this.#firstRecordBytes > Math.max(this.#editBytesMax, this.#firstRecordBytes);
-    if (this.#hasFailedWrite || isTooLarge) {
+    if (this.mustReplace || isTooLarge) {
       this.replace(newState);
       return;
     }
 
     // The flag stays set if a write throws. The next edit then starts a new manifest instead of trusting this one.
-    this.#hasFailedWrite = true;
+    this.mustReplace = true;
     const file = this.#file;
     assert(file !== undefined, 'Expected the manifest to be open');
     const editFields = { type: EDIT_RECORD, offset: this.#endOffset, syncedOffset: this.#durableOffset };
@@ -163,12 +163,12 @@ export class Manifest {
     this.#endOffset = editEnd + markBytes;
 
     this.#state = newState;
-    this.#hasFailedWrite = false;
+    this.mustReplace = false;
   }
 
   /** Starts a new manifest that holds only `state`. It is durable on return. Errors are as for {@link append}. */
   replace(state: TreeState): void {
-    this.#hasFailedWrite = true;
+    this.mustReplace = true;
     this.#file?.close();
     this.#file = undefined;
     if (this.#number > 0) this.#supersededNumbers.push(this.#number);
@@ -195,23 +195,10 @@ export class Manifest {
     this.#endOffset = firstRecordBytes;
     this.#durableOffset = firstRecordBytes;
     this.#firstRecordBytes = firstRecordBytes;
-    this.#hasFailedWrite = false;
+    this.mustReplace = false;
 
     for (const oldNumber of this.#supersededNumbers) removeQuietly(this.#fs, this.#getPath(oldNumber));
     this.#supersededNumbers = [];
-  }
-
-  /** Reads the manifest again. Throws SnapshotDamageError if it is damaged, and the next edit then starts a new one. */
-  scrub(): void {
-    try {
-      const stored = readManifest({ fs: this.#fs, directory: this.#directory });
-      const isComplete = this.#hasFailedWrite || stored?.endOffset === this.#endOffset;
-      if (!isComplete) throw createDamageError(this.#getPath(this.#number), 'its last records are damaged');
-    } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
-      this.#hasFailedWrite = true;
-      throw new SnapshotDamageError(error.message);
-    }
   }
 
   close(): void {

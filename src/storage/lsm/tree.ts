@@ -106,9 +106,8 @@ export class Tree {
     return this.#addedEpochs.has(fileNumber);
   }
 
-  /** See {@link Manifest.scrub}. */
-  scrubManifest(): void {
-    this.#manifest.scrub();
+  renewManifestWithNextEdit(): void {
+    this.#manifest.mustReplace = true;
   }
 
   /**

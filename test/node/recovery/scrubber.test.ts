@@ -1,61 +1,10 @@
 /** The scrubber finds damage that nobody reads, and never gives up data that the peers could not replace. */
 import { expect, test } from 'vitest';
-import { createPut } from '../../../src/kv/operation.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { NodeNetwork, type NodeNetworkOptions } from '../../support/node-network.ts';
 import { LONG } from '../../support/tags.ts';
-import { flipBit } from './damaged-files.ts';
+import { ColdCluster } from './cold-cluster.ts';
 
 const EVERY_MINUTE = { intervalMs: 60_000, bytesPerTurn: 1 };
 const DAMAGE_PROBLEM = expect.stringMatching(/^It has a damaged file: .*\.sst/);
-
-/** A cluster whose keys are all in the files of its checkpoints. */
-class ColdCluster extends NodeNetwork {
-  constructor(options: Partial<NodeNetworkOptions> = {}, valueBytes = 100) {
-    super({ nodes: 3, seed: 1, storage: { kind: 'lsm' }, ...options });
-    this.runUntilElected();
-    this.writeAndSave(valueBytes);
-  }
-
-  writeAndSave(valueBytes: number): void {
-    for (let i = 0; i < 5; i++) {
-      const request = createWriteRequest(createPut(`key${i}`, 'v'.repeat(valueBytes)));
-      expect(this.submitAndWait(this.runUntilElected().id, request).kind).toBe('done');
-    }
-    this.wait(300);
-    for (const { id } of this.upHosts) this.submitAndWait(id, { kind: 'compact' });
-  }
-
-  findFile(id: number, pattern = /sst$/): string {
-    const { fs } = this.host(id);
-    const folder = fs.exists('data/lsm') ? 'data/lsm' : 'data/snapshots';
-    return `${folder}/${fs.list(folder).find((name) => pattern.test(name)) ?? expect.unreachable()}`;
-  }
-
-  damage(id: number, pattern?: RegExp): void {
-    flipBit(this.host(id).fs, this.findFile(id, pattern), 20);
-  }
-
-  restart(id: number): void {
-    this.crash(id);
-    this.start(id);
-  }
-
-  wait(ms: number): void {
-    this.run(this.nowMs + ms);
-  }
-
-  status(id: number) {
-    return this.host(id).runningNode.status();
-  }
-
-  /** The nodes that have decided to give up their data. */
-  get emptiedIds(): readonly number[] {
-    return this.hosts
-      .filter(({ fs }) => fs.exists('data/damage.json') || fs.exists('data/damaged-data'))
-      .map(({ id }) => id);
-  }
-}
 
 test('a damaged table that nobody reads is repaired soon after a start', () => {
   const cluster = new ColdCluster();
@@ -162,41 +111,38 @@ test('a peer whose own repair is not complete does not count as clean', LONG, ()
   expect(cluster.emptiedIds).toEqual([first, second]);
 });
 
-test.for([
-  { kind: 'memory', file: /jsonl$/ },
-  { kind: 'lsm', file: /state$/ },
-  { kind: 'lsm', file: /^MANIFEST/ },
-  { kind: 'lsm', file: /^CURRENT/ },
-] as const)('an only voter saves a damaged $file again', ({ kind, file }) => {
-  const cluster = new ColdCluster({ nodes: 1, storage: { kind } });
-  cluster.damage(1, file);
-  cluster.wait(12_000);
-  expect(cluster.status(1).problems).toEqual([]);
-
-  cluster.restart(1);
-  expect(cluster.status(1).keys).toBe(5);
-});
+/** Makes one kind of call fail on the tables of n1. */
+function failOnTables(cluster: ColdCluster, callKind: 'open' | 'read', errno: 'EIO' | 'EMFILE'): void {
+  cluster.host(1).fs.intercept = ({ kind, path }) =>
+    kind === callKind && path.endsWith('.sst') ? { kind: 'error', errno } : undefined;
+}
 
 test.for([
-  { errno: 'EIO', problems: [expect.stringMatching(/^It has an unreadable file/)] },
-  { errno: 'EMFILE', problems: [] },
-] as const)('$errno neither stops the node nor counts as a pass', LONG, ({ errno, problems }) => {
+  { errno: 'EIO', durationMs: 12_000, problems: [expect.stringMatching(/^It has an unreadable file/)] },
+  { errno: 'EMFILE', durationMs: 60_000, problems: [] },
+] as const)('a passing $errno neither stops the node nor counts as a pass', LONG, ({ errno, durationMs, problems }) => {
   const cluster = new ColdCluster();
-  const { fs } = cluster.host(1);
-  fs.intercept = ({ kind, path }) => (kind === 'open' && path.endsWith('.sst') ? { kind: 'error', errno } : undefined);
-  cluster.wait(20_000);
+  failOnTables(cluster, 'open', errno);
+  cluster.wait(durationMs);
   expect(cluster.status(1)).toMatchObject({ problems, storage: 'ok', scrubAgeMs: undefined });
 
-  fs.intercept = undefined;
+  cluster.host(1).fs.intercept = undefined;
   cluster.wait(6000);
   expect(cluster.status(1)).toMatchObject({ problems: [], scrubAgeMs: expect.any(Number) });
 });
 
-test.for(['memory', 'lsm'] as const)('%s raises no alarm if the file that it reads is removed', LONG, (kind) => {
-  const storage = { kind, options: { level0CompactionTrigger: 2 } };
+test('a table that stays unreadable is repaired like a damaged one', LONG, () => {
+  const cluster = new ColdCluster();
+  failOnTables(cluster, 'read', 'EIO');
+  cluster.wait(20_000);
+  expect(cluster.emptiedIds).toEqual([1]);
+});
+
+test('no alarm is raised if the table that is being read is removed', LONG, () => {
+  const storage = { kind: 'lsm', options: { level0CompactionTrigger: 2 } } as const;
   const cluster = new ColdCluster({ nodes: 1, storage, scrubPace: EVERY_MINUTE }, 600_000);
   const { fs, events } = cluster.host(1);
-  const firstFile = cluster.findFile(1, /sst$|jsonl$/);
+  const firstFile = cluster.findFile(1);
 
   // One slow read makes the scrubber rest in the middle of the file.
   fs.intercept = (call) => {

@@ -1,0 +1,96 @@
+/**
+ * Protects the files that only a restart reads: the log, the snapshot and the small state files. A flipped bit in them
+ * would stay unseen until the node needs them, and by then the copies of its peers may have decayed too. But the node
+ * has their contents in memory. So once a day it writes them again, which repairs any damage without looking for it.
+ * Only the tables of the LSM engine are not in memory. scrubber.ts reads those.
+ *
+ * A renewal consists of steps that a node takes anyway, and each of them is safe at a power cut.
+ */
+import type { StateMachine } from '../../kv/state-machine.ts';
+import type { Raft } from '../../raft/raft.ts';
+import { type NodeIdentity, readIdentity, writeIdentity } from '../../storage/data-directory.ts';
+import type { FileSystem } from '../../storage/fs.ts';
+import type { NodeOptions } from '../env.ts';
+import type { EventSink } from '../events.ts';
+import type { DiskGuard } from '../log/disk-guard.ts';
+import type { LogStore } from '../log/log-store.ts';
+import type { Checkpoints } from '../snapshot/checkpoints.ts';
+import type { SnapshotSender } from '../snapshot/sender.ts';
+
+const RENEWAL_INTERVAL_MS = 24 * 3_600_000;
+
+interface RenewalContext extends EventSink {
+  readonly fs: FileSystem;
+  readonly options: Pick<NodeOptions, 'directory' | 'filesAgeMs' | 'renewalIntervalMs'>;
+  readonly raft: Pick<Raft, 'log' | 'abstainReason'>;
+  readonly machine: Pick<StateMachine, 'appliedIndex'>;
+  readonly logStore: Pick<LogStore, 'beginSegment' | 'lastIndex' | 'compact' | 'hasSegmentsToRemove'>;
+  readonly checkpoints: Pick<Checkpoints, 'position' | 'renewWithNextCheckpoint'>;
+  readonly snapshotter: { mustReplaceNewest: boolean };
+  readonly snapshots: { readonly sender: Pick<SnapshotSender, 'isIdle' | 'clear'> };
+  readonly handshakes: { renewPeersFile(): void };
+  readonly diskQuota: Pick<DiskGuard, 'writeBlockReason' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
+  /** The time of the current turn. */
+  readonly nowMs: number;
+}
+
+export class Renewal {
+  /** No file that a renewal replaces is older than this time. */
+  renewedAtMs: number;
+  readonly #node: RenewalContext;
+  readonly #identity: NodeIdentity | undefined;
+  #steps: Generator<undefined, void> | undefined;
+
+  constructor(node: RenewalContext) {
+    this.#node = node;
+    this.#identity = readIdentity(node.fs, node.options.directory);
+    this.renewedAtMs = node.nowMs - (node.options.filesAgeMs ?? 0);
+  }
+
+  /** Continues a renewal that is due. Call it in every turn. It waits while the node lacks room or is being repaired. */
+  work(): void {
+    const { options, diskQuota, raft, nowMs } = this.#node;
+    if (nowMs < this.renewedAtMs + (options.renewalIntervalMs ?? RENEWAL_INTERVAL_MS)) return;
+    const canWrite = diskQuota.writeBlockReason === undefined && !diskQuota.isBackgroundWorkPaused;
+    if (!canWrite || raft.abstainReason !== undefined) return;
+
+    diskQuota.tryInBackground('renewing its files', () => {
+      this.#steps ??= this.#renew();
+      if (this.#steps.next().done === true) this.#steps = undefined;
+    });
+  }
+
+  /** If it ends early or throws, the renewal is still due, and begins again. */
+  *#renew(): Generator<undefined, void> {
+    const { fs, options, raft, machine, logStore, checkpoints, snapshotter, snapshots, handshakes, nowMs } = this.#node;
+    handshakes.renewPeersFile();
+    yield;
+
+    // The old segments can go once a snapshot covers all their entries. If a leader replaces some of those with fewer
+    // entries, an idle cluster might never reach this index.
+    logStore.beginSegment();
+    const { lastIndex } = logStore;
+    while (machine.appliedIndex < lastIndex || !snapshots.sender.isIdle) {
+      if (raft.log.last.index < lastIndex) return;
+      yield;
+    }
+
+    // The new snapshot may have the name of the old one, which must therefore be closed. A snapshot that was already
+    // being written may end too early in the log.
+    snapshots.sender.clear();
+    checkpoints.renewWithNextCheckpoint();
+    do {
+      snapshotter.mustReplaceNewest = lastIndex > 0;
+      while (snapshotter.mustReplaceNewest) yield;
+    } while (checkpoints.position.index < lastIndex);
+
+    // The core keeps its trailing entries in memory, so a follower that is slightly behind still needs no snapshot.
+    logStore.compact(checkpoints.position.index);
+    while (logStore.hasSegmentsToRemove) yield;
+
+    // This file comes last, because its age tells the next start when the last renewal has ended.
+    if (this.#identity !== undefined) writeIdentity(fs, options.directory, this.#identity);
+    this.renewedAtMs = nowMs;
+    this.#node.logEvent('detail', 'snapshot', 'has written its log, its snapshot and its state files again');
+  }
+}
