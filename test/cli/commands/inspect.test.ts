@@ -160,7 +160,7 @@ describe('oxide-kv inspect', () => {
     const clock = vi.spyOn(performance, 'now').mockImplementation(() => (nowMs += 250));
     try {
       const { err } = await inspect([createDirectory('bar'), '--verify'], true);
-      expect(err).toMatch(/\r▓+░+ +\d+% {2}419 B of 1\.1 KiB {2}wal\/000001\.wal/);
+      expect(err).toMatch(/\r▓+░+ +\d+% {2}419 B of 1\.2 KiB {2}wal\/000001\.wal/);
       expect(err.endsWith('\r\u001b[K')).toBe(true);
     } finally {
       clock.mockRestore();
