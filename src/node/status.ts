@@ -35,7 +35,7 @@ interface StatusContext {
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
   readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers' | 'dataLossText'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
-  readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs'>;
+  readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs' | 'hasLastingDamage'>;
   readonly renewal: { readonly renewedAtMs: number };
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
   readonly writeStall: { readonly problem: string | undefined };
@@ -69,6 +69,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     snapshotIndex: checkpoints.position.index,
     storage: diskQuota.state === 'ok' && memoryQuota.usage.level === 'full' ? 'full' : diskQuota.state,
     isDisputed: peers.corruptionCheck.disputeReason !== undefined,
+    hasLastingDamage: node.scrubber.hasLastingDamage,
     restoredMembers: node.handshakes.restoredMembers,
     hasLostDirectory: node.handshakes.dataLossText !== undefined,
     problems: listProblems(node),

@@ -37,7 +37,7 @@ const RESPONSE_TIMEOUT_MS = 2000;
 const DESCRIPTION = joinParagraphs([
   'Shows role, term and log positions of every endpoint, and of the other members that the endpoints report. Each node reports its own view: in a partition two nodes may both claim to lead; the one with the higher term is the real leader.',
   'Below the table are the current problems that nodes report about themselves or their peers.',
-  'Exit code 1 if there is no leader, if two nodes belong to different clusters, if a member was restored from a backup but the others were not, if a member refuses the leader because it has lost its data, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
+  'Exit code 1 if there is no leader, if two nodes belong to different clusters, if a member was restored from a backup but the others were not, if a member refuses the leader because it has lost its data, if a node has damage that cannot be repaired, or if the replicas differ and no majority agrees; 69 if none answered. With --wait it retries until every given endpoint is ready. A node is ready if it is a member, no peer refuses it, and it has applied all entries that were committed when the request arrived. So a script can wait for a new store, or upgrade one node after the other.',
   `With --node the command is a health check: it queries only the given endpoints, once, with a default timeout of ${HEALTH_TIMEOUT_MS} ms. Exit code 0 if they are ready. Load balancers can use GET /readyz at the client port for the same, and GET /livez to check only whether the node runs.`,
 ]);
 
@@ -123,7 +123,9 @@ async function runStatus(flags: StatusFlags, context: Context): Promise<number> 
   if (statusesByCluster.flat().every(({ status }) => status === undefined)) return EXIT.unavailable;
   const isHealthy =
     clusterMismatches.length + unreadyReasons.length === 0 && !statusesByCluster.flat().some(isDisputed);
-  return isHealthy && (shouldCheckReadiness || hasLeader) ? EXIT.ok : EXIT.failed;
+  // A damaged node still serves, and so passes its health check.
+  const hasLastingDamage = statusesByCluster.flat().some(({ status }) => status?.['has_lasting_damage'] === true);
+  return isHealthy && (shouldCheckReadiness || (hasLeader && !hasLastingDamage)) ? EXIT.ok : EXIT.failed;
 }
 
 function createStatusJson(statuses: readonly EndpointStatus[]): object {

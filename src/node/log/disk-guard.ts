@@ -33,6 +33,8 @@ export interface DiskGuard {
   readonly isDirectoryMissing: boolean;
   /** The reason why the waiting writes cannot be written. */
   readonly waitReason: WriteBlockReason;
+  /** Whether the disk could take the data of a peer beside the node's own. */
+  readonly hasRoomForCopy: boolean;
   /** Whether writes can currently be made durable. */
   readonly canWrite: boolean;
   /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */

@@ -8,7 +8,7 @@
  * data only when a majority of all voters confirms a clean pass that began after the request.
  */
 import { DiskDamageError, StorageError, isUnreadable } from '../../lib/errors.ts';
-import type { EnvelopeOf } from '../../net/protocol.ts';
+import type { EnvelopeOf, NodeService } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { isVoter } from '../../raft/membership.ts';
 import { isMajority } from '../../raft/quorum.ts';
@@ -30,6 +30,8 @@ const REST_FACTOR = 10;
 const REST_MS_MIN = 10;
 /** A table that this many passes in a row cannot read counts as damaged. */
 const UNREADABLE_PASSES_MAX = 3;
+/** A damaged peer repeats its request. After this long without one, it no longer counts as damaged. */
+const REQUEST_AGE_MS_MAX = 3 * SCRUB_RETRY_MS;
 
 interface Pass {
   readonly slices: Generator<number, void>;
@@ -50,11 +52,12 @@ interface ScrubberContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs' | 'ids'>;
   readonly options: Pick<NodeOptions, 'id' | 'scrubPace'>;
   readonly checkpoints: Pick<Checkpoints, 'scrub'>;
-  readonly raft: Pick<Raft, 'log' | 'abstainReason'>;
+  readonly raft: Pick<Raft, 'log' | 'abstainReason' | 'status'>;
   readonly catchUp: Pick<CatchUp, 'isDone'>;
   readonly handshakes: Pick<Handshakes, 'handshakenPeers'>;
   readonly outbox: Pick<Outbox, 'add'>;
-  readonly diskQuota: Pick<DiskGuard, 'canWrite' | 'isRetryableError'>;
+  readonly diskQuota: Pick<DiskGuard, 'canWrite' | 'isRetryableError' | 'hasRoomForCopy'>;
+  readonly requests: Pick<NodeService, 'submit'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -73,6 +76,8 @@ export class Scrubber {
   #ownRequest: OwnRequest | undefined;
   /** The id of each peer's newest request. */
   readonly #requestIds: Map<NodeId, number> = new Map();
+  /** The time of each peer's newest request. */
+  readonly #requestTimesMs: Map<NodeId, number> = new Map();
   /** The requests that the last pass answers. It is empty unless that pass was clean. */
   #answeredIds: Pass['requestIds'] = new Map();
   /** The time at which the last clean pass ended. */
@@ -103,18 +108,43 @@ export class Scrubber {
 
   #describeRemedy(): string {
     if (this.#ownRequest === undefined) return 'check the disk, and put the file back or replace this node';
-
-    const { raft, options } = this.#node;
-    const canBeConfirmed = isMajority(RULES.quorums(raft.log.config), (voter) => voter !== options.id);
-    return canBeConfirmed
+    if (!this.#canPeersConfirm) {
+      return 'too few other voters are intact for a safe repair, so replace this node or restore a backup';
+    }
+    return this.#node.diskQuota.hasRoomForCopy
       ? 'its peers will repair it once a majority of the voters is running and has verified its own data'
-      : 'there are too few other voters for a safe repair, so replace this node or restore a backup';
+      : 'a repair needs room for a second copy of its tables, so free some space';
+  }
+
+  get hasDamagedTable(): boolean {
+    return this.#ownRequest !== undefined;
+  }
+
+  /** Whether a table is damaged, and will stay so until an operator acts. */
+  get hasLastingDamage(): boolean {
+    return this.hasDamagedTable && !(this.#canPeersConfirm && this.#node.diskQuota.hasRoomForCopy);
+  }
+
+  get #canPeersConfirm(): boolean {
+    const { raft, options, nowMs } = this.#node;
+    const isDamaged = (peer: NodeId): boolean =>
+      nowMs < (this.#requestTimesMs.get(peer) ?? -Infinity) + REQUEST_AGE_MS_MAX;
+    return isMajority(RULES.quorums(raft.log.config), (voter) => voter !== options.id && !isDamaged(voter));
+  }
+
+  /** Handles damage that a snapshot for a peer or a backup has met. Both only read, so the node can go on serving. */
+  reportDamage(error: DiskDamageError): void {
+    this.close();
+    this.#nextPassMs = this.#node.nowMs + SCRUB_RETRY_MS;
+    this.#answeredIds = new Map();
+    this.#recordError(error);
   }
 
   /**
    * Does the work that is due. Call it in every turn.
    *
-   * @throws DiskDamageError if a table is damaged, and enough peers are known to be able to repair this node
+   * @throws DiskDamageError if a table is damaged, enough peers are known to be able to repair this node, and it has
+   *   room
    */
   work(): void {
     const { checkpoints, nowMs } = this.#node;
@@ -129,6 +159,7 @@ export class Scrubber {
 
   handleRequest(from: NodeId, { id }: EnvelopeOf<'scrub'>): void {
     this.forgetConfirmation(from);
+    this.#requestTimesMs.set(from, this.#node.nowMs);
     // While the peer keeps asking, this node keeps scrubbing at a lower rate, so that its answer does not grow old.
     const isRepeated = this.#requestIds.get(from) === id;
     if (!isRepeated) this.#nextPassMs = this.#node.nowMs;
@@ -142,6 +173,13 @@ export class Scrubber {
   handleReply(from: NodeId, { id }: EnvelopeOf<'scrubReply'>): void {
     if (id !== this.#ownRequest?.id) return;
     this.#ownRequest.cleanPeers.add(from);
+    this.#requestTimesMs.delete(from);
+
+    // This node cannot send a snapshot, but a follower may need one before it can confirm.
+    const { raft, requests } = this.#node;
+    const canTakeOver = raft.status.peers.some((peer) => peer.id === from && peer.match >= raft.log.commit);
+    if (canTakeOver) requests.submit({ kind: 'transferLeader', to: from }, { forward: false }, () => undefined);
+
     // Another pass must find the damage again, because a snapshot may have replaced the table in the meantime.
     if (this.#hasCleanMajority) this.#nextPassMs = this.#node.nowMs;
   }
@@ -208,7 +246,7 @@ export class Scrubber {
 
     this.#unreadablePassCount = isUnreadable(cause) ? this.#unreadablePassCount + 1 : 0;
     const error = this.#unreadablePassCount < UNREADABLE_PASSES_MAX ? cause : new DiskDamageError(cause.message);
-    if (error instanceof DiskDamageError && this.#hasCleanMajority) throw error;
+    if (error instanceof DiskDamageError && this.#hasCleanMajority && diskQuota.hasRoomForCopy) throw error;
     this.#recordError(error);
   }
 

@@ -4,7 +4,7 @@
  * here means a failed or corrupt disk, and stops the node.
  */
 import { defined, unreachable } from '../../lib/assert.ts';
-import { CorruptionError, SnapshotDamageError, isUnreadable } from '../../lib/errors.ts';
+import { CorruptionError, DiskDamageError, SnapshotDamageError, isUnreadable } from '../../lib/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
 import { computeResendMs } from '../../raft/config.ts';
@@ -21,6 +21,7 @@ import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log/log-store.ts';
 import type { Outbox } from '../peers/outbox.ts';
+import type { Scrubber } from '../recovery/scrubber.ts';
 import { type VerifiedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
 import { type EndedTransfer, SnapshotSender } from './sender.ts';
 
@@ -39,6 +40,7 @@ interface TransferContext extends EventSink {
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; replaceDamagedSnapshot(error: Error): void; mustReplaceNewest: boolean };
+  readonly scrubber: Pick<Scrubber, 'hasDamagedTable' | 'reportDamage'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -187,17 +189,19 @@ export class SnapshotTransfer {
   }
 
   /**
-   * Runs a step of sending a snapshot. If a resource is exhausted, or until a damaged snapshot is replaced, all
+   * Runs a step of sending a snapshot. If a resource is exhausted, or until a damaged file is replaced, all
    * transfers end, and the core probes the followers again.
    */
   #trySending(run: () => void): void {
-    const { raft, diskQuota, snapshotter, checkpoints, nowMs } = this.#node;
+    const { raft, diskQuota, snapshotter, scrubber, checkpoints, nowMs } = this.#node;
+    const canSend = !snapshotter.mustReplaceNewest && !scrubber.hasDamagedTable;
     try {
-      if (!snapshotter.mustReplaceNewest && diskQuota.tryInBackground('sending a snapshot', run)) return;
+      if (canSend && diskQuota.tryInBackground('sending a snapshot', run)) return;
     } catch (error) {
       const isInMemory = error instanceof SnapshotDamageError || (checkpoints.kind === 'memory' && isUnreadable(error));
-      if (!isInMemory) throw error;
-      snapshotter.replaceDamagedSnapshot(error);
+      if (isInMemory) snapshotter.replaceDamagedSnapshot(error);
+      else if (error instanceof DiskDamageError) scrubber.reportDamage(error);
+      else throw error;
     }
 
     this.sender.clear();

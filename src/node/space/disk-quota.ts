@@ -91,6 +91,10 @@ export class DiskQuota implements DiskGuard {
     return this.#node.storageFailure === undefined && !this.isWriteBlocked;
   }
 
+  get hasRoomForCopy(): boolean {
+    return this.freeBytes > this.#estimateNewFileBytes();
+  }
+
   get isWriteBlocked(): boolean {
     return this.isDirectoryMissing || this.#node.logWriter.hasWaitingWrites;
   }

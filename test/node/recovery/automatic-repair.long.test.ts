@@ -183,7 +183,7 @@ describe.each([
   );
 });
 
-test('a leader that finds a damaged table while it sends a snapshot sets its data aside', () => {
+test('a leader that finds a damaged table while it sends a snapshot hands over, and then sets its data aside', () => {
   const network = new NodeNetwork({ nodes: 3, seed: 5, storage: LSM_STORAGE });
   const leader = network.runUntilElected();
   network.isolate(leader.id === 1 ? 2 : 1);
@@ -191,8 +191,8 @@ test('a leader that finds a damaged table while it sends a snapshot sets its dat
   expect(requestFromLeader(network, { kind: 'compact' }).kind).toBe('ok');
   damageFiles(leader.fs, 'data/lsm', '.sst');
   network.heal();
-  expect(network.runUntil(() => leader.runningNode.mustRestart, 5000)).toBe(true);
-  expect(takeEventLog(network, leader.id)).toMatch(/stops voting and acknowledging: Cannot send ".*\.sst"/);
+  expect(network.runUntil(() => leader.runningNode.mustRestart, 20_000)).toBe(true);
+  expect(takeEventLog(network, leader.id)).toMatch(/Cannot send "[^"]*\.sst".*leadership to n.*stops voting/s);
 });
 
 /** Damages the oldest record of a stopped node's log, which hides all configurations in the log from its recovery. */

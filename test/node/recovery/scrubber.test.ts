@@ -1,5 +1,7 @@
 /** The scrubber finds damage that nobody reads, and never gives up data that the peers could not replace. */
 import { expect, test } from 'vitest';
+import { createRangeQuery } from '../../../src/kv/operation.ts';
+import { ALL_KEYS } from '../../../src/lib/key-range.ts';
 import { LONG } from '../../support/tags.ts';
 import { ColdCluster } from './cold-cluster.ts';
 
@@ -49,7 +51,8 @@ test.for([
 
   expect(cluster.emptiedIds).toEqual([]);
   for (const id of damaged) {
-    expect(cluster.status(id)).toMatchObject({ problems: [DAMAGE_PROBLEM], scrubAgeMs: undefined });
+    const problems = [expect.stringMatching(/^It has a damaged file: .*too few other voters are intact/)];
+    expect(cluster.status(id)).toMatchObject({ problems, hasLastingDamage: true, scrubAgeMs: undefined });
     expect(cluster.submitAndWait(id, { kind: 'ready' }).kind).toBe('ok');
     expect(cluster.host(id).events.filter(({ kind }) => kind === 'damage')).toHaveLength(1);
   }
@@ -86,6 +89,7 @@ test.for([
   cluster.damage(1);
   cluster.wait(30_000);
   expect(cluster.emptiedIds).toEqual([]);
+  expect(cluster.status(1).hasLastingDamage).toBe(false);
 
   act(cluster);
   cluster.start(3);
@@ -109,6 +113,69 @@ test('a peer whose own repair is not complete does not count as clean', LONG, ()
   cluster.heal();
   cluster.wait(60_000);
   expect(cluster.emptiedIds).toEqual([first, second]);
+});
+
+test.for([
+  { damage: 'is known', waitMs: 20_000, isFollowerDamaged: true },
+  { damage: 'is not yet known', waitMs: 0, isFollowerDamaged: true },
+  { damage: 'is known', waitMs: 20_000, isFollowerDamaged: false },
+  { damage: 'is not yet known', waitMs: 0, isFollowerDamaged: false },
+])('a leader whose damage $damage is asked for a snapshot (damaged follower: $isFollowerDamaged)', LONG, (row) => {
+  const cluster = new ColdCluster();
+  const leaderId = cluster.runUntilElected().id;
+  const [followerId = 0, laggingId = 0] = [1, 2, 3].filter((id) => id !== leaderId);
+  cluster.crash(laggingId);
+  cluster.writeAndSave(10);
+  cluster.damage(leaderId);
+  if (row.isFollowerDamaged) cluster.damage(followerId);
+  cluster.wait(row.waitMs);
+
+  cluster.start(laggingId);
+  cluster.wait(40_000);
+  expect(cluster.emptiedIds).toEqual(row.isFollowerDamaged ? [] : [leaderId]);
+  expect(cluster.submitAndWait(followerId, { kind: 'ready' }).kind).toBe('ok');
+  if (!row.isFollowerDamaged) expect(cluster.host(laggingId).keyValueText).toBe(cluster.host(followerId).keyValueText);
+});
+
+test('a backup that meets the damage fails, and the node keeps its data', LONG, () => {
+  const cluster = new ColdCluster();
+  cluster.damage(1);
+  cluster.damage(2);
+  cluster.restart(1);
+  cluster.wait(2000);
+
+  const backup = cluster.host(1).runningNode.openBackup();
+  let part = backup.next();
+  while (part === undefined || part.kind === 'part') part = backup.next();
+  expect(part).toMatchObject({ code: 'unavailable', message: expect.stringContaining('damaged table') });
+  cluster.wait(30_000);
+  expect(cluster.emptiedIds).toEqual([]);
+  expect(cluster.status(1)).toMatchObject({ storage: 'ok', problems: [DAMAGE_PROBLEM] });
+});
+
+test('a node keeps its data until it has room for a copy', LONG, () => {
+  const cluster = new ColdCluster();
+  const { fs } = cluster.host(1);
+  fs.freeBytes = () => cluster.status(1).dataBytes / 2;
+  cluster.damage(1);
+  cluster.wait(30_000);
+  expect(cluster.emptiedIds).toEqual([]);
+  const { problems, hasLastingDamage } = cluster.status(1);
+  expect([problems[0], hasLastingDamage]).toEqual([expect.stringMatching(/needs room for a second copy/), true]);
+
+  fs.freeBytes = () => Infinity;
+  cluster.wait(15_000);
+  expect(cluster.emptiedIds).toEqual([1]);
+});
+
+test('a node whose read meets the damage stops, and keeps its data if it has no room for a copy', LONG, () => {
+  const cluster = new ColdCluster();
+  cluster.damage(1);
+  cluster.restart(1);
+  cluster.host(1).fs.freeBytes = () => 100;
+  cluster.wait(2000);
+  cluster.submitAndWait(1, { kind: 'query', query: createRangeQuery(ALL_KEYS) });
+  expect([cluster.status(1).storage, cluster.emptiedIds]).toEqual(['failed', []]);
 });
 
 /** Makes one kind of call fail on the tables of n1. */

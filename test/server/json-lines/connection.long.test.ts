@@ -143,6 +143,7 @@ describe('json lines: requests and replies', () => {
         revision: 7,
         scrub_age_ms: 60_000,
         is_disputed: false,
+        has_lasting_damage: false,
         restored_members: [],
         has_lost_directory: false,
         term_starts: [{ index: 1, term: 1 }],
