@@ -209,6 +209,10 @@ export class LogStore {
   /** Begins a segment with the term and the vote. A checkpoint at {@link lastIndex} makes all older ones needless. */
   beginSegment(): void {
     this.write({}, 0);
+    // If the first records are ever damaged, this one proves that they were durable, and says where the log ended.
+    this.sync();
+    this.write({ append: { after: this.#lastIndex, entries: [] } });
+
     for (const [segment, index] of this.#lastIndexBySegment) {
       // The entries beyond the end of the log have been replaced.
       this.#lastIndexBySegment.set(segment, Math.min(index, this.#lastIndex));

@@ -13,11 +13,15 @@ import type { FileSystem } from '../../storage/fs.ts';
 import type { NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { DiskGuard } from '../log/disk-guard.ts';
+import { hasLossRecord, removeLossRecord } from '../log/log-damage.ts';
 import type { LogStore } from '../log/log-store.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
 import type { SnapshotSender } from '../snapshot/sender.ts';
+import type { Scrubber } from './scrubber.ts';
 
 const RENEWAL_INTERVAL_MS = 24 * 3_600_000;
+/** A renewal ends the transfers of the old snapshot, so it first gives them this much time. */
+const TRANSFER_WAIT_MS_MAX = 3_600_000;
 
 interface RenewalContext extends EventSink {
   readonly fs: FileSystem;
@@ -28,6 +32,7 @@ interface RenewalContext extends EventSink {
   readonly checkpoints: Pick<Checkpoints, 'position' | 'renewWithNextCheckpoint'>;
   readonly snapshotter: { mustReplaceNewest: boolean };
   readonly snapshots: { readonly sender: Pick<SnapshotSender, 'isIdle' | 'clear'> };
+  readonly scrubber: Pick<Scrubber, 'completedAtMs' | 'beginPassSoon'>;
   readonly handshakes: { renewPeersFile(): void };
   readonly diskQuota: Pick<DiskGuard, 'writeBlockReason' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   /** The time of the current turn. */
@@ -62,15 +67,19 @@ export class Renewal {
 
   /** If it ends early or throws, the renewal is still due, and begins again. */
   *#renew(): Generator<undefined, void> {
-    const { fs, options, raft, machine, logStore, checkpoints, snapshotter, snapshots, handshakes, nowMs } = this.#node;
-    handshakes.renewPeersFile();
-    yield;
+    const { fs, options, raft, machine, logStore, checkpoints, snapshotter, snapshots, scrubber } = this.#node;
+    const startMs = this.#node.nowMs;
+
+    // A checkpoint of the LSM engine may cause a compaction, and a node gives up its data if that meets damage.
+    scrubber.beginPassSoon();
+    while ((scrubber.completedAtMs ?? -Infinity) < startMs) yield;
+    while (!snapshots.sender.isIdle && this.#node.nowMs < startMs + TRANSFER_WAIT_MS_MAX) yield;
 
     // The old segments can go once a snapshot covers all their entries. If a leader replaces some of those with fewer
     // entries, an idle cluster might never reach this index.
     logStore.beginSegment();
     const { lastIndex } = logStore;
-    while (machine.appliedIndex < lastIndex || !snapshots.sender.isIdle) {
+    while (machine.appliedIndex < lastIndex) {
       if (raft.log.last.index < lastIndex) return;
       yield;
     }
@@ -88,9 +97,14 @@ export class Renewal {
     logStore.compact(checkpoints.position.index);
     while (logStore.hasSegmentsToRemove) yield;
 
+    this.#node.handshakes.renewPeersFile();
+    // The record of a loss is needless once the restored entries are durable.
+    const isLogDurable = raft.log.durable >= raft.log.last.index;
+    if (isLogDurable && hasLossRecord(fs, options.directory)) removeLossRecord(fs, options.directory);
+
     // This file comes last, because its age tells the next start when the last renewal has ended.
     if (this.#identity !== undefined) writeIdentity(fs, options.directory, this.#identity);
-    this.renewedAtMs = nowMs;
+    this.renewedAtMs = startMs;
     this.#node.logEvent('detail', 'snapshot', 'has written its log, its snapshot and its state files again');
   }
 }

@@ -7,7 +7,7 @@
  * peers were damaged too, or down. So the node goes on serving, and asks the other voters to scrub. It gives up its
  * data only when a majority of all voters confirms a clean pass that began after the request.
  */
-import { DiskDamageError, StorageError, isUnreadable } from '../../lib/errors.ts';
+import { DiskDamageError, StorageError } from '../../lib/errors.ts';
 import type { EnvelopeOf, NodeService } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { isVoter } from '../../raft/membership.ts';
@@ -107,7 +107,7 @@ export class Scrubber {
   }
 
   #describeRemedy(): string {
-    if (this.#ownRequest === undefined) return 'check the disk, and put the file back or replace this node';
+    if (this.#ownRequest === undefined) return 'it tries again, and otherwise counts that as damage';
     if (!this.#canPeersConfirm) {
       return 'too few other voters are intact for a safe repair, so replace this node or restore a backup';
     }
@@ -116,13 +116,9 @@ export class Scrubber {
       : 'a repair needs room for a second copy of its tables, so free some space';
   }
 
-  get hasDamagedTable(): boolean {
-    return this.#ownRequest !== undefined;
-  }
-
   /** Whether a table is damaged, and will stay so until an operator acts. */
   get hasLastingDamage(): boolean {
-    return this.hasDamagedTable && !(this.#canPeersConfirm && this.#node.diskQuota.hasRoomForCopy);
+    return this.#ownRequest !== undefined && !(this.#canPeersConfirm && this.#node.diskQuota.hasRoomForCopy);
   }
 
   get #canPeersConfirm(): boolean {
@@ -133,7 +129,8 @@ export class Scrubber {
   }
 
   /** Handles damage that a snapshot for a peer or a backup has met. Both only read, so the node can go on serving. */
-  reportDamage(error: DiskDamageError): void {
+  reportDamage(error: Error): void {
+    if (this.#error !== undefined) return;
     this.close();
     this.#nextPassMs = this.#node.nowMs + SCRUB_RETRY_MS;
     this.#answeredIds = new Map();
@@ -155,6 +152,11 @@ export class Scrubber {
 
     if (this.#pass !== undefined && nowMs >= this.#nextSliceMs) this.#continuePass(this.#pass);
     if (this.#ownRequest !== undefined && nowMs >= this.#ownRequest.resendAtMs) this.#sendRequest(this.#ownRequest);
+  }
+
+  /** Brings the next pass forward, unless one is running or has failed. */
+  beginPassSoon(): void {
+    if (this.#pass === undefined && this.#error === undefined) this.#nextPassMs = this.#node.nowMs;
   }
 
   handleRequest(from: NodeId, { id }: EnvelopeOf<'scrub'>): void {
@@ -244,7 +246,7 @@ export class Scrubber {
     // A lack of file descriptors says nothing about the data.
     if (diskQuota.isRetryableError(cause)) return;
 
-    this.#unreadablePassCount = isUnreadable(cause) ? this.#unreadablePassCount + 1 : 0;
+    this.#unreadablePassCount = cause instanceof StorageError ? this.#unreadablePassCount + 1 : 0;
     const error = this.#unreadablePassCount < UNREADABLE_PASSES_MAX ? cause : new DiskDamageError(cause.message);
     if (error instanceof DiskDamageError && this.#hasCleanMajority && diskQuota.hasRoomForCopy) throw error;
     this.#recordError(error);

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../lib/assert.ts';
 import { encodeUtf8 } from '../../lib/bytes.ts';
-import { DiskDamageError, OxideError, StorageError } from '../../lib/errors.ts';
+import { DiskDamageError, OxideError, StorageError, isUnreadable } from '../../lib/errors.ts';
 import { IdMap } from '../../lib/id-map.ts';
 import { sortInSteps } from '../../lib/sort-in-steps.ts';
 import {
@@ -44,7 +44,7 @@ interface BackupContext extends ExclusionContext {
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases'>;
   readonly raft: Pick<Raft, 'log' | 'term' | 'abstainReason'>;
-  readonly scrubber: { reportDamage(error: DiskDamageError): void };
+  readonly scrubber: { reportDamage(error: Error): void };
   /** Stops the node if `error` is a storage error, and rethrows any other error. */
   failStorage(error: unknown): void;
 }
@@ -140,7 +140,7 @@ class OpenBackup implements Backup {
         this.fail(createErrorReply(error.code, error.message));
       } else if (error instanceof StorageError && error.isResourceExhausted) {
         this.fail(createErrorReply('unavailable', `${error.message}: try again`));
-      } else if (error instanceof DiskDamageError) {
+      } else if (error instanceof DiskDamageError || isUnreadable(error)) {
         this.#node.scrubber.reportDamage(error);
         this.fail(
           createErrorReply('unavailable', `This node has a damaged table, so back up another: ${error.message}`),

@@ -40,7 +40,7 @@ interface TransferContext extends EventSink {
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; replaceDamagedSnapshot(error: Error): void; mustReplaceNewest: boolean };
-  readonly scrubber: Pick<Scrubber, 'hasDamagedTable' | 'reportDamage'>;
+  readonly scrubber: Pick<Scrubber, 'problem' | 'reportDamage'>;
   /** The time of the current turn. */
   readonly nowMs: number;
 }
@@ -194,14 +194,14 @@ export class SnapshotTransfer {
    */
   #trySending(run: () => void): void {
     const { raft, diskQuota, snapshotter, scrubber, checkpoints, nowMs } = this.#node;
-    const canSend = !snapshotter.mustReplaceNewest && !scrubber.hasDamagedTable;
+    const canSend = !snapshotter.mustReplaceNewest && scrubber.problem === undefined;
     try {
       if (canSend && diskQuota.tryInBackground('sending a snapshot', run)) return;
     } catch (error) {
-      const isInMemory = error instanceof SnapshotDamageError || (checkpoints.kind === 'memory' && isUnreadable(error));
+      if (!(error instanceof DiskDamageError || isUnreadable(error))) throw error;
+      const isInMemory = error instanceof SnapshotDamageError || checkpoints.kind === 'memory';
       if (isInMemory) snapshotter.replaceDamagedSnapshot(error);
-      else if (error instanceof DiskDamageError) scrubber.reportDamage(error);
-      else throw error;
+      else scrubber.reportDamage(error);
     }
 
     this.sender.clear();

@@ -142,3 +142,34 @@ test('a leader that cannot read its snapshot for a follower saves it again', LON
   expect(cluster.status(leader.id)).toMatchObject({ storage: 'ok', problems: [] });
   expect(cluster.host(followerId).keyValueText).toBe(leader.keyValueText);
 });
+
+test('a renewal causes no compaction of a damaged table', LONG, () => {
+  const cluster = new ColdCluster({ storage: { kind: 'lsm', options: { level0CompactionTrigger: 2 } } });
+  cluster.wait(6000);
+  write(cluster, 'zz');
+  for (const { id } of cluster.hosts) cluster.damage(id);
+  passHours(cluster, 25);
+  expect(cluster.emptiedIds).toEqual([]);
+});
+
+test.for([10, 50, 100])('peers repair a renewed log that is damaged at offset %i', LONG, (offset) => {
+  const cluster = new ColdCluster({ storage: { kind: 'memory' }, renewalIntervalMs: 20_000 });
+  cluster.wait(25_000);
+  const { id, fs } = cluster.host((cluster.runUntilElected().id % 3) + 1);
+  cluster.crash(id);
+  flipBit(fs, 'data/wal/000002.wal', offset);
+  cluster.start(id);
+  cluster.wait(3000);
+  expect(cluster.status(id)).toMatchObject({ problems: [], keys: 5 });
+});
+
+test('the record of a loss does not outlast the next renewal', LONG, () => {
+  const cluster = new ColdCluster();
+  cluster.damage(1);
+  cluster.wait(10_000);
+  cluster.restart(1);
+  cluster.wait(10_000);
+  expect(listRenewedFiles(cluster.host(1).fs)).toContain('data/lost.json');
+  passHours(cluster, 25);
+  expect(listRenewedFiles(cluster.host(1).fs)).not.toContain('data/lost.json');
+});

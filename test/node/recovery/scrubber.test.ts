@@ -137,12 +137,13 @@ test.for([
   if (!row.isFollowerDamaged) expect(cluster.host(laggingId).keyValueText).toBe(cluster.host(followerId).keyValueText);
 });
 
-test('a backup that meets the damage fails, and the node keeps its data', LONG, () => {
+test.for(['damaged', 'unreadable'])('a backup that meets a %s table fails, and the node goes on', LONG, (state) => {
   const cluster = new ColdCluster();
-  cluster.damage(1);
+  if (state === 'damaged') cluster.damage(1);
   cluster.damage(2);
   cluster.restart(1);
   cluster.wait(2000);
+  if (state === 'unreadable') failOnTables(cluster, 'read', 'EIO');
 
   const backup = cluster.host(1).runningNode.openBackup();
   let part = backup.next();
@@ -151,6 +152,14 @@ test('a backup that meets the damage fails, and the node keeps its data', LONG, 
   cluster.wait(30_000);
   expect(cluster.emptiedIds).toEqual([]);
   expect(cluster.status(1)).toMatchObject({ storage: 'ok', problems: [DAMAGE_PROBLEM] });
+});
+
+test('no repair is promised if the table of a peer is missing', LONG, () => {
+  const cluster = new ColdCluster();
+  cluster.damage(1);
+  cluster.host(2).fs.remove(cluster.findFile(2));
+  cluster.wait(30_000);
+  expect([cluster.status(1).hasLastingDamage, cluster.emptiedIds]).toEqual([true, []]);
 });
 
 test('a node keeps its data until it has room for a copy', LONG, () => {
@@ -176,6 +185,8 @@ test('a node whose read meets the damage stops, and keeps its data if it has no 
   cluster.wait(2000);
   cluster.submitAndWait(1, { kind: 'query', query: createRangeQuery(ALL_KEYS) });
   expect([cluster.status(1).storage, cluster.emptiedIds]).toEqual(['failed', []]);
+  expect(cluster.status(1).hasLastingDamage).toBe(true);
+  expect(cluster.status(1).problems[0]).toMatch(/^It has stopped.*free some space and restart it$/);
 });
 
 /** Makes one kind of call fail on the tables of n1. */
