@@ -1,5 +1,6 @@
 /** One request and its response on an HTTP/2 connection, at either end (RFC 9113, §5). */
 import { countBytes, isBytes } from '../../lib/bytes.ts';
+import { appendWaitingChunk } from '../pending-writes.ts';
 import { type HeaderField, Flag, FrameType, Http2Code, checkProtocol } from './frames.ts';
 import type { FrameWriter } from './writer.ts';
 
@@ -46,6 +47,8 @@ export class Http2Stream {
   #sendWindowBytes: number;
   #unsentChunks: Uint8Array[] = [];
   #unsentBytes = 0;
+  /** This stream's share of the writer's `queuedBytes`. */
+  #countedBytes = 0;
   /** Whether data had to be queued because it could not be sent at once. Only then is `onDrained` called. */
   #hasQueuedData = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
@@ -89,13 +92,19 @@ export class Http2Stream {
     const bytes = countBytes(chunks);
     if (this.#isClosed || this.#trailers !== undefined || bytes === 0) return;
     const wasIdle = this.#unsentBytes === 0;
-    for (const chunk of chunks) this.#unsentChunks.push(chunk);
+    for (const chunk of chunks) {
+      if (wasIdle) this.#unsentChunks.push(chunk);
+      else appendWaitingChunk(this.#unsentChunks, chunk);
+    }
     this.#unsentBytes += bytes;
-    this.#host.writer.queuedBytes += bytes;
+    this.#countQueuedBytes();
     if (!wasIdle) return;
     this.#hasQueuedData = false;
     if (this.#sendWindowBytes > 0) this.#host.writer.enqueue(this);
     this.#hasQueuedData = this.#unsentBytes > 0;
+    if (!this.#hasQueuedData) return;
+    for (const chunk of this.#unsentChunks.splice(0)) appendWaitingChunk(this.#unsentChunks, chunk);
+    this.#countQueuedBytes();
   }
 
   /**
@@ -175,7 +184,7 @@ export class Http2Stream {
       this.#sendWindowBytes -= part.length;
       if (this.#sendWindowBytes === 0) this.#copyRestOfFirstChunk();
       this.#unsentBytes -= part.length;
-      writer.queuedBytes -= part.length;
+      this.#countQueuedBytes();
       writer.writeFrame(FrameType.data, 0, this.id, part);
       const trailers = this.#trailers;
       if (this.#unsentBytes === 0 && this.#hasQueuedData) this.onDrained?.();
@@ -189,11 +198,18 @@ export class Http2Stream {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#host.writer.readyStreams.delete(this);
-    this.#host.writer.queuedBytes -= this.#unsentBytes;
     this.#unsentChunks = [];
     this.#unsentBytes = 0;
+    this.#countQueuedBytes();
     this.#host.removeStream(this);
     this.#listener?.onClose();
+  }
+
+  /** The rest of a chunk keeps the part that was sent in memory, so that part still counts. */
+  #countQueuedBytes(): void {
+    const bytes = this.#unsentBytes + (this.#unsentChunks[0]?.byteOffset ?? 0);
+    this.#host.writer.queuedBytes += bytes - this.#countedBytes;
+    this.#countedBytes = bytes;
   }
 
   /**
