@@ -114,7 +114,11 @@ async function openNode(config: WorkerConfig): Promise<void> {
 async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerConfig): Promise<void> {
   const clock = new NodeClock();
   const network = new PeerNetwork(config);
-  const compactor = new ThreadCompactor(() => driverRef.driver?.wake(), config.hardware);
+  const compactor = new ThreadCompactor(
+    () => driverRef.driver?.wake(),
+    (cause) => node.warnAboutCompactionThread(cause),
+    config.hardware,
+  );
   /** The driver runs the event loop of the node. It is set once the node has started. */
   const driverRef: { driver: Driver | undefined } = { driver: undefined };
 

@@ -3,6 +3,7 @@
  * compaction thread together with the node's thread, so nothing writes to the directory afterwards.
  */
 import type { Piscina } from 'piscina';
+import { getErrorMessage } from '../../lib/errors.ts';
 import type { CompactionJob, CompactionResult, Compactor } from '../../storage/lsm/table-format.ts';
 import { openPool } from '../thread-pool.ts';
 
@@ -20,12 +21,19 @@ export interface CompactionTask {
 
 export class ThreadCompactor implements Compactor {
   readonly #onResult: () => void;
+  readonly #onFailure: (cause: string) => void;
   readonly #diskFaults: SharedArrayBuffer | undefined;
   #pool: Promise<Piscina<CompactionTask, CompactionResult>> | undefined;
   #jobsSinceSuccess = 0;
+  /** The error of a thread that failed while it started. The job's own error does not tell the cause. */
+  #startError: unknown;
 
-  /** @param onResult called after each result, to wake the node */
-  constructor(onResult: () => void, diskFaults?: SharedArrayBuffer) {
+  /**
+   * @param onResult called after each result, to wake the node
+   * @param onFailure called when the thread fails, and then not again until a job has succeeded
+   */
+  constructor(onResult: () => void, onFailure: (cause: string) => void, diskFaults?: SharedArrayBuffer) {
+    this.#onFailure = onFailure;
     this.#diskFaults = diskFaults;
     this.#onResult = onResult;
   }
@@ -49,12 +57,19 @@ export class ThreadCompactor implements Compactor {
       this.#pool ??= openPool('compaction', { minThreads: 0, maxThreads: 1, idleTimeout: IDLE_TIMEOUT_MS });
       const pool = await this.#pool;
       // If a thread fails while it starts, Piscina only emits an error. Destroying the pool rejects the waiting job.
-      if (pool.listenerCount('error') === 0) pool.on('error', () => void pool.destroy());
+      if (pool.listenerCount('error') === 0) {
+        pool.on('error', (error) => {
+          this.#startError = error;
+          void pool.destroy();
+        });
+      }
       const result = await pool.run({ job, diskFaults: this.#diskFaults });
       this.#jobsSinceSuccess = 0;
       return result;
-    } catch {
+    } catch (error) {
+      if (this.#jobsSinceSuccess === 1) this.#onFailure(getErrorMessage(this.#startError ?? error));
       await this.close().catch(() => undefined);
+      this.#startError = undefined;
       this.#pool = undefined;
       return undefined;
     }

@@ -33,13 +33,18 @@ const TINY_OPTIONS: LsmOptions = {
 class CompactionFixture {
   readonly directory = `${temporaryDirectory()}/lsm`;
   readonly jobs: CompactionJob[] = [];
-  /** A result is undefined if the thread has failed. The store then runs the job itself, without any notice. */
+  /** A result is undefined if the thread has failed. The store then runs the job itself. */
   readonly results: (CompactionResult | undefined)[] = [];
   resultCount = 0;
   readonly hardware = new SharedHardwareFaults();
-  readonly compactor = new ThreadCompactor(() => {
-    this.resultCount += 1;
-  }, this.hardware.buffer);
+  readonly failures: string[] = [];
+  readonly compactor = new ThreadCompactor(
+    () => {
+      this.resultCount += 1;
+    },
+    (cause) => void this.failures.push(cause),
+    this.hardware.buffer,
+  );
   readonly store: LsmStore;
   #revision = 0;
 
@@ -145,7 +150,7 @@ describe('ThreadCompactor', () => {
     await expectCompactionOnAnotherThread(fixture);
   });
 
-  test('tries a thread less and less often while that fails', LONG, async () => {
+  test('tries a thread less and less often while that fails, and reports only the first failure', LONG, async () => {
     const spy = vi.spyOn(Piscina.prototype, 'run').mockRejectedValue(new Error('EAGAIN'));
     onTestFinished(() => spy.mockRestore());
     const fixture = new CompactionFixture({ shouldOnlyRecord: true });
@@ -155,12 +160,13 @@ describe('ThreadCompactor', () => {
     fixture.store.close();
     for (let i = 0; i < 16; i++) await new Promise((resolve) => fixture.compactor.run(at(fixture.jobs, 0), resolve));
     expect(spy).toHaveBeenCalledTimes(5);
+    expect(fixture.failures).toEqual(['EAGAIN']);
   });
 
   test.each([
-    ['cannot be created', { execArgv: ['--no-such-option'] }],
-    ['fails while it starts', { filename: '/no/such/worker.js' }],
-  ])('survives a thread that %s', LONG, async (_, options) => {
+    ['cannot be created', { execArgv: ['--no-such-option'] }, /no-such-option/],
+    ['fails while it starts', { filename: '/no/such/worker.js' }, /no.such.worker/],
+  ])('survives a thread that %s, and reports the cause', LONG, async (_, options, cause) => {
     const spy = vi.spyOn(Piscina.prototype, 'run').mockImplementation(function (this: Piscina, task) {
       spy.mockRestore();
       Object.assign(this.options, options);
@@ -172,6 +178,7 @@ describe('ThreadCompactor', () => {
     await until('the compactor has reported a result', () => fixture.resultCount === 1);
     expectCompactionOnThisThread(fixture);
     await expectCompactionOnAnotherThread(fixture);
+    expect(fixture.failures).toEqual([expect.stringMatching(cause)]);
   });
 
   test('stops writing to a node’s directory once the node’s thread has ended', LONG, async () => {
@@ -185,7 +192,7 @@ describe('ThreadCompactor', () => {
     const program = `
       const { workerData } = require('node:worker_threads');
       import(workerData.module).then(({ ThreadCompactor }) =>
-        new ThreadCompactor(() => undefined).run(workerData.job, () => undefined));
+        new ThreadCompactor(() => undefined, () => undefined).run(workerData.job, () => undefined));
       setInterval(() => undefined, 1000);`;
     const module = new URL('../../../dist/src/cluster/thread/thread-compactor.js', import.meta.url).href;
     const nodeThread = new Worker(program, { eval: true, workerData: { module, job } });
