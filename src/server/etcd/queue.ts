@@ -28,7 +28,7 @@ const CLEANUP_CALLER: Caller = { timeoutMs: undefined, fail: () => undefined };
 
 /** Wraps the caller of a lock or election call, so that its errors pass through {@link toLockServiceError}. */
 export function wrapLockCaller(output: Caller): Caller {
-  return { timeoutMs: output.timeoutMs, fail: (error) => output.fail(toLockServiceError(error)) };
+  return { timeoutMs: output.timeoutMs, wrapped: output, fail: (error) => output.fail(toLockServiceError(error)) };
 }
 
 interface JoinRequest {

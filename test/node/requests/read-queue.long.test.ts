@@ -5,12 +5,12 @@ import { type Operation, type Query, createPut, createRangeQuery, createTxn } fr
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { ALL_KEYS, createPrefixRange } from '../../../src/lib/key-range.ts';
 import { runToEnd } from '../../../src/lib/run-to-end.ts';
-import type { Reply, WatchEvent } from '../../../src/net/protocol.ts';
-import { READ_WORK_PER_TURN } from '../../../src/node/requests/read-queue.ts';
+import { CANCELLED, type Reply, type WatchEvent } from '../../../src/net/protocol.ts';
+import { PAUSED_READS_MAX, READ_WORK_PER_TURN } from '../../../src/node/requests/read-queue.ts';
 import { Watches } from '../../../src/node/requests/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { createLogCommand } from '../../support/requests.ts';
-import { RequestFixture } from './request-fixture.ts';
+import { FIRST_ID, RequestFixture } from './request-fixture.ts';
 
 const KEY_COUNT = 600;
 /** Each key counts about 40 units of work, so a scan of all keys takes several turns. */
@@ -228,5 +228,31 @@ describe('the memory of reads', () => {
       expect(heldKeyCount).toBeLessThan(2 * KEY_COUNT);
     } while (fixture.requests.tracker.needsAnotherTurn);
     for (const reply of replies) expect(reply).toMatchObject([{ result: { keyValues: { length: KEY_COUNT } } }]);
+  });
+});
+
+describe('a cancelled read gets its reply, and does no further work', () => {
+  test.each([
+    ['before it begins', 0],
+    ['while it is paused, or waits for a place among the paused reads', PAUSED_READS_MAX],
+  ])('%s', (_when, turnCount) => {
+    const fixture = new Fixture();
+    const replies = Array.from({ length: 2 * PAUSED_READS_MAX }, () => fixture.submit(LIST));
+    for (let turn = 0; turn < turnCount; turn++) fixture.runTurn();
+    expect(fixture.requests.tracker.reads.pausedCount).toBe(turnCount === 0 ? 0 : replies.length);
+
+    for (const i of replies.keys()) fixture.requests.cancelledIds.add(FIRST_ID + i);
+    expect(fixture.runTurn()).toBe(0);
+    expect(replies).toEqual(replies.map(() => [CANCELLED]));
+    expect(fixture.requests.tracker.needsAnotherTurn).toBe(false);
+  });
+
+  test('while it waits for a leader', () => {
+    const requests = new RequestFixture(Infinity);
+    const id = requests.submit({ kind: 'query', query: LIST });
+    requests.dispatch(0, undefined, false);
+    requests.cancelledIds.add(id);
+    requests.dispatch(requests.tracker.deadlineMs, undefined, false);
+    expect(requests.soleReplies).toEqual([CANCELLED]);
   });
 });

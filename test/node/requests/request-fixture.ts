@@ -28,6 +28,8 @@ export interface DispatchResult {
 export class RequestFixture {
   readonly tracker: RequestTracker;
   readonly replies: Reply[][] = [];
+  /** The ids of the requests whose clients no longer wait. */
+  readonly cancelledIds: Set<number> = new Set();
   /** The fake state of the surrounding node. */
   readonly #node: {
     machine: StateMachine;
@@ -90,8 +92,10 @@ export class RequestFixture {
   submit(request: LeaderRequest, forward = true, retryInNodeSession = false): number {
     const replies: Reply[] = [];
     this.replies.push(replies);
-    this.tracker.submit(request, { forward, retryInNodeSession }, (reply) => replies.push(reply));
-    return FIRST_ID + this.replies.length - 1;
+    const id = FIRST_ID + this.replies.length - 1;
+    const isCancelled = (): boolean => this.cancelledIds.has(id);
+    this.tracker.submit(request, { forward, retryInNodeSession, isCancelled }, (reply) => replies.push(reply));
+    return id;
   }
 
   /**

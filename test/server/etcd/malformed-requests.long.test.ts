@@ -11,7 +11,7 @@ import { Context, isLongLived } from '../../../src/server/etcd/context.ts';
 import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { ConnectionAdmission } from '../../../src/server/admission.ts';
+import { type AdmissionController, ConnectionAdmission } from '../../../src/server/admission.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { StoreService } from './store-service.ts';
 
@@ -59,10 +59,14 @@ class RecordingOutput implements CallOutput {
   readonly outcome = 'ok';
   readonly timeoutMs = undefined;
   readonly unsentBytes = 0;
-  readonly admission = new ConnectionAdmission(SERVER_LIMITS, FAST_READER).requests;
+  readonly admission: AdmissionController;
   isEnded = false;
   responseCount = 0;
   failure: EtcdError | undefined;
+
+  constructor(admission: AdmissionController) {
+    this.admission = admission;
+  }
 
   whenSent(onSent: () => void): void {
     onSent();
@@ -101,7 +105,7 @@ test('every method responds to every request', () => {
     // Start with a new store, because a long history would only slow the test down.
     if (i % 500 === 0) client = createClient();
     const [path, method] = random.pick(methods);
-    const output = new RecordingOutput();
+    const output = new RecordingOutput(client.admission[isLongLived(method) ? 'streams' : 'requests']);
     const call = openCall(method, client, output);
     const json = generateFields(random);
     try {
