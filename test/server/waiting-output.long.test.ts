@@ -1,7 +1,6 @@
 /** Output that waits for a slow client holds about as much memory as is counted for it. */
 import { createServer, connect } from 'node:net';
 import { once } from 'node:events';
-import { setImmediate } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { FrameType } from '../../src/net/http2/frames.ts';
@@ -60,19 +59,19 @@ test.each([
   expect(received.every((byte, offset) => byte === Math.floor(offset / bytes) % 256)).toBe(true);
 });
 
-test('HTTP/2: a chunk counts in full while its last byte waits for the window of the connection', async () => {
+test('HTTP/2: the last byte of a chunk does not keep it while it waits for the window of the connection', () => {
   const connection = openTestConnection();
   connection.send(buildSettings([INITIAL_WINDOW_SIZE, 1_000_000]), buildHeaders(1));
   const stream = defined(connection.streams.get(1), 'the stream');
-  stream.write(new Uint8Array(200_000));
+  const chunk = new Uint8Array(200_000).fill(7);
+  stream.write(chunk);
   connection.send(buildFrame(FrameType.windowUpdate, 0, 0, uint32(199_999 - INITIAL_WINDOW_BYTES)));
-  // The writer counts the buffer too, until the socket's callbacks have run.
-  await setImmediate();
   expect(stream.unsentBytes).toBe(1);
-  expect(connection.server.unsentBytes).toBe(200_000);
 
-  stream.close();
-  expect(connection.server.unsentBytes).toBe(0);
+  // A view of the chunk would show this change.
+  chunk[199_999] = 0;
+  const frames = connection.send(buildFrame(FrameType.windowUpdate, 0, 0, uint32(1)));
+  expect(frames.map(({ payload }) => [...payload])).toEqual([[7]]);
 });
 
 test('HTTP/1.1: short messages that wait for the socket', async () => {

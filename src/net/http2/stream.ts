@@ -47,8 +47,6 @@ export class Http2Stream {
   #sendWindowBytes: number;
   #unsentChunks: Uint8Array[] = [];
   #unsentBytes = 0;
-  /** This stream's share of the writer's `queuedBytes`. */
-  #countedBytes = 0;
   /** Whether data had to be queued because it could not be sent at once. Only then is `onDrained` called. */
   #hasQueuedData = false;
   /** The trailers, which are undefined until `end` is called, and empty if there are none. */
@@ -97,14 +95,13 @@ export class Http2Stream {
       else appendWaitingChunk(this.#unsentChunks, chunk);
     }
     this.#unsentBytes += bytes;
-    this.#countQueuedBytes();
+    this.#host.writer.queuedBytes += bytes;
     if (!wasIdle) return;
     this.#hasQueuedData = false;
     if (this.#sendWindowBytes > 0) this.#host.writer.enqueue(this);
     this.#hasQueuedData = this.#unsentBytes > 0;
     if (!this.#hasQueuedData) return;
     for (const chunk of this.#unsentChunks.splice(0)) appendWaitingChunk(this.#unsentChunks, chunk);
-    this.#countQueuedBytes();
   }
 
   /**
@@ -182,10 +179,10 @@ export class Http2Stream {
       if (part === firstChunk) this.#unsentChunks.shift();
       else this.#unsentChunks[0] = firstChunk.subarray(allowedBytes);
       this.#sendWindowBytes -= part.length;
-      if (this.#sendWindowBytes === 0) this.#copyRestOfFirstChunk();
       this.#unsentBytes -= part.length;
-      this.#countQueuedBytes();
+      writer.queuedBytes -= part.length;
       writer.writeFrame(FrameType.data, 0, this.id, part);
+      if (this.#sendWindowBytes === 0) this.copyRestOfFirstChunk();
       const trailers = this.#trailers;
       if (this.#unsentBytes === 0 && this.#hasQueuedData) this.onDrained?.();
       if (this.#unsentBytes === 0 && trailers !== undefined && !this.#isClosed) this.#sendEndStream(trailers);
@@ -198,25 +195,18 @@ export class Http2Stream {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#host.writer.readyStreams.delete(this);
+    this.#host.writer.queuedBytes -= this.#unsentBytes;
     this.#unsentChunks = [];
     this.#unsentBytes = 0;
-    this.#countQueuedBytes();
     this.#host.removeStream(this);
     this.#listener?.onClose();
-  }
-
-  /** The rest of a chunk keeps the part that was sent in memory, so that part still counts. */
-  #countQueuedBytes(): void {
-    const bytes = this.#unsentBytes + (this.#unsentChunks[0]?.byteOffset ?? 0);
-    this.#host.writer.queuedBytes += bytes - this.#countedBytes;
-    this.#countedBytes = bytes;
   }
 
   /**
    * Copies the remainder of a chunk that has mostly been sent. A view would keep the whole chunk in memory for as long
    * as the peer withholds WINDOW_UPDATE frames.
    */
-  #copyRestOfFirstChunk(): void {
+  copyRestOfFirstChunk(): void {
     const [firstChunk] = this.#unsentChunks;
     if (firstChunk !== undefined && firstChunk.byteOffset > firstChunk.length) {
       this.#unsentChunks[0] = new Uint8Array(firstChunk);
