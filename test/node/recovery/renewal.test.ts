@@ -116,8 +116,8 @@ test('a segment is removed although its last entries were replaced by fewer', LO
   const cluster = new ColdCluster({ storage: { kind: 'memory' }, renewalIntervalMs: 20_000 });
   const deposed = cluster.runUntilElected();
   cluster.isolate(deposed.id);
-  for (let i = 0; i < 9; i++)
-    cluster.submit(deposed.id, createWriteRequest(createPut('lost', 'v')), { forward: false });
+  const request = createWriteRequest(createPut('lost', 'v'));
+  for (let i = 0; i < 9; i++) cluster.submit(deposed.id, request, { forward: false });
   // The renewal begins before the entries are replaced.
   cluster.wait(25_000);
   cluster.heal();
