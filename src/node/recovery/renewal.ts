@@ -84,9 +84,9 @@ export class Renewal {
       yield;
     }
 
-    // The new snapshot may have the name of the old one, which must therefore be closed. A snapshot that was already
-    // being written may end too early in the log.
-    snapshots.sender.clear();
+    // The new snapshot may have the name of the old one, which must therefore be closed. A running transfer is ended by
+    // transfer.ts, which also tells the core. A snapshot that was already being written may end too early in the log.
+    if (snapshots.sender.isIdle) snapshots.sender.clear();
     checkpoints.renewWithNextCheckpoint();
     do {
       snapshotter.mustReplaceNewest = lastIndex > 0;

@@ -173,3 +173,30 @@ test('the record of a loss does not outlast the next renewal', LONG, () => {
   passHours(cluster, 25);
   expect(listRenewedFiles(cluster.host(1).fs)).not.toContain('data/lost.json');
 });
+
+test('a follower gets a snapshot although a renewal has ended its transfer', LONG, () => {
+  const cluster = new ColdCluster({ storage: { kind: 'memory' }, renewalIntervalMs: 20_000 });
+  const leader = cluster.runUntilElected();
+  const [laggingId = 0, otherId = 0] = [1, 2, 3].filter((id) => id !== leader.id);
+  cluster.crash(laggingId);
+  cluster.writeAndSave(10);
+
+  // An uncommitted entry holds up the renewal, and meanwhile a transfer begins.
+  cluster.run(19_900);
+  cluster.messages.startDropping(({ to, envelope }) => {
+    const isAppend = envelope.kind === 'raft' && envelope.message.kind === 'append';
+    return envelope.kind === 'snapshotPart' || (isAppend && to === otherId);
+  });
+  cluster.submit(leader.id, createWriteRequest(createPut('late', 'v')));
+  cluster.wait(500);
+  cluster.start(laggingId);
+  cluster.wait(500);
+  expect(leader.events.filter(({ detail }) => detail.kind === 'snapshotSent')).toHaveLength(1);
+
+  cluster.heal();
+  cluster.messages.startDropping(({ envelope }) => envelope.kind === 'snapshotPart');
+  expect(cluster.runUntil(() => !leader.fs.exists('data/wal/000001.wal'), 3000)).toBe(true);
+  cluster.heal();
+  cluster.wait(5000);
+  expect(cluster.host(laggingId).keyValueText).toBe(leader.keyValueText);
+});
