@@ -240,7 +240,6 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'They never know for sure: a crashed leader and an unreachable one are equally silent. A timer runs out, and a new term begins. Five servers keep working with any two down, because three are still a majority (§5.2).',
-    details: ['In general, 2f + 1 servers tolerate f failures, so four tolerate no more than three do.'],
     slides: {
       premise: 'n1, the leader of term 1, is about to crash.',
       rule: 'A crashed leader and an unreachable one are equally silent: followers only notice a **timeout**. Five servers keep working with any two down, since three are a majority (§5.2).',
@@ -262,18 +261,10 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'The leader appends the command to its own log, and sends it to each follower in an **AppendEntries** message. Entries flow only from the leader to the followers (§5.3). A heartbeat is simply an AppendEntries without entries.',
-    details: [
-      '**Terms never fall within a log**: a leader appends with its current term, which is at least that of every entry it has, and followers copy its log. A log has no holes either, because a server adds an entry only after the one before it (§5.3).',
-    ],
     slides: {
       situation:
         'Every server keeps a **log** on disk, drawn as a row. Each **entry** has an **index**, and holds a command and the term in which a leader received it.',
       rule: 'The leader appends a command to its log, and sends it to each follower in an **AppendEntries**. Entries flow only from the leader. A heartbeat is an AppendEntries without entries (§5.3).',
-      notes: [
-        {
-          text: '**Terms never fall within a log**, and it has no holes: a leader appends at the end, with the latest term that it has seen, and followers copy its log in order (§5.3).',
-        },
-      ],
     },
   },
   {
@@ -402,22 +393,12 @@ const CONTENTS: readonly SectionContent[] = [
       'run 10ms => The logs match at index 1, so n5 stores `y=2`. Its reply raises `nextIndex` to 3.',
     ],
     explanation:
-      'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones (§5.3).',
-    details: [
-      'That is **Log Matching**. Index and term identify an entry, because a term has at most one leader, which creates at most one entry for each index. A follower adds an entry only if the one before matches, so by induction all earlier ones match (§5.3).',
-      'A request that gets no reply is sent again, so a crashed follower or candidate needs no rule of its own. **A repeated request (RPC) is harmless**, or idempotent: a follower ignores entries that it has, and deletes only at a conflict (§5.5). A voter may grant the same candidate its vote again (Figure 2).',
-      'Even a wrong `nextIndex` is safe. If it is too low, the follower ignores what it has. If it is too high, the check fails, and the leader lowers it.',
-    ],
+      'This is the **consistency check**: a follower accepts an AppendEntries only if it has the entry named there, with the same index and term. After a rejection, the leader lowers `nextIndex` and retries. So logs that agree on an entry agree on all earlier ones: **Log Matching** (§5.3).',
     slides: {
       situation:
         'n5 has missed `y=2`, and the new leader n2 does not know that. Its `nextIndex` for n5, the next entry to send there, is 3.',
       premise: 'n2 tells n5: “Continue after index 2, which has term 1.”',
       rule: 'The **consistency check**: a follower accepts entries only if it has the preceding one, by index and term. So logs that share an entry share all earlier ones: **Log Matching** (§5.3).',
-      notes: [
-        {
-          text: 'A request without a reply is sent again. **A repeated request is harmless**, and so is a `nextIndex` that is too low: a follower ignores entries that it has, and deletes only at a conflict (§5.5).',
-        },
-      ],
     },
   },
   ...SAFETY_CONTENTS,

@@ -114,9 +114,6 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'The log of n5 ends in term 3, so it is more up-to-date than logs that end in term 2. Had n1 committed `x=7`, a committed entry would now be gone. Hence the last rule: a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
-    details: [
-      'An entry keeps its term: `x=7` was copied in term 4, but still counts as term 2. Seen from outside, an entry is safe only if a majority has it, and no server without it can win. Servers go by `commitIndex` alone, and commit an old entry only through a new one, even if all store it (§5.4.2).',
-    ],
     slides: {
       premise: '**(c)** `x=7` is on a majority. Next, n1 crashes, and n5 comes back.',
       rule: 'Had n1 committed `x=7`, a committed entry would now be gone. So a leader **never commits an entry of an earlier term by counting its copies** (§5.4.2).',
@@ -183,8 +180,6 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       '**The shared server has the entry.** n3 stored `y=2` before it voted: afterwards it was in a later term, and would have rejected n1. Only a conflict with a leader deletes an entry. As n5 is the first leader without `y=2`, those of the terms in between have it, so n3 has kept it.',
       '**So the winner has it too.** n3 voted for it, so its log is at least as up-to-date as that of n3. With an **equal last term**, both logs end in entries of one leader, and the winner’s is at least as long, so it holds all that n3 has. A **higher last term** is later than that of `y=2`, which n3 holds. So that term’s leader had `y=2`, and appended after it. By Log Matching, the winner has it too.',
       'Log Matching also covers all earlier entries, such as `x=1`. Servers apply only committed entries, and every later leader has those. So no two apply different ones at one index: **State Machine Safety**.',
-      '**Figure 8 differs**: `x=7` reached no majority in its own term, 2. n3 got it only in term 4, after voting for n5 in term 3. So n5 could lead without it.',
-      '**A deposed leader may still commit** an entry of its term: replies may be late, or come from servers that have not seen the new term. If they make a majority, one voter of the new leader stored the entry before voting, so the new leader has it. What the old leader appends after that election cannot commit in its term.',
     ],
     slides: {
       situation:
@@ -194,13 +189,6 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
         {
           stepIndex: 0,
           text: 'n3 stored `y=2` **first**: in a later term it would reject n1. It **kept** `y=2`: only a leader without that entry could overwrite it, and we assumed that n5 is the first.',
-        },
-        {
-          stepIndex: 0,
-          text: '**Figure 8 differs**: `x=7` reached no majority in its own term, 2. n3 got it only in term 4, after voting for n5 in term 3. So n5 could lead without it.',
-        },
-        {
-          text: '**A deposed leader may still commit** an entry of its term on late replies. If they make a majority, one voter of the new leader stored the entry before voting, so that leader has it.',
         },
       ],
     },

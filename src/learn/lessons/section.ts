@@ -24,8 +24,8 @@ export interface SlideTexts {
   readonly premise?: string;
   /** The whole rule that the run has shown, in at most three lines. */
   readonly rule: string;
-  /** Further facts, in at most three lines each. One follows the step at `stepIndex`, or else the rule. */
-  readonly notes?: readonly { readonly text: string; readonly stepIndex?: number }[];
+  /** The reasons for what the step at `stepIndex` shows, in at most three lines each. They follow that step. */
+  readonly notes?: readonly { readonly text: string; readonly stepIndex: number }[];
 }
 
 /** The second run of a figure. The first one shows what fails while a rule is off, and this one has the rule on. */

@@ -82,7 +82,7 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
       },
       {
         name: 'Possible logs',
-        text: 'Terms never fall within a log, and it has no holes: a leader appends at the end with the latest term that it has seen, and followers copy in order (§5.3).',
+        text: 'Terms never decrease along a log, and it has no holes: a leader appends at the end with the latest term that it has seen, and followers copy in order (§5.3).',
         sectionName: 'replicated-log',
       },
       {

@@ -84,13 +84,7 @@ function listSectionSlides(lessonChapter: Chapter, section: Section): readonly S
       stepIndex: findAnswerStepIndex(section),
     })),
     ...createSlides(chapter, 'rule', [rule]).map((slide) => ({ ...slide, stepIndex: lastStepIndex })),
-    ...notes.map(({ text, stepIndex = lastStepIndex }, index) => ({
-      chapter,
-      kind: 'note' as const,
-      index,
-      text,
-      stepIndex,
-    })),
+    ...notes.map((note, index) => ({ chapter, kind: 'note' as const, index, ...note })),
   ].toSorted((a, b) => a.stepIndex - b.stepIndex);
 
   return [

@@ -77,9 +77,6 @@ const CONTENTS: readonly SectionContent[] = [
     },
     explanation:
       '`z=6` and `z=7` reached a majority in their own term, but `z=8` did not. A leader that is cut off can pile up uncommitted entries, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only n1, n2 and n3 can get three votes, and they hold every committed entry.',
-    details: [
-      'The winner never changes its own entries, but makes the others copy them. An extra entry such as `z=8` stays until there is a conflict at or before its index. If n1 won, it would replicate `z=8`, and commit it with an entry of its new term (§5.3, §5.4.2).',
-    ],
     slides: {
       situation:
         'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four that it appended as leader of term 2, but never replicated.',
@@ -130,18 +127,9 @@ const CONTENTS: readonly SectionContent[] = [
     },
     explanation:
       'Two majorities share a server, but that helps only if it remembers. So a server writes `currentTerm`, `votedFor` and its log to **stable storage** before it responds to a request (Figure 2). All else, such as `commitIndex`, can be learned again.',
-    details: [
-      '**The log must persist**, because the leader counts each copy towards a commit. If a server lost its copy, a majority without the entry could elect a leader that overwrites it. A server that forgot `currentTerm` could vote in a term again, or obey a deposed leader. So one that has lost any of the three may return only as a new member (thesis §3.8).',
-      'A server restarts as a follower. It rebuilds its state machine by applying its log again, as it learns what is committed.',
-    ],
     slides: {
       premise: 'Votes are not on disk. n2 will vote for n1, restart, and then hear from n3.',
       rule: 'A server writes `currentTerm`, `votedFor` and its log to **stable storage** before it responds to a request. All else can be learned again (Figure 2).',
-      notes: [
-        {
-          text: '**The log must persist**, because the leader counts each copy towards a commit. If a server lost its copy, a majority without the entry could elect a leader that overwrites it.',
-        },
-      ],
     },
   },
   {
@@ -170,9 +158,6 @@ const CONTENTS: readonly SectionContent[] = [
     },
     explanation:
       'Bad timing never breaks safety, but it can stop progress. Raft needs **broadcast time ≪ election timeout ≪ time between failures** of a server. The paper expects 0.5 to 20 ms for a round trip with its disk write, 10 to 500 ms for the timeout, and months between failures (§5.6).',
-    details: [
-      'Of the three, only the timeout is ours to choose. A cluster that spans the world needs a longer one, about ten times its broadcast time, and no other change. The price is paid when a leader crashes: the cluster then stops for about one election timeout (§5.6).',
-    ],
     slides: {
       premise: 'Election timeouts are 250 to 500 ms. Every message takes 300 ms, one way.',
       rule: 'Safety never depends on timing, but progress does: **broadcast time** (0.5 to 20 ms) ≪ **election timeout** (10 to 500 ms) ≪ **time between failures** of a server (months) (§5.6).',
@@ -208,19 +193,11 @@ const CONTENTS: readonly SectionContent[] = [
     },
     explanation:
       'A retry can put a command into the log twice. That gave a wrong answer here, and could pay a bill twice elsewhere. So each command gets a **serial number**, which its retries keep. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
-    details: [
-      '**A client finds the leader** by asking any server. A follower rejects the request, and names the latest leader, whose address it knows from AppendEntries. After a timeout, the client tries a random server, because the leader may have crashed (§8).',
-    ],
     slides: {
       situation:
         'A client registered (“session”), and sent `del x`. n1 replicated the entry, but was cut off before the replies came. So the client gets no answer.',
       premise: 'The client sends `del x` again to the next leader, which treats it as new.',
       rule: 'A command keeps its **serial number** on retry. The state machine keeps the latest number and response of each client, and answers a repeat without executing it (§8).',
-      notes: [
-        {
-          text: '**A client finds the leader** by asking any server: a follower knows the leader’s address from AppendEntries, and passes it on. After a timeout, the client tries a random server (§8).',
-        },
-      ],
     },
   },
   {
@@ -353,25 +330,11 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'A snapshot replaces a committed prefix of the log (§7, Figure 12). It keeps the **last included index and term** for the consistency check, and the configuration as of that index. Servers take snapshots independently. A leader sends its own only if it has discarded an entry that a follower needs.',
-    details: [
-      '**Serial numbers belong in the snapshot**, with their responses. Otherwise a server that starts from it would execute a retry that the others skip (thesis §5.1).',
-      'A snapshot travels in chunks, each of which restarts the election timer (Figure 13). A follower usually replaces its whole log with the leader’s snapshot. But **a late InstallSnapshot** may cover only a prefix of that log. The follower then keeps the entries after it, which the leader may have counted towards a commit (§7). It has no reason to set its state machine back.',
-      'Taking a snapshot needs no leader, because its entries are already agreed, and sending each one would waste the network. Frequent snapshots waste disk bandwidth, and rare ones cost space and slow down a restart, so a simple rule is to take one at a fixed log size. With copy-on-write, such as `fork`, a server goes on working while it writes one (§7).',
-    ],
     slides: {
       situation:
         'A log cannot grow for ever. Each server may save its state machine as a **snapshot**, and discard the applied entries that led to it.',
       premise: 'n1 will take a snapshot, and discard entries 1 to 3. Later n3 comes back.',
       rule: 'A **snapshot** replaces a committed prefix of the log, and keeps its last index and term. A follower that needs a discarded entry gets the leader’s snapshot by **InstallSnapshot** (§7, Figure 12).',
-      notes: [
-        {
-          stepIndex: 0,
-          text: 'The state includes each client’s latest **serial number** and response. Otherwise a server that starts from the snapshot would execute a retry that the others skip (thesis §5.1).',
-        },
-        {
-          text: '**A late InstallSnapshot** may cover only a prefix of the follower’s log. The follower keeps the entries after it, which the leader may have counted towards a commit (§7).',
-        },
-      ],
     },
   },
   {
@@ -409,7 +372,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'membership-change',
     title: 'A change in two steps',
-    text: 'Go back to the split, while n3 still leads. n4 has caught up as a member without a vote, and n3 has just appended C-old,new. A server uses the latest configuration in its log, committed or not.',
+    text: 'Go back to the split, while n3 still leads. n4 has caught up as a member without a vote, and n3 has just appended C-old,new. A server uses the **latest configuration in its log, committed or not**.',
     shows: ['logs', 'terms', 'commitment', 'configurations', 'partition'],
     timeoutOrder: [3],
     prelude: CHANGE_BEGUN,
@@ -426,21 +389,11 @@ const CONTENTS: readonly SectionContent[] = [
     ],
     explanation:
       'Until C-old,new is committed, C-old may still decide alone. C-new can do so only once its own entry exists, which is later. So there is no time at which both can (§6, Figure 11). The cluster serves clients throughout, provided that the majorities can be reached.',
-    details: [
-      '**A configuration counts before it is committed**. So once that entry is committed, a majority already uses it, and the next step is safe. If the entry is overwritten, a server falls back to the one before (thesis §4.1). A new server first catches up as a non-voting member, because its empty log could hold up commits (§6).',
-      'During joint consensus, entries go to the servers of both configurations, and any of them may lead. If the leader crashes, the next one is chosen under C-old or C-old,new. Once C-old,new is committed, only a server that has it can win (§6).',
-      '**A leader outside C-new stays until C-new is committed**, and does not count itself meanwhile. Before that, the servers of C-new may lack the entry, and be unable to win (§6). If it stepped down on storing C-new, another server outside C-new could win, store it, and step down too. That can repeat for about half of C-old, or for ever if such servers may stand again. It costs availability, not safety.',
-    ],
     slides: {
       situation:
         'A server uses the **latest configuration in its log, committed or not** (§6). So once that entry is committed, a majority already uses it, and the next step is safe.',
       premise: 'Back to the split, but n3 still leads. It has just appended C-old,new.',
       rule: 'The leader first commits **C-old,new** with majorities of both, and only then appends **C-new**. So there is no time at which C-old and C-new can both decide alone (§6, Figure 11).',
-      notes: [
-        {
-          text: '**A leader outside C-new** leads until C-new is committed, without counting itself (§6). If it left earlier, servers outside C-new could win and step down, one after another.',
-        },
-      ],
     },
   },
   {
