@@ -162,25 +162,23 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
       'timeout n2',
       'run 8ms',
       'heal',
-      'timeout n2',
-      'run until leader n2',
-      'run 25ms',
-      'cut n2>n3',
       'cut n2>n4',
+      'timeout n2',
+      'run until leader n2 => The links change, and n2 wins term 3. It has `y=2`, like every leader before n5.',
+      'cut n2>n3',
       'set z 3 via n2',
       'run until n5 has entry 3 of term 3',
-      'run 6ms => The links change, and n2 wins term 3. Its `z=3` reaches only n5, which must take `y=2` first.',
+      'run 6ms => n2 appends `z=3`, and reaches only n5, which must take `y=2` first.',
       'crash n2',
       'timeout n5',
       'run until leader n5 => **Higher last term:** n2 crashes, and n5 wins. But to get `z=3`, it had to take `y=2`.',
     ],
-    explanation:
-      'Either way, n5 wins only with `y=2`, against our assumption. So every later leader has it: **Leader Completeness** (§5.4.3).',
-    details: [
+    explanation: [
       '**The shared server has the entry.** n3 stored `y=2` before it voted: afterwards it was in a later term, and would have rejected n1. Only a conflict with a leader deletes an entry. As n5 is the first leader without `y=2`, those of the terms in between have it, so n3 has kept it.',
       '**So the winner has it too.** n3 voted for it, so its log is at least as up-to-date as that of n3. With an **equal last term**, both logs end in entries of one leader, and the winner’s is at least as long, so it holds all that n3 has. A **higher last term** is later than that of `y=2`, which n3 holds. So that term’s leader had `y=2`, and appended after it. By Log Matching, the winner has it too.',
+      'Either way, n5 wins only with `y=2`, against our assumption. So every later leader has it: **Leader Completeness** (§5.4.3).',
       'Log Matching also covers all earlier entries, such as `x=1`. Servers apply only committed entries, and every later leader has those. So no two apply different ones at one index: **State Machine Safety**.',
-    ],
+    ].join('\n\n'),
     slides: {
       situation:
         'n1 committed `y=2` **in its own term**. Suppose that later leaders lack it, and take the **first**, say n5. The majority that stored it and the majority that votes share a server: n3 (Figure 9).',

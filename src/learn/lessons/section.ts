@@ -59,8 +59,6 @@ export interface Section extends LessonSetup {
   /** The step of `script` that decides the question. The figure stops there for the answer. Default: the last. */
   readonly answerStepIndex?: number;
   readonly rerun?: Rerun;
-  /** The paragraphs that follow the explanation in the essay: facts and reasons that the run does not show. */
-  readonly details?: readonly string[];
   readonly slides: SlideTexts;
 }
 

@@ -139,7 +139,8 @@ const EXPECTED_FACTS: Readonly<Record<string, readonly string[]>> = {
     'n1 crashed, n1-3 log x=1@1 y=2@1, n2-3 commit 2, n4-5 log x=1@1, n5>n2 cut',
     'n5 candidate 2, n3 follower 1, n3 log x=1@1 y=2@1',
     'n3 rejected n5, n4 voted n5, n5 candidate 2, n5 has 2 votes',
-    'n2 leader 3, n2 log x=1@1 y=2@1 z=3@3, n5 log x=1@1 y=2@1 z=3@3, n3 log x=1@1 y=2@1',
+    'n2 leader 3, n2 log x=1@1 y=2@1, n4-5 log x=1@1',
+    'n2 log x=1@1 y=2@1 z=3@3, n5 log x=1@1 y=2@1 z=3@3, n3 log x=1@1 y=2@1, n4 log x=1@1',
     'n1-2 crashed, n3-5 voted n5, n5 leader 4, n5 log x=1@1 y=2@1 z=3@3, n3 log x=1@1 y=2@1',
   ],
   'figure-7': [
@@ -359,6 +360,11 @@ test.each(ALL_SECTIONS)('$name has the answer that its run shows', (section) => 
   expect(section.question?.choices.get(section.question.correctKey)).toBe(CORRECT_ANSWERS[section.name]);
   // A section has either a question or a button.
   expect(section.question === undefined).toBe(section.action !== undefined);
+});
+
+test('the safety argument names both cases before it concludes', () => {
+  const section = ALL_SECTIONS.find(({ name }) => name === 'leader-completeness');
+  expect(section?.explanation).toMatch(/^(?!Either).*equal last term.*higher last term.*Either way.*Completeness/s);
 });
 
 test('only n1 to n3 can win with the logs of Figure 7', LONG, async () => {

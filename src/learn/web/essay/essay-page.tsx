@@ -194,7 +194,7 @@ interface ExperimentProps {
 /** The figure of a section, its question or button, and the explanation, whose room is reserved from the start. */
 function Experiment(props: ExperimentProps): ReactNode {
   const { section, vote, isUncovered, isWithheld, onVote, onUncover } = props;
-  const { name, question, action, explanation, details = [] } = section;
+  const { name, question, action, explanation } = section;
   const [hasActedInThisVisit, setActedInThisVisit] = useState(false);
   const [isPastAnswer, setPastAnswer] = useState(false);
   const outcomeRef = useRef<HTMLDivElement>(null);
@@ -241,7 +241,7 @@ function Experiment(props: ExperimentProps): ReactNode {
       >
         <div key={`${isDone}`}>
           {question && <b>{isDone ? formatVerdict(section, vote, isPastAnswer) : '…'}</b>}
-          <Paragraphs texts={[explanation, ...details]} />
+          <Paragraphs texts={explanation.split('\n\n')} />
         </div>
         {!isDone && (
           <small>
