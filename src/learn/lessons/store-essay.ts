@@ -54,17 +54,17 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'figure-7',
     title: 'Which log wins?',
-    text: 'Crashes leave logs different (Figure 7): some lack entries, and some have extra ones. Suppose that the longest log wins the next election: that of n5.',
+    text: 'Crashes leave logs different (Figure 7): some lack entries, and some have extra ones. `z=6` and `z=7` are committed. n5 has the longest log.',
     shows: ['logs', 'terms', 'commitment', 'RequestVote'],
     nodes: 5,
     mutantName: 'longest-log-wins',
     prelude: FIGURE_7,
     caption: 'Nobody leads. Each entry shows its term, and is filled if its server knows it to be committed.',
-    question: createQuestion('How many commits does n5 lack?', 'One', 'Two (right)', 'Three'),
+    question: createQuestion('Who could lead safely?', 'Only n1', 'n1 to n3 (right)', 'n5'),
     script: [
       'timeout n5',
       'run until leader n5',
-      'run 2ms => n5 is elected without two committed entries, `z=6` and `z=7`. `z=8` was never committed.',
+      'run 2ms => If the longest log wins, n5 leads without the committed `z=6` and `z=7`. Only n1 to n3 have both.',
     ],
     rerun: {
       script: [
@@ -76,11 +76,11 @@ const CONTENTS: readonly SectionContent[] = [
       ],
     },
     explanation:
-      '`z=6` and `z=7` reached a majority in their own term, but `z=8` did not. A leader that is cut off can pile up uncommitted entries, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only n1, n2 and n3 can get three votes, and they hold every committed entry.',
+      'n1, n2 and n3 hold every committed entry, and `z=8` was never committed. A leader that is cut off can pile up uncommitted entries, so length only breaks ties: voters compare the **last term** first (§5.4.1). With that rule, only those three can get three votes.',
     slides: {
       situation:
         'Crashes leave logs different, as in Figure 7. n4 lacks an entry, n1 has an extra one, and n5 has four that it appended as leader of term 2, but never replicated.',
-      premise: 'n1 led term 3. Suppose that the longest log wins the next election: that of n5.',
+      premise: '`z=6` and `z=7` are committed, even where still dashed. n5 has the longest log.',
       rule: 'Voters compare the **term of the last entry** first, and the length only if those terms are equal. So whoever wins has every committed entry (§5.4.1).',
     },
   },
@@ -103,7 +103,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run 10ms',
     ],
     caption: 'Two of three votes win. Both requests to n2 are delayed.',
-    question: createQuestion('How many votes are cast in term 1?', 'Three', 'Four (right)', 'Five'),
+    question: createQuestion('Who leads term 1?', 'n1', 'n3', 'Both (right)'),
     script: [
       'deliver vote n1>n2',
       'run until leader n1 => n2 votes for n1, which becomes the leader of term 1.',
@@ -112,7 +112,7 @@ const CONTENTS: readonly SectionContent[] = [
       'restart n2',
       'run 60ms => n2 crashes and restarts. It is still in term 1, but has forgotten its vote.',
       'deliver vote n3>n2',
-      'run until leader n3 in term 1 => n2 votes again, for n3. With the candidates’ own, that makes four votes, and two leaders of term 1.',
+      'run until leader n3 in term 1 => The request of n3 arrives, and n2 votes again. Now term 1 has two leaders.',
     ],
     rerun: {
       skipped: FIRST_VOTE,
