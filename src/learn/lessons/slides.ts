@@ -29,6 +29,7 @@ export interface Slide {
     | 'rule'
     | 'note'
     | 'property'
+    | 'closing'
     | 'end';
   /** The position among the slides of this kind in the chapter. */
   readonly index: number;
@@ -42,6 +43,13 @@ export const LECTURE_FRAGMENT = 'lecture';
 
 const SAFETY_SITUATION =
   'Together, the rules keep five **safety properties** true at all times (Figure 3). The first four lead to the fifth, on which clients rely.';
+/** After the first part, a class can answer these. src/guides/workshops.md has the answers. */
+export const CLOSING_QUESTIONS: readonly string[] = [
+  'Why does an election need a majority?',
+  'What are terms for?',
+  'When is an entry committed?',
+  'Why is a committed entry in every later leader’s log?',
+];
 /** The section whose last picture the slide of each safety property recalls. */
 const SECTION_NAME_BY_PROPERTY: Readonly<Record<string, string>> = {
   'Election Safety': 'two-candidates',
@@ -101,7 +109,8 @@ function listEndingSlides(chapter: Chapter): readonly Slide[] {
     const text = `**${property}** (${paperSection}). ${sentence}`;
     return { chapter: { ...chapter, section: defined(section, property) }, kind: 'property', index, text };
   });
-  return [...createSlides(chapter, 'situation', [SAFETY_SITUATION]), ...propertySlides];
+  const closingSlides = createSlides(chapter, 'closing', ['Explain each answer to your neighbour.']);
+  return [...createSlides(chapter, 'situation', [SAFETY_SITUATION]), ...propertySlides, ...closingSlides];
 }
 
 function createSlides(chapter: Chapter, kind: Slide['kind'], texts: readonly string[]): readonly Slide[] {

@@ -1,6 +1,13 @@
 import { expect, test } from 'vitest';
 import { ALL_SECTIONS, PARTS } from '../../../src/learn/lessons/parts.ts';
-import { findSlideIndex, formatSlideFragment, listSlides, tellsAnswer } from '../../../src/learn/lessons/slides.ts';
+import {
+  CLOSING_QUESTIONS,
+  findSlideIndex,
+  formatSlideFragment,
+  listSlides,
+  tellsAnswer,
+} from '../../../src/learn/lessons/slides.ts';
+import { readPage } from '../../support/readme.ts';
 
 const SLIDES = PARTS.flatMap((part) => listSlides(true, part));
 
@@ -38,4 +45,12 @@ test('every slide has an address of its own, and an unknown address leads to a b
 test('no slide speaks of the page, or of its sections', () => {
   const texts = SLIDES.flatMap(({ text, chapter }) => [text, chapter.section?.slides.premise ?? '']);
   expect(texts.filter((text) => /\b(page|essay|sections?)\b/i.test(text))).toEqual([]);
+});
+
+test('the guide answers the closing questions, which have a slide', () => {
+  const guide = readPage('src/guides/workshops.md').replaceAll("'", '’');
+  for (const question of CLOSING_QUESTIONS) expect(guide).toContain(`- **${question}** `);
+  expect(SLIDES.filter(({ kind }) => kind === 'closing').map(({ chapter }) => chapter.title)).toEqual([
+    expect.stringMatching(/^22\. /),
+  ]);
 });

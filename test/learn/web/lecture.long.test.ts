@@ -9,8 +9,8 @@ import { listSlideFaults, listSmallTexts } from './lecture-faults.ts';
 
 const FILE_URL = new URL('../../../dist/oxide-kv.html', import.meta.url).href;
 const SLIDE_COUNTS_MAX = new Map([
-  [FIRST_PART, 142],
-  [SECOND_PART, 86],
+  [FIRST_PART, 140],
+  [SECOND_PART, 82],
 ]);
 
 /** Waits until the figure is at rest, and returns what the slide says and what its picture shows. */

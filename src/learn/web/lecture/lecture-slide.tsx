@@ -9,7 +9,7 @@ import { FIGURE_8_NAME } from '../../lessons/figure-8.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { ALL_SECTIONS, FIRST_PART, SECOND_PART } from '../../lessons/parts.ts';
 import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
-import { findShownStep, LECTURE_FRAGMENT, type Slide } from '../../lessons/slides.ts';
+import { CLOSING_QUESTIONS, findShownStep, LECTURE_FRAGMENT, type Slide } from '../../lessons/slides.ts';
 import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
 import { usePlayback } from '../essay/playback.tsx';
 import { formatText } from '../common/prose.tsx';
@@ -135,10 +135,11 @@ function Stage({ slide, figure: { recording, still }, lectureClass }: SlideProps
     );
   }
 
+  const items = slide.kind === 'closing' ? CLOSING_QUESTIONS : SAFETY_PROPERTIES.map(([name]) => name);
   return (
-    <ol className="lecture-properties">
-      {SAFETY_PROPERTIES.map(([name]) => (
-        <li key={name}>{name}</li>
+    <ol className="lecture-list">
+      {items.map((item) => (
+        <li key={item}>{item}</li>
       ))}
     </ol>
   );
