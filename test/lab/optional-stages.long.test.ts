@@ -70,6 +70,18 @@ test('a node that ignores every offer of a snapshot is not tested', async () => 
   expect(untested).toMatchObject([{ stage: 5, reason: expect.stringContaining('0 snapshots installed') }]);
 });
 
+test('a node may restore at its first event, even if that event installs its first snapshot', async () => {
+  const restoreOnce =
+    'restoreOnce() { if (!this.isRestored) this.io.restore(this.snapshotData); this.isRestored = true; }';
+  const edits = [
+    ['if (this.snapshotIndex > 0) io.restore(this.snapshotData);', ''],
+    ['onTimer(name: string) {', `isRestored = false; ${restoreOnce} onTimer(name: string) { this.restoreOnce();`],
+    ['onMessage(from: number, m: Message) {', 'onMessage(from: number, m: Message) { this.restoreOnce();'],
+  ] as const;
+  const { outcome } = await checkStage({ name: '', stage: 5, file: 'snapshots.ts', edits }, 1);
+  expect(outcome).toBeUndefined();
+});
+
 test('a class with onSnapshot but without snapshotIndex breaks a convention', async () => {
   const result = await checkFixture({ name: '', edits: [['resetTimer() {', 'onSnapshot() {} resetTimer() {']] }, 1);
   expect(findCodeError(result)).toMatchObject({ kind: 'convention', message: 'snapshotIndex is undefined.' });

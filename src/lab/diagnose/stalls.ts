@@ -52,6 +52,17 @@ function staysSilent({ steps }: Trace, step: TracedStep): boolean {
   return false;
 }
 
+/** A node does not answer a leader of an earlier term. That leader never learns of the later term, and goes on. */
+const detectIgnoredLeader: Detector = (step, trace) => {
+  const { node, state, receivedMessage } = step;
+  if (receivedMessage?.purpose !== 'append request') return undefined;
+  const { role, currentTerm } = trace.simulation.node(receivedMessage.from).state;
+  if (role !== 'leader' || currentTerm >= state.currentTerm || !staysSilent(trace, step)) return undefined;
+
+  const text = `n${node} is in term ${state.currentTerm}, and does not answer the leader of term ${currentTerm}.`;
+  return createFinding(step, text, RULES.staleAppendRequest);
+};
+
 /** A node rejects or ignores a vote request that it should grant. */
 const detectRejectedVote: Detector = (step, trace) => {
   const { node, previousState, state, receivedMessage } = step;
@@ -363,6 +374,7 @@ export function explainLostLeader(trace: Trace): Finding | undefined {
 export function explainNoLeader(trace: Trace, runningNodes: readonly LabNode[]): Finding | undefined {
   return (
     findUncountedVotes(trace) ??
+    runDetectors(trace, [detectIgnoredLeader], listFaultFreeSteps(trace)) ??
     runDetectors(trace, [detectRejectedVote, detectIncompleteElectionStart], listFaultFreeSteps(trace)) ??
     findMissingTimer(trace, runningNodes) ??
     explainLostLeader(trace) ??

@@ -333,7 +333,11 @@ export class LabSimulation {
     if (this.stage >= 5 && result.optionalStages?.includes(5) === true) this.hasSnapshots = true;
 
     this.safety.checkState(node, previousState);
+    const lastRestore = result.effects.findLast(({ kind }) => kind === 'restore');
     for (const effect of result.effects) {
+      // A node that restores at its first event may have nothing to restore, and then install a snapshot in that step.
+      const isEmptyRestore = effect.kind === 'restore' && effect.data === '' && node.appliedCount === 0;
+      if (isEmptyRestore && effect !== lastRestore) continue;
       if (isStateMachineCall(effect)) node.appliedCount = this.safety.checkCall(node, effect, node.appliedCount);
     }
 

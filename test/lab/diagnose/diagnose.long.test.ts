@@ -83,6 +83,25 @@ test.for<[string, Edit, RegExp]>([
   expect(outcome).toMatchObject({ failure: { cause: { text: expect.stringMatching(text) } } });
 });
 
+test('a node that ignores a standing leader of an earlier term is not sent to its election timer', async () => {
+  const edits: readonly Edit[] = [
+    [
+      'onTimer(name: string) {',
+      "hears = false; onTimer(name: string) { if (name === 'silence') return void (this.hears = false);",
+    ],
+    [
+      'if (m.term > this.currentTerm)',
+      "if (m.type === 'RequestVote' && (this.hears || this.role === 'leader')) return; if (m.term > this.currentTerm)",
+    ],
+    [
+      '< this.currentTerm) return this.reply(from, false, 0);',
+      "< this.currentTerm) return; this.hears = true; this.io.setTimer('silence', 140);",
+    ],
+  ];
+  const { outcome } = await checkFixture({ name: '', edits }, 1);
+  expect(outcome).toMatchObject({ failure: { reread: [RULES.staleAppendRequest] } });
+});
+
 const TIMEOUT_CODE = '150 + 150 * this.io.random()';
 const BECOME_FOLLOWER_CODE = "this.role = 'follower'; this.resetTimer();";
 const RESET_ON_REJECTION: Edit = [
