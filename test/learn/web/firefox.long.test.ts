@@ -72,6 +72,13 @@ test('Firefox plays a section and a link, and prints the essay and the lecture',
   expect(lecture.match(/\f/g)).toHaveLength(listSlides(false, SECOND_PART).length);
   expect(lecture).not.toContain(NOT_READY);
 
+  await run((hash) => (location.hash = hash), SECOND_PART.sections[0]?.name);
+  await waitFor('.essay #figure-7');
+  // The PDF has a ligature in "off".
+  const secondPart = (await print()).normalize('NFKC');
+  expect(secondPart).not.toContain(NOT_READY);
+  expect(secondPart.match(/Rule\s+off/g)).toHaveLength(SECOND_PART.sections.filter(({ rerun }) => rerun).length);
+
   // A phone records nothing ahead, so its first print has to say what is missing.
   await call('SetWindowRect', { width: 500, height: 800 });
   await call('Navigate', { url: `${PAGE.href}?phone` });
