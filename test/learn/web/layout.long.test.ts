@@ -1,7 +1,8 @@
 /** Opens every level, and free play, of the built page on a laptop and on a phone, and checks what is in view. */
 import type { Browser, Page } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { PARTS } from '../../../src/learn/lessons/parts.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { findLastPart, installIsInView, isPartInView, listLayoutFaults } from './page-probes.ts';
@@ -117,5 +118,44 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
     expect(await page.innerText('article')).toMatch(/^Solved/);
     expect(await page.innerText('div.prose')).toContain(level.explanation.replaceAll(/`|\*\*/g, '').slice(-20));
     await checkLayout(level.name, ['.goal', 'div.prose']);
+  });
+
+  async function openPage(fragment: string, options: Parameters<Browser['newPage']>[0]): Promise<Page> {
+    const ownPage = await browser.newPage({ viewport: LAPTOP, reducedMotion: 'reduce', ...options });
+    onTestFinished(() => ownPage.close());
+    await ownPage.goto(`${PAGE.href}#${fragment}`);
+    return ownPage;
+  }
+
+  test.each(PARTS)('no section of "$title" leaves half of a phone blank for its explanation', async ({ sections }) => {
+    const phone = await openPage(sections[0]?.name ?? '', { viewport: SHORT_PHONE });
+    await phone.locator('.outcome').first().waitFor();
+    const blankNames = await phone.locator('.outcome').evaluateAll((outcomes) =>
+      outcomes
+        .filter((outcome) => outcome.querySelector('p')?.checkVisibility({ visibilityProperty: true }) === false)
+        .filter((outcome) => outcome.clientHeight > innerHeight / 2)
+        .map((outcome) => outcome.closest('section')?.id),
+    );
+    expect(blankNames).toEqual([]);
+  });
+
+  test('a projector shows no part of the prediction of a level, because it has no room for all choices', async () => {
+    const projector = await openPage('lecture/levels', {});
+    await projector.getByRole('link', { name: 'Solve Figure 8 together' }).click();
+    await projector.locator('.lesson .goal').waitFor();
+    expect(await projector.locator('.lesson .prediction').isVisible()).toBe(false);
+  });
+
+  test.each([
+    ['lecture/committing', ['.picture .cell.committed']],
+    ['lecture/request-vote', ['.picture .cluster']],
+    ['sheet', ['.role-diagram']],
+    ['free', ['.cluster', '.cluster-legend', '.logs .cell', '.track']],
+  ])('the figures of %s keep their colours under a contrast theme', async (fragment, selectors) => {
+    const themed = await openPage(fragment, { forcedColors: 'active', colorScheme: 'dark' });
+    for (const selector of selectors) {
+      const figure = themed.locator(selector).first();
+      expect(await figure.evaluate((each) => getComputedStyle(each).forcedColorAdjust), selector).not.toBe('auto');
+    }
   });
 });
