@@ -21,7 +21,6 @@ import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log/log-store.ts';
 import type { Outbox } from '../peers/outbox.ts';
-import type { Scrubber } from '../recovery/scrubber.ts';
 import { type VerifiedSnapshot, type ReceiverView, SnapshotReceiver, type TransferEnd } from './receiver.ts';
 import { type EndedTransfer, SnapshotSender } from './sender.ts';
 
@@ -40,7 +39,7 @@ interface TransferContext extends EventSink {
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
   readonly snapshotter: { abort(): void; replaceDamagedSnapshot(error: Error): void; mustReplaceNewest: boolean };
-  readonly scrubber: Pick<Scrubber, 'problem' | 'reportDamage'>;
+  readonly scrubber: { readonly problem: string | undefined; reportDamage(error: Error): void };
   /** The time of the current turn. */
   readonly nowMs: number;
 }
