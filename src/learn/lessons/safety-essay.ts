@@ -175,7 +175,7 @@ export const SAFETY_CONTENTS: readonly SectionContent[] = [
     ],
     explanation: [
       '**The shared server has the entry.** n3 stored `y=2` before it voted: afterwards it was in a later term, and would have rejected n1. Only a conflict with a leader deletes an entry. As n5 is the first leader without `y=2`, those of the terms in between have it, so n3 has kept it.',
-      '**So the winner has it too.** n3 voted for it, so its log is at least as up-to-date as that of n3. With an **equal last term**, both logs end in entries of one leader, and the winner’s is at least as long, so it holds all that n3 has. A **higher last term** is later than that of `y=2`, which n3 holds. So that term’s leader had `y=2`, and appended after it. By Log Matching, the winner has it too.',
+      '**So n5 has it too.** To get the vote of n3, its log must be at least as up-to-date. With an **equal last term**, both logs end in entries of one leader, and that of n5 is at least as long, so it holds all that n3 has. A **higher last term** lies after that of `y=2`, and before the one that n5 wins. So its leader had `y=2`, and appended after it. By Log Matching, n5 has it too.',
       'Either way, n5 wins only with `y=2`, against our assumption. So every later leader has it: **Leader Completeness** (§5.4.3).',
       'Log Matching also covers all earlier entries, such as `x=1`. Servers apply only committed entries, and every later leader has those. So no two apply different ones at one index: **State Machine Safety**.',
     ].join('\n\n'),

@@ -32,6 +32,8 @@ export interface SlideTexts {
 interface Rerun extends Partial<Pick<LessonSetup, 'extensions' | 'electionMsMin'>> {
   /** The few words with which the picture marks the rule as off or on. Default: the name of the mutant's rule. */
   readonly ruleName?: string;
+  /** Whether the answer to the question is the same with the rule on. */
+  readonly keepsAnswer?: true;
   /** The lines that run after the prelude and are not shown: steps that the rule does not change, or a long wait. */
   readonly skipped?: readonly string[];
   readonly script: readonly string[];

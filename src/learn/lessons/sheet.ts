@@ -7,7 +7,7 @@ export interface SheetRule {
   readonly name: string;
   /** The text ends with its source in the paper, and may contain `code` and **bold** markup. */
   readonly text: string;
-  /** The section of the essay whose figure shows the rule at work. */
+  /** The section of the essay on the topic of the rule. */
   readonly sectionName: string;
 }
 
@@ -107,7 +107,7 @@ export const RULE_GROUPS: readonly { readonly title: string; readonly rules: rea
     rules: [
       {
         name: 'Committing',
-        text: 'The leader commits an entry **of its current term** once a majority stores it, counting itself. That commits all entries before it too (§5.3, §5.4.2).',
+        text: 'The leader commits an entry **of its current term** once a majority stores it, counting itself. That commits all entries before it too. Late replies count, even if it has been deposed (§5.3, §5.4.2).',
         sectionName: 'committing',
       },
       {
@@ -201,7 +201,7 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Sending a snapshot',
-        text: 'A leader sends InstallSnapshot if it has discarded the next entry that a follower needs. If the snapshot has entries that are new to the follower, it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
+        text: 'A leader sends InstallSnapshot, in chunks, if it has discarded the next entry that a follower needs. If the snapshot has entries that are new to the follower, it discards its whole log, and takes its state from the snapshot (§7, Figure 13).',
         sectionName: 'snapshots',
       },
       {
@@ -226,7 +226,7 @@ export const STORE_RULE_GROUPS: typeof RULE_GROUPS = [
       },
       {
         name: 'Which configuration',
-        text: 'A server uses the latest configuration in its log, committed or not. So once that entry is committed, a majority already uses it, and the next step is safe (§6, thesis §4.1).',
+        text: 'A server uses the latest configuration in its log, committed or not. So once that entry is committed, a majority already uses it, and the next step is safe. If it is overwritten, the one before applies (§6, thesis §4.1).',
         sectionName: 'membership-change',
       },
       {

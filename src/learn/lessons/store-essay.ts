@@ -54,7 +54,7 @@ const CONTENTS: readonly SectionContent[] = [
   {
     name: 'figure-7',
     title: 'Which log wins?',
-    text: 'Crashes leave logs different (Figure 7): some lack entries, and some have extra ones. `z=6` and `z=7` are committed. n5 has the longest log.',
+    text: 'Crashes leave logs different (Figure 7): some lack entries, and some have extra ones. `z=6` and `z=7` are committed, even where dashed. n5 has the longest log.',
     shows: ['logs', 'terms', 'commitment', 'RequestVote'],
     nodes: 5,
     mutantName: 'longest-log-wins',
@@ -67,6 +67,7 @@ const CONTENTS: readonly SectionContent[] = [
       'run 2ms => If the longest log wins, n5 leads without the committed `z=6` and `z=7`. Only n1 to n3 have both.',
     ],
     rerun: {
+      keepsAnswer: true,
       script: [
         'timeout n5',
         'run 15ms => Again, with the rule on. The log of n5 ends in term 2, the others in term 3. All refuse.',

@@ -94,7 +94,9 @@ describe('the page', NEEDS_CHROMIUM, () => {
       const before = await inspect();
       expect(before.faults, title).toEqual([]);
       shownParts.push(before.shown);
-      expect(await section.innerText()).not.toContain(removeMarkup(explanation));
+      // Only the safety argument can be read before its run.
+      const textBefore = await section.innerText();
+      expect(textBefore.includes(removeMarkup(explanation)), title).toBe(name === 'leader-completeness');
 
       // The reader takes turns at being right and at not voting.
       const choice = question?.choices.get(question.correctKey);
