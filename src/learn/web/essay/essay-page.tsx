@@ -257,8 +257,9 @@ function Experiment(props: ExperimentProps): ReactNode {
 /** A later picture may show the opposite of the answer, so the verdict then says to which moment it belongs. */
 function formatVerdict({ question, rerun }: Section, vote: string | undefined, isPastAnswer: boolean): string {
   const answer = question?.choices.get(question.correctKey);
-  if (isPastAnswer && rerun?.keepsAnswer !== true)
+  if (isPastAnswer && rerun?.keepsAnswer !== true) {
     return `${rerun === undefined ? 'As seen earlier' : 'With the rule off'}: ${answer}.`;
+  }
   return vote === question?.correctKey ? 'Your prediction was right.' : `The answer is: ${answer}.`;
 }
 
