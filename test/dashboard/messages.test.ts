@@ -122,6 +122,20 @@ test('a rejected message of the load is drawn, and so is the repair that follows
   expect(traffic.log.read().loadCount).toBe(0);
 });
 
+test('a reply that also acknowledges a message of the load has that message above it', () => {
+  const traffic = new Traffic();
+  traffic.deliver(1, 2, createAppend(1, ['x']));
+  traffic.deliver(1, 2, createAppend(2, ['load/a'], 0));
+  traffic.deliver(2, 1, { kind: 'appendReply', match: 2, round: 1 });
+
+  expect(traffic.listRows().filter((row) => !row.includes('of the load'))).toEqual([
+    '1>2 term=1 prevLogIndex=0 prevLogTerm=1 entries=[1 x=1] leaderCommit=0',
+    '1>2 term=1 prevLogIndex=1 prevLogTerm=1 entries=[2 load/a=1] leaderCommit=0',
+    '1<2 term=1 success=true matchIndex=2',
+  ]);
+  expect(traffic.log.read().loadCount).toBe(0);
+});
+
 test('probes that get no reply share one row while the commit index advances', () => {
   const traffic = new Traffic();
   for (let commit = 7; commit <= 9; commit++) traffic.deliver(1, 2, createAppend(4, [], commit));

@@ -138,6 +138,9 @@ export class MessageLog {
       this.#loadCount += 1;
       return;
     }
+
+    // One reply can acknowledge several requests. Its matchIndex comes from the last, which must therefore be in sight.
+    this.#revealIfCounted(answered.at(-1));
     this.#addRow(arrival);
     this.#acknowledgedIndexes.set(arrival.to, Math.max(match, this.#acknowledgedIndexes.get(arrival.to) ?? 0));
   }
@@ -149,12 +152,16 @@ export class MessageLog {
     link.unanswered = link.unanswered.filter((each) => each !== request);
     link.isRepairing = true;
 
-    if (request?.hasRow === false) {
-      this.#loadCount -= 1;
-      this.#addRow(request.arrival);
-    }
+    this.#revealIfCounted(request);
     const termText = request === undefined ? "the leader's term" : `term ${request.append.prev.term}`;
     this.#addRow(arrival, `it has no entry ${rejectedIndex} of ${termText}`);
+  }
+
+  /** Gives a row to a message of the load that has only been counted so far. */
+  #revealIfCounted(request: UnansweredAppend | undefined): void {
+    if (request?.hasRow !== false) return;
+    this.#loadCount -= 1;
+    this.#addRow(request.arrival);
   }
 
   #addRow(arrival: Arrival, reason?: string): void {
