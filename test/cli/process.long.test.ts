@@ -35,21 +35,24 @@ describe('without a server', () => {
   });
 
   test('a client reports that no server is listening, and how to start one', async () => {
-    const endpoint = `127.0.0.1:${await findFreePorts(1)}`;
+    // A command that takes over a second also says what it waits for, so it must not have to load the client.
+    await import('../../src/client/connect.ts');
+    // No test listens on port 1, whereas another process may take a port that was free a moment ago.
+    const endpoint = '127.0.0.1:1';
     const message = `Cannot reach ${endpoint}: connection refused. Start one with \`oxide-kv serve\``;
     const env = { OXIDE_KV_ENDPOINT: endpoint };
-    expect(await runInProcess(['get', 'k', '--timeout', '1000'], { env })).toEqual({
+    expect(await runInProcess(['get', 'k'], { env })).toEqual({
       code: 69,
       out: '',
       err: `oxide-kv: ${message}\n`,
     });
-    const json = await runInProcess(['set', 'k', 'v', '--timeout', '1000', '--json'], { env });
+    const json = await runInProcess(['set', 'k', 'v', '--json'], { env });
     expect({ ...json, out: JSON.parse(json.out) }).toEqual({
       code: 69,
       out: { ok: false, code: 'unavailable', message },
       err: '',
     });
-    const status = await runInProcess(['status', '--timeout', '1000'], { env });
+    const status = await runInProcess(['status'], { env });
     expect(status.code).toBe(69);
     expect(status.out).toContain(`${endpoint}  connection refused`);
   });
