@@ -54,7 +54,8 @@ interface ScrubberContext extends EventSink {
   readonly checkpoints: Pick<Checkpoints, 'scrub'>;
   readonly raft: Pick<Raft, 'log' | 'abstainReason' | 'status'>;
   readonly catchUp: Pick<CatchUp, 'isDone'>;
-  readonly handshakes: Pick<Handshakes, 'handshakenPeers'>;
+  readonly handshakes: Pick<Handshakes, 'handshakenPeers' | 'isRejected'>;
+  readonly peers: { readonly noKeysError: unknown };
   readonly outbox: Pick<Outbox, 'add'>;
   readonly diskQuota: Pick<DiskGuard, 'canWrite' | 'isRetryableError' | 'hasRoomForCopy'>;
   readonly requests: Pick<NodeService, 'submit'>;
@@ -277,6 +278,7 @@ export class Scrubber {
   #confirm(peer: NodeId, id: number): void {
     const { raft, catchUp, diskQuota, outbox } = this.#node;
     const canRepair = raft.abstainReason === undefined && catchUp.isDone && diskQuota.canWrite;
-    if (canRepair) outbox.add(peer, { kind: 'scrubReply', id });
+    const isTrusted = !this.#node.handshakes.isRejected && this.#node.peers.noKeysError === undefined;
+    if (canRepair && isTrusted) outbox.add(peer, { kind: 'scrubReply', id });
   }
 }

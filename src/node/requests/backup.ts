@@ -74,7 +74,7 @@ export class Backups {
 
   /** Ends all backups and rejects new ones, because the node has stopped. */
   close(error: ErrorReply): void {
-    this.#closeError = error;
+    this.#closeError ??= error;
     for (const backup of this.#openBackups) backup.fail(error);
   }
 
@@ -84,7 +84,8 @@ export class Backups {
 
     // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A
     // node that has lost data rejects the backup, because its state is incomplete.
-    const reason = findExclusionReason(this.#node) ?? peers.emptyStoreReason ?? raft.abstainReason;
+    const abstainText = raft.abstainReason && `It does not fully take part in elections: ${raft.abstainReason}`;
+    const reason = findExclusionReason(this.#node) ?? peers.emptyStoreReason ?? abstainText;
     if (reason !== undefined) return createErrorReply('unavailable', reason);
     const isReplaying = !catchUp.isDone && machine.appliedIndex < raft.log.commit;
     if (isReplaying) return createErrorReply('unavailable', 'This node is still replaying its log: try again');
