@@ -12,11 +12,9 @@ import type { Watches } from './requests/watches.ts';
 
 export class NodeInspector {
   readonly #replica: Replica;
-  readonly #isStopped: () => boolean;
 
-  constructor(replica: Replica, isStopped: () => boolean) {
+  constructor(replica: Replica) {
     this.#replica = replica;
-    this.#isStopped = isStopped;
   }
 
   /**
@@ -25,8 +23,8 @@ export class NodeInspector {
    * any other read.
    */
   readKeyspace(query: KeyspaceQuery): KeyspacePage | undefined {
-    const { storageFailure, logWriter, machine } = this.#replica;
-    if (this.#isStopped() || storageFailure !== undefined || logWriter.hasPendingSnapshotInstall) return undefined;
+    const { conditions, logWriter, machine } = this.#replica;
+    if (!conditions.allow('work') || logWriter.hasPendingSnapshotInstall) return undefined;
     try {
       return readKeyspace(machine, query);
     } catch (error) {

@@ -7,6 +7,7 @@ import { resolveRaftConfig } from '../raft/config.ts';
 import type { Entry } from '../raft/entry.ts';
 import { decodeConfig, describeConfig, getMemberRole, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
+import type { Conditions } from './conditions.ts';
 import type { DiskQuota } from './space/disk-quota.ts';
 import type { NodeEnv, NodeOptions } from './env.ts';
 import type { Handshakes } from './peers/handshakes.ts';
@@ -30,10 +31,11 @@ interface StatusContext {
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
   readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
   readonly storageFailure: string | undefined;
+  readonly conditions: Conditions;
   readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'problem'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
   readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
-  readonly handshakes: Pick<Handshakes, 'isRejected' | 'getHello' | 'restoredMembers' | 'dataLossText'>;
+  readonly handshakes: Pick<Handshakes, 'getHello' | 'restoredMembers' | 'dataLossText'>;
   readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
   readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs' | 'hasLastingDamage'>;
   readonly renewal: { readonly renewedAtMs: number };
@@ -90,7 +92,7 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
     failure: node.storageFailure,
     slowSyncProblem: node.logWriter.slowSyncProblem,
     stallProblem: node.writeStall.problem,
-    isRefused: node.handshakes.isRejected,
+    isRefused: node.conditions.has('rejected'),
     committedConfig: node.raft.log.configAt(node.raft.log.commit),
     timerTotalMs,
     electionTimer: readElectionTimer(node, deadlineMs),
@@ -102,9 +104,9 @@ export function buildLocalStatus(node: StatusContext, timerTotalMs: number, dead
 }
 
 function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTimer | undefined {
-  const { raft, storageFailure, env, options } = node;
+  const { raft, conditions, env, options } = node;
   const { id, role } = raft.status;
-  const canCampaign = isVoter(raft.log.config, id) && raft.abstainReason === undefined && storageFailure === undefined;
+  const canCampaign = isVoter(raft.log.config, id) && !conditions.has('abstaining') && !conditions.has('failed');
   if (role === 'leader' || !canCampaign || deadlineMs === Infinity) return undefined;
   const { electionMs } = resolveRaftConfig(options.raft ?? {});
   return { remainingMs: Math.max(0, deadlineMs - env.nowMs()), longestMs: 2 * electionMs };

@@ -1,15 +1,15 @@
 /** Detects stalled writes from the node's state, since clients may have given up. The quotas report a full store. */
 import type { Raft } from '../raft/raft.ts';
-import { type ExclusionContext, findExclusionReason } from './requests/readiness.ts';
+import type { Conditions } from './conditions.ts';
 import type { BackPressure } from './space/back-pressure.ts';
 
 export const STALL_MS = 10_000;
 
-interface StallContext extends ExclusionContext {
+interface StallContext {
   readonly raft: Pick<Raft, 'log' | 'leader' | 'isLeader'>;
   readonly machine: { readonly appliedIndex: number };
   readonly backPressure: Pick<BackPressure, 'waitsForEngine' | 'throttledCount'>;
-  readonly storageFailure: string | undefined;
+  readonly conditions: Conditions;
   logEvent(level: 'notice', kind: string, text: string): void;
 }
 
@@ -42,9 +42,9 @@ export class WriteStall {
 
   /** Returns what a write would wait for. A node that has stopped or is no member is not expected to write. */
   #findCause(node: StallContext): string | undefined {
-    const { raft, machine, backPressure, storageFailure } = node;
-    if (storageFailure !== undefined) return undefined;
-    if (raft.leader === 0) return findExclusionReason(node) === undefined ? 'it knows no leader' : undefined;
+    const { raft, machine, backPressure, conditions } = node;
+    if (!conditions.allow('work')) return undefined;
+    if (raft.leader === 0) return conditions.allow('awaitLeader') ? 'it knows no leader' : undefined;
     if (!raft.isLeader) return undefined;
     if (backPressure.waitsForEngine) return 'its LSM flushes or compactions are behind';
     return raft.log.last.index > machine.appliedIndex ? 'its new entries are not committed' : undefined;

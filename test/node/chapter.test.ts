@@ -3,6 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
+import { FORBIDDEN_ACTIVITIES } from '../../src/node/conditions.ts';
 import { createNodeScript } from '../support/node-script.ts';
 import { findCodeBlocks, readPage } from '../support/readme.ts';
 import { runScript } from '../support/script-parsing.ts';
@@ -52,6 +53,15 @@ describe('the chapter on the node', () => {
     runTurn('second');
 
     expect(PAGE.match(/(?<=^ {2})(?:\w+->>|Note ).*/gm)).toEqual(steps);
+  });
+
+  test('shows what each condition forbids', () => {
+    const rows = [...PAGE.matchAll(/^\| `(\w+)` +\|[^|]+\| (.+?) +\|$/gm)];
+    const expectedRows = Object.entries(FORBIDDEN_ACTIVITIES).map(([condition, activities]) => [
+      condition,
+      activities.includes('work') ? 'everything' : activities.map((each) => `\`${each}\``).join(', '),
+    ]);
+    expect(rows.map((row) => row.slice(1))).toEqual(expectedRows);
   });
 
   test('quotes the output of a restart', () => {

@@ -4,13 +4,7 @@
  */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { FIRST_REVISION } from '../../kv/store.ts';
-import {
-  type ErrorReply,
-  type Envelope,
-  type EnvelopeOf,
-  type LeaderHint,
-  createErrorReply,
-} from '../../net/protocol.ts';
+import type { Envelope, EnvelopeOf, LeaderHint } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
@@ -73,15 +67,6 @@ export class Peers {
       send: (to, message) => node.outbox.add(to, message),
       report: (text) => node.logEvent('notice', 'corruptionCheck', text),
     });
-  }
-
-  /** The error that says why this node serves no keys, or undefined if no peer contradicts its data. */
-  get noKeysError(): ErrorReply | undefined {
-    const { disputeReason } = this.corruptionCheck;
-    if (disputeReason !== undefined) return createErrorReply('unavailable', disputeReason, 'dispute');
-
-    const { emptyStoreReason } = this;
-    return emptyStoreReason === undefined ? undefined : createErrorReply('unavailable', emptyStoreReason);
   }
 
   /** Set on a never-written store while a restored member runs (restore-id.ts), or a member knows of lost data. */

@@ -10,6 +10,7 @@ import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { type NodeIdentity, readIdentity, writeIdentity } from '../../storage/data-directory.ts';
 import type { FileSystem } from '../../storage/fs.ts';
+import type { Conditions } from '../conditions.ts';
 import type { NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { DiskGuard } from '../log/disk-guard.ts';
@@ -26,7 +27,8 @@ const TRANSFER_WAIT_MS_MAX = 3_600_000;
 interface RenewalContext extends EventSink {
   readonly fs: FileSystem;
   readonly options: Pick<NodeOptions, 'directory' | 'filesAgeMs' | 'renewalIntervalMs'>;
-  readonly raft: Pick<Raft, 'log' | 'abstainReason'>;
+  readonly raft: Pick<Raft, 'log'>;
+  readonly conditions: Conditions;
   readonly machine: Pick<StateMachine, 'appliedIndex'>;
   readonly logStore: Pick<LogStore, 'beginSegment' | 'lastIndex' | 'compact' | 'hasSegmentsToRemove'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'renewWithNextCheckpoint'>;
@@ -54,10 +56,10 @@ export class Renewal {
 
   /** Continues a renewal that is due. Call it in every turn. It waits while the node lacks room or is being repaired. */
   work(): void {
-    const { options, diskQuota, raft, nowMs } = this.#node;
+    const { options, diskQuota, conditions, nowMs } = this.#node;
     if (nowMs < this.renewedAtMs + (options.renewalIntervalMs ?? RENEWAL_INTERVAL_MS)) return;
-    const canWrite = diskQuota.writeBlockReason === undefined && !diskQuota.isBackgroundWorkPaused;
-    if (!canWrite || raft.abstainReason !== undefined) return;
+    const hasRoom = diskQuota.writeBlockReason === undefined && !diskQuota.isBackgroundWorkPaused;
+    if (!hasRoom || !conditions.allow('renewFiles')) return;
 
     diskQuota.tryInBackground('renewing its files', () => {
       this.#steps ??= this.#renew();

@@ -14,13 +14,13 @@ import { isVoter } from '../../raft/membership.ts';
 import { isMajority } from '../../raft/quorum.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { RULES } from '../../raft/rules.ts';
+import type { Conditions } from '../conditions.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { DiskGuard } from '../log/disk-guard.ts';
 import type { Handshakes } from '../peers/handshakes.ts';
 import type { Outbox } from '../peers/outbox.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
-import type { CatchUp } from './catch-up.ts';
 
 const SCRUB_PACE = { intervalMs: 24 * 3_600_000, bytesPerTurn: 256 * 1024 };
 /** The delay of the first pass, of a pass after a failed one, and between two requests to the peers. */
@@ -52,12 +52,11 @@ interface ScrubberContext extends EventSink {
   readonly env: Pick<NodeEnv, 'nowMs' | 'ids'>;
   readonly options: Pick<NodeOptions, 'id' | 'scrubPace'>;
   readonly checkpoints: Pick<Checkpoints, 'scrub'>;
-  readonly raft: Pick<Raft, 'log' | 'abstainReason' | 'status'>;
-  readonly catchUp: Pick<CatchUp, 'isDone'>;
-  readonly handshakes: Pick<Handshakes, 'handshakenPeers' | 'isRejected'>;
-  readonly peers: { readonly noKeysError: unknown };
+  readonly raft: Pick<Raft, 'log' | 'status'>;
+  readonly conditions: Conditions;
+  readonly handshakes: Pick<Handshakes, 'handshakenPeers'>;
   readonly outbox: Pick<Outbox, 'add'>;
-  readonly diskQuota: Pick<DiskGuard, 'canWrite' | 'isRetryableError' | 'hasRoomForCopy'>;
+  readonly diskQuota: Pick<DiskGuard, 'isRetryableError' | 'hasRoomForCopy'>;
   readonly requests: Pick<NodeService, 'submit'>;
   /** The time of the current turn. */
   readonly nowMs: number;
@@ -276,9 +275,7 @@ export class Scrubber {
 
   /** The files of a node that has lost its data are clean too, but that node could neither repair nor replace a peer. */
   #confirm(peer: NodeId, id: number): void {
-    const { raft, catchUp, diskQuota, outbox } = this.#node;
-    const canRepair = raft.abstainReason === undefined && catchUp.isDone && diskQuota.canWrite;
-    const isTrusted = !this.#node.handshakes.isRejected && this.#node.peers.noKeysError === undefined;
-    if (canRepair && isTrusted) outbox.add(peer, { kind: 'scrubReply', id });
+    const { conditions, outbox } = this.#node;
+    if (conditions.allow('vouch')) outbox.add(peer, { kind: 'scrubReply', id });
   }
 }

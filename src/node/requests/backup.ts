@@ -21,8 +21,7 @@ import { type Backup, type BackupPart, type ErrorReply, createErrorReply } from 
 import type { Raft } from '../../raft/raft.ts';
 import { type BoltBucket, type BoltPart, type BoltKeyValue, encodeBoltFile } from '../../storage/bolt-file.ts';
 import { type History, PAUSE, type Version } from '../../storage/version-engine.ts';
-import type { Peers } from '../peers/peers.ts';
-import { type ExclusionContext, findExclusionReason } from './readiness.ts';
+import type { Conditions } from '../conditions.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
 
 /** Concurrent backups are limited, because each keeps versions in memory that compaction would otherwise free. */
@@ -38,12 +37,11 @@ const LEASES_PER_STEP = 1024;
 const CLOSED_ERROR = createErrorReply('closed', 'The backup is closed');
 const SNAPSHOT_INSTALLED_MESSAGE = 'This node installed a snapshot from the leader during the backup: try again';
 
-interface BackupContext extends ExclusionContext {
-  readonly peers: Pick<Peers, 'emptyStoreReason'>;
-  readonly catchUp: { readonly isDone: boolean };
+interface BackupContext {
+  readonly conditions: Conditions;
   readonly checkpoints: Pick<Checkpoints, 'engine'>;
   readonly machine: Pick<StateMachine, 'appliedIndex' | 'store' | 'leases'>;
-  readonly raft: Pick<Raft, 'log' | 'term' | 'abstainReason'>;
+  readonly raft: Pick<Raft, 'log' | 'term'>;
   readonly scrubber: { reportDamage(error: Error): void };
   /** Stops the node if `error` is a storage error, and rethrows any other error. */
   failStorage(error: unknown): void;
@@ -53,7 +51,6 @@ interface BackupContext extends ExclusionContext {
 export class Backups {
   readonly #node: BackupContext;
   readonly #openBackups: Set<OpenBackup> = new Set();
-  #closeError: ErrorReply | undefined;
 
   constructor(node: BackupContext) {
     this.#node = node;
@@ -72,23 +69,14 @@ export class Backups {
     return backup;
   }
 
-  /** Ends all backups and rejects new ones, because the node has stopped. */
+  /** Ends all backups, because the node has stopped. */
   close(error: ErrorReply): void {
-    this.#closeError ??= error;
     for (const backup of this.#openBackups) backup.fail(error);
   }
 
   #findRejection(): ErrorReply | undefined {
-    const { raft, machine, catchUp, peers } = this.#node;
-    if (this.#closeError !== undefined) return this.#closeError;
-
-    // Without a leader, a node backs up the state that it has, as etcd does, because that state may be the last copy. A
-    // node that has lost data rejects the backup, because its state is incomplete.
-    const abstainText = raft.abstainReason && `It does not fully take part in elections: ${raft.abstainReason}`;
-    const reason = findExclusionReason(this.#node) ?? peers.emptyStoreReason ?? abstainText;
-    if (reason !== undefined) return createErrorReply('unavailable', reason);
-    const isReplaying = !catchUp.isDone && machine.appliedIndex < raft.log.commit;
-    if (isReplaying) return createErrorReply('unavailable', 'This node is still replaying its log: try again');
+    const error = this.#node.conditions.findError('backUp');
+    if (error !== undefined) return error;
 
     if (this.#openBackups.size < BACKUPS_MAX) return undefined;
     return createErrorReply('overloaded', `${BACKUPS_MAX} backups are already in progress`);

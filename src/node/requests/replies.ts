@@ -3,7 +3,6 @@
  * node.
  */
 import { unreachable } from '../../lib/assert.ts';
-import type { ErrorReason } from '../../lib/errors.ts';
 import type { Result } from '../../kv/command.ts';
 import {
   type ErrorReply,
@@ -18,6 +17,7 @@ import { type ChangeProblem, MEMBERS_MAX } from '../../raft/membership.ts';
 import type { Rejection, TransferProblem } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { type AdditionContext, validateAdditions } from './member-checks.ts';
+import type { Conditions } from '../conditions.ts';
 import type { DiskQuota } from '../space/disk-quota.ts';
 import type { Peers } from '../peers/peers.ts';
 
@@ -46,12 +46,9 @@ export function createResultReply(result: Result): Reply {
   }
 }
 
-/**
- * Creates the reply of a node that is not an accepted member, or that serves no keys. `status` is a sentence. If
- * its subject is "It", the reply replaces that subject with "This node".
- */
-export function createExcludedReply(status: string, reason?: ErrorReason): ErrorReply {
-  return createErrorReply('unavailable', status.replace(/^It /, 'This node '), reason);
+/** Turns the error of a node's condition into the reply to a request, in which "This node" stands for "It". */
+export function createExcludedReply(error: ErrorReply): ErrorReply {
+  return { ...error, message: error.message.replace(/^It /, 'This node ') };
 }
 
 /** Creates the reply of a node that does not lead and may not forward the request. */
@@ -125,18 +122,11 @@ export const WRITE_STALL_REPLY: ErrorReply = createErrorReply(
   'The leader rejects writes until its LSM compaction catches up',
 );
 
-export const STOPPING_REPLY: ErrorReply = createErrorReply('unavailable', 'Node is stopping');
-
-/** The reply of a node whose disk has failed, or whose data are corrupt. */
-export const STORAGE_FAILED_REPLY: ErrorReply = createErrorReply(
-  'storage_failed',
-  'This node has stopped, since its data cannot be trusted: see its status for the reason',
-);
-
 interface RejectionContext extends AdditionContext {
   readonly raft: Pick<Raft, 'log' | 'isLeader' | 'lacksWriteQuorum'>;
   readonly diskQuota: Pick<DiskQuota, 'isWriteBlocked' | 'writeBlockReason' | 'describe'>;
-  readonly peers: Pick<Peers, 'getClientAddress' | 'noKeysError'>;
+  readonly peers: Pick<Peers, 'getClientAddress'>;
+  readonly conditions: Conditions;
 }
 
 /**
@@ -144,11 +134,9 @@ interface RejectionContext extends AdditionContext {
  * proceed.
  */
 export function findEarlyRejection(request: LeaderRequest, node: RejectionContext): ErrorReply | undefined {
-  const { raft, diskQuota, peers } = node;
-  const { noKeysError } = peers;
-  if (noKeysError !== undefined && accessesData(request)) {
-    return createExcludedReply(noKeysError.message, noKeysError.reason);
-  }
+  const { raft, diskQuota, conditions } = node;
+  const noKeysError = accessesData(request) ? conditions.findError('serveKeys') : undefined;
+  if (noKeysError !== undefined) return createExcludedReply(noKeysError);
 
   const problem = request.kind === 'changeMembers' ? validateAdditions(node, request.changes) : undefined;
   if (problem !== undefined) return createErrorReply('bad_request', problem);

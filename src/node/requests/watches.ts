@@ -396,7 +396,7 @@ export class Watches {
 
   /** Ends all watches and rejects new ones, because the node has stopped. */
   close(error: ErrorReply): void {
-    this.#closeError ??= error;
+    this.#closeError = error;
     this.#reportDueMs = Infinity;
     this.#reads.clear();
     for (const watch of this.#openWatches) this.#end(watch, error);

@@ -17,6 +17,7 @@ import type { LogWriter } from '../log/log-writer.ts';
 import { type Checkpoints, parseSnapshotConfig } from './checkpoints.ts';
 import { LogRetention, type SavedSnapshot } from './log-retention.ts';
 import type { DiskGuard } from '../log/disk-guard.ts';
+import type { Conditions } from '../conditions.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { LogStore } from '../log/log-store.ts';
@@ -34,7 +35,7 @@ interface TransferContext extends EventSink {
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Readonly<StateMachine>;
   readonly raft: Pick<Raft, 'status' | 'isLeader' | 'step'>;
-  readonly storageFailure: string | undefined;
+  readonly conditions: Conditions;
   readonly diskQuota: Pick<DiskGuard, 'spareBytes' | 'isBackgroundWorkPaused' | 'tryInBackground'>;
   readonly logWriter: Pick<LogWriter, 'hasPendingSnapshotInstall'>;
   /** Lets the transfer abort the snapshot that this node is saving, and have a damaged one replaced. */
@@ -131,8 +132,8 @@ export class SnapshotTransfer {
 
   /** Continues the outgoing transfers. It is called after all other messages of the turn have been sent. */
   continueSending(nowMs: number): void {
-    const { raft, storageFailure } = this.#node;
-    if (storageFailure !== undefined) return;
+    const { raft, conditions } = this.#node;
+    if (!conditions.allow('work')) return;
     if (!raft.isLeader) this.sender.clear();
     else if (!this.sender.isIdle) this.#trySending(() => this.#send(nowMs));
   }

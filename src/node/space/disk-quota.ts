@@ -25,7 +25,7 @@ import type { Handshakes } from '../peers/handshakes.ts';
 import { BLOCK_REASON_TEXTS, type DiskGuard, type WriteBlockReason } from '../log/disk-guard.ts';
 import type { LogStore } from '../log/log-store.ts';
 import { QuotaUsage, isNearlyFull } from './quota-usage.ts';
-import type { CatchUp } from '../recovery/catch-up.ts';
+import type { Conditions } from '../conditions.ts';
 import { removeQuarantinedData } from '../recovery/state-loss.ts';
 import type { SafetyHooks } from '../safety-hooks.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
@@ -49,8 +49,8 @@ const RESERVE_ADVICE = 'the rest is reserved for the next snapshot and for elect
 
 interface DiskQuotaContext extends EventSink {
   readonly options: Pick<NodeOptions, 'id' | 'directory' | 'reserveBytes'>;
-  readonly raft: Pick<Raft, 'log' | 'abstainReason'>;
-  readonly catchUp: Pick<CatchUp, 'isDone'>;
+  readonly raft: Pick<Raft, 'log'>;
+  readonly conditions: Conditions;
   readonly snapshots: Pick<SnapshotTransfer, 'receiver'>;
   readonly safetyHooks: Pick<SafetyHooks, 'shouldWaitAfter'>;
   readonly fs: FileSystem;
@@ -171,9 +171,8 @@ export class DiskQuota implements DiskGuard {
 
   /** Frees the space of the data that were set aside, but only once the peers have replaced all of them. */
   #removeDamagedData(): void {
-    const { fs, options, raft, catchUp } = this.#node;
-    const isRepaired = raft.abstainReason === undefined && catchUp.isDone;
-    if (!isRepaired || !this.#mayHaveDamagedData) return;
+    const { fs, options, conditions } = this.#node;
+    if (!conditions.allow('deleteDamagedData') || !this.#mayHaveDamagedData) return;
 
     try {
       const fileCount = removeQuarantinedData(fs, options.directory);

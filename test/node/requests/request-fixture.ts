@@ -2,7 +2,14 @@
 import { Random } from '../../../src/lib/random.ts';
 import { expect } from 'vitest';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
-import type { LeaderHint, LeaderRequest, Reply, Request, WriteRequest } from '../../../src/net/protocol.ts';
+import {
+  type LeaderHint,
+  type LeaderRequest,
+  type Reply,
+  type Request,
+  type WriteRequest,
+  createErrorReply,
+} from '../../../src/net/protocol.ts';
 import { BackPressure } from '../../../src/node/space/back-pressure.ts';
 import { RequestTracker } from '../../../src/node/requests/requests.ts';
 import type { Input, RequestOutcome, Rejection } from '../../../src/raft/messages.ts';
@@ -50,7 +57,11 @@ export class RequestFixture {
   constructor(timeoutMs = 500, canReadLocally = true) {
     const node = this.#node;
     this.tracker = new RequestTracker({
-      getExclusionReason: () => this.exclusionReason,
+      conditions: {
+        allow: (activity) => activity !== 'readLocally' || canReadLocally,
+        findError: () =>
+          this.exclusionReason === undefined ? undefined : createErrorReply('unavailable', this.exclusionReason),
+      },
       raft: {
         get isLeader() {
           return node.isLeader;
@@ -70,7 +81,6 @@ export class RequestFixture {
       firstId: FIRST_ID,
       secureRandom: new Random(1),
       readMode: 'lease',
-      canRead: () => canReadLocally,
       getLeaderHint: () => node.leader,
       isHandshakeComplete: () => true,
       get backPressure() {
