@@ -7,7 +7,7 @@
  */
 import { defined, unreachable } from '../lib/assert.ts';
 import { type ErrorReply, createErrorReply } from '../net/protocol.ts';
-import { listMembers } from '../raft/membership.ts';
+import { isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
 
 const ACTIVITIES = [
@@ -101,7 +101,7 @@ interface Facts {
     readonly corruptionCheck: { readonly disputeReason: string | undefined };
   };
   readonly diskQuota: { readonly isWriteBlocked: boolean; readonly problem: string | undefined };
-  readonly logWriter: { readonly slowSyncProblem: string | undefined };
+  readonly logWriter: { readonly problem: string | undefined };
 }
 
 export class Conditions {
@@ -119,7 +119,7 @@ export class Conditions {
   /** Returns the error that tells a client why the activity is forbidden, or undefined if it is allowed. */
   findError(activity: Activity): ErrorReply | undefined {
     const condition = this.#findForbidding(activity);
-    return condition === undefined ? undefined : this.createError(condition);
+    return condition === undefined ? undefined : this.#createError(condition);
   }
 
   #findForbidding(activity: Activity): Condition | undefined {
@@ -158,8 +158,13 @@ export class Conditions {
     }
   }
 
-  /** Creates the error for a condition that the node is in. */
-  createError(condition: Condition): ErrorReply {
+  /** The sentence for the status of a voter that abstains. The parts report the other conditions themselves. */
+  get problem(): string | undefined {
+    const { raft, options } = this.#node;
+    return this.has('abstaining') && isVoter(raft.log.config, options.id) ? this.#describe('abstaining') : undefined;
+  }
+
+  #createError(condition: Condition): ErrorReply {
     const code = condition === 'failed' && !this.#node.hasConflict ? 'storage_failed' : 'unavailable';
     const message = defined(this.#describe(condition), `description of the condition ${condition}`);
     return createErrorReply(code, message, condition === 'disputed' ? 'dispute' : undefined);
@@ -187,8 +192,7 @@ export class Conditions {
       case 'writeBlocked':
         return diskQuota.problem;
       case 'leaderless':
-        if (logWriter.slowSyncProblem !== undefined) return `It knows no leader: ${logWriter.slowSyncProblem}`;
-        return handshakes.firstRejectionText ?? 'It knows no leader';
+        return logWriter.problem ?? handshakes.firstRejectionText ?? 'It knows no leader';
       case 'replaying':
         return 'This node is still replaying its log: try again';
       case 'catchingUp':

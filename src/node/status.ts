@@ -24,23 +24,24 @@ const LOG_ENTRIES_MAX = 16;
 const TERM_STARTS_MAX = 16;
 
 interface StatusContext {
-  readonly env: Pick<NodeEnv, 'nowMs' | 'listProblems'>;
+  readonly env: Pick<NodeEnv, 'nowMs'>;
   readonly options: Pick<NodeOptions, 'cluster' | 'raft' | 'addresses'>;
   readonly checkpoints: Pick<Checkpoints, 'position' | 'engine' | 'fileBytes'>;
   readonly logStore: Pick<LogStore, 'walBytes'>;
   readonly machine: Pick<StateMachine, 'store' | 'skippedEntries'>;
-  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'abstainReason' | 'silentPeers' | 'getLastEntries'>;
+  readonly raft: Pick<Raft, 'status' | 'log' | 'leader' | 'silentPeers' | 'getLastEntries'>;
   readonly storageFailure: string | undefined;
   readonly conditions: Conditions;
-  readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes' | 'problem'>;
+  readonly diskQuota: Pick<DiskQuota, 'state' | 'usage' | 'freeBytes'>;
   readonly logWriter: Pick<LogWriter, 'slowSyncProblem'>;
-  readonly memoryQuota: Pick<MemoryQuota, 'usage' | 'problem'>;
+  readonly memoryQuota: Pick<MemoryQuota, 'usage'>;
   readonly handshakes: Pick<Handshakes, 'getHello' | 'restoredMembers' | 'dataLossText'>;
-  readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'listProblems' | 'corruptionCheck'>;
-  readonly scrubber: Pick<Scrubber, 'problem' | 'completedAtMs' | 'hasLastingDamage'>;
+  readonly peers: Pick<Peers, 'getLeaderHint' | 'getClientAddress' | 'corruptionCheck'>;
+  readonly scrubber: Pick<Scrubber, 'completedAtMs' | 'hasLastingDamage'>;
   readonly renewal: { readonly renewedAtMs: number };
   readonly requests: Pick<RequestTracker, 'listWaitingReads'>;
   readonly writeStall: { readonly problem: string | undefined };
+  listProblems(): readonly string[];
 }
 
 export function buildStatus(node: StatusContext): NodeStatus {
@@ -74,7 +75,7 @@ export function buildStatus(node: StatusContext): NodeStatus {
     hasLastingDamage: node.scrubber.hasLastingDamage,
     restoredMembers: node.handshakes.restoredMembers,
     hasLostDirectory: node.handshakes.dataLossText !== undefined,
-    problems: listProblems(node),
+    problems: node.listProblems(),
     revision: machine.store.revision,
     compactedRevision: machine.store.compactedRevision,
     engine: checkpoints.engine.stats,
@@ -131,22 +132,6 @@ function summarizeLogTail(node: StatusContext): readonly LogEntrySummary[] {
 
   logSummaryCache.set(node, summaries);
   return summaries;
-}
-
-function listProblems(node: StatusContext): readonly string[] {
-  const { raft, logWriter, storageFailure, diskQuota, memoryQuota, peers, env } = node;
-  const abstainReason = isVoter(raft.log.config, raft.status.id) ? raft.abstainReason : undefined;
-
-  return [
-    storageFailure === undefined ? node.scrubber.problem : `It has stopped: ${storageFailure}`,
-    diskQuota.problem,
-    memoryQuota.problem,
-    logWriter.slowSyncProblem === undefined ? undefined : `It knows no leader: ${logWriter.slowSyncProblem}`,
-    abstainReason === undefined ? undefined : `It does not fully take part in elections: ${abstainReason}`,
-    ...peers.listProblems(env.nowMs()),
-    ...(env.listProblems?.() ?? []),
-    node.writeStall.problem,
-  ].filter((problem) => problem !== undefined);
 }
 
 function describeMembers({ raft, peers, handshakes, options }: StatusContext): readonly MemberStatus[] {

@@ -85,6 +85,10 @@ export class LogWriter {
     return `${syncText}, which is too slow for an election timeout of ${electionMs} ms; ${options.slowDiskRemedy}`;
   }
 
+  get problem(): string | undefined {
+    return this.slowSyncProblem === undefined ? undefined : `It knows no leader: ${this.slowSyncProblem}`;
+  }
+
   /**
    * Installs the snapshot of a write, if any, and makes the write durable. If other writes are waiting, it is queued
    * behind them. Throws any error that is not caused by an exhausted resource.
@@ -125,8 +129,11 @@ export class LogWriter {
     if (durableSeq !== undefined) this.reportPersisted(durableSeq);
   }
 
-  /** Forgets the waiting writes. */
-  clear(): void {
+  close(): void {
+    this.#forgetWaitingWrites();
+  }
+
+  #forgetWaitingWrites(): void {
     this.#waitingWrites = [];
     this.#retryAtMs = Infinity;
   }
@@ -196,7 +203,7 @@ export class LogWriter {
     const isDurable = this.#tryWriteAndSync(this.#waitingWrites, nowMs);
     if (!isDurable) return undefined;
 
-    this.clear();
+    this.#forgetWaitingWrites();
     this.#logChange('can write again: the waiting writes are on disk', false);
     return lastWrite.seq;
   }

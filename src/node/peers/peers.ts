@@ -8,6 +8,7 @@ import type { Envelope, EnvelopeOf, LeaderHint } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
+import type { Conditions } from '../conditions.ts';
 import type { PeerEndpoint, NodeOptions } from '../env.ts';
 import type { DiskGuard } from '../log/disk-guard.ts';
 import type { EventSink } from '../events.ts';
@@ -25,7 +26,8 @@ interface PeersContext extends EventSink {
   readonly outbox: Pick<Outbox, 'add' | 'drop'>;
   readonly handshakes: Handshakes;
   readonly machine: Readonly<StateMachine>;
-  readonly raft: Pick<Raft, 'log' | 'step'>;
+  readonly raft: Pick<Raft, 'log' | 'step' | 'isLeader'>;
+  readonly conditions: Conditions;
   readonly diskQuota: Pick<DiskGuard, 'ignoreExhaustion'>;
   /** The time of the current turn. */
   readonly nowMs: number;
@@ -67,6 +69,13 @@ export class Peers {
       send: (to, message) => node.outbox.add(to, message),
       report: (text) => node.logEvent('notice', 'corruptionCheck', text),
     });
+  }
+
+  /** A node that has failed checks nothing, but it goes on sending hellos, which announce the failure. */
+  get deadlineMs(): number {
+    const { conditions, handshakes, raft } = this.#node;
+    const checkMs = conditions.allow('work') ? this.corruptionCheck.getDeadlineMs(raft.isLeader) : Infinity;
+    return Math.min(handshakes.deadlineMs, checkMs);
   }
 
   /** Set on a never-written store while a restored member runs (restore-id.ts), or a member knows of lost data. */

@@ -72,6 +72,7 @@ export class Scrubber {
   #repeatAtMs = -Infinity;
   /** Why the last pass failed. It is undefined after a clean pass. */
   #error: Error | undefined;
+  #isClosed = false;
   #unreadablePassCount = 0;
   #ownRequest: OwnRequest | undefined;
   /** The id of each peer's newest request. */
@@ -91,6 +92,7 @@ export class Scrubber {
 
   /** The time at which {@link work} must be called. A routine pass needs no turn of its own, and begins in any turn. */
   get deadlineMs(): number {
+    if (this.#isClosed) return Infinity;
     const resendAtMs = this.#ownRequest?.resendAtMs ?? Infinity;
     if (this.#pass !== undefined) return Math.min(resendAtMs, this.#nextSliceMs);
     return this.#error === undefined ? Infinity : Math.min(resendAtMs, this.#nextPassMs);
@@ -98,7 +100,7 @@ export class Scrubber {
 
   /** Describes why the last pass has failed, and what happens next. */
   get problem(): string | undefined {
-    return this.#error === undefined ? undefined : `It has ${this.#describe(this.#error)}`;
+    return this.#error === undefined || this.#isClosed ? undefined : `It has ${this.#describe(this.#error)}`;
   }
 
   #describe(error: Error): string {
@@ -131,7 +133,7 @@ export class Scrubber {
   /** Handles damage that a snapshot for a peer or a backup has met. Both only read, so the node can go on serving. */
   reportDamage(error: Error): void {
     if (this.#error !== undefined) return;
-    this.close();
+    this.#abortPass();
     this.#nextPassMs = this.#node.nowMs + SCRUB_RETRY_MS;
     this.#answeredIds = new Map();
     this.#recordError(error);
@@ -191,8 +193,13 @@ export class Scrubber {
     this.#ownRequest?.cleanPeers.delete(peer);
   }
 
-  /** Closes the file that is being read. */
   close(): void {
+    this.#isClosed = true;
+    this.#abortPass();
+  }
+
+  /** Closes the file that is being read. */
+  #abortPass(): void {
     this.#pass?.slices.return();
     this.#pass = undefined;
   }

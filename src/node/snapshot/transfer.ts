@@ -177,8 +177,12 @@ export class SnapshotTransfer {
     });
   }
 
+  get deadlineMs(): number {
+    return this.sender.deadlineMs;
+  }
+
   /** Ends all transfers and closes their files. Received parts stay on disk. */
-  clear(): void {
+  close(): void {
     this.sender.clear();
     this.receiver.suspend();
   }

@@ -223,8 +223,8 @@ export class DiskQuota implements DiskGuard {
     return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left): ${advice}`;
   }
 
-  /** Stops snapshots and table compactions permanently, because the node's storage has failed. */
-  stopBackgroundWork(): void {
+  /** Stops snapshots and table compactions permanently, because the node has failed or stopped. */
+  close(): void {
     this.#backgroundResumeAtMs = Infinity;
   }
 

@@ -46,7 +46,7 @@ describe('the leader’s response to a forwarded write', () => {
     fixture.dispatch(0, LEADER_N2, false);
     fixture.tracker.onForwardedReply(2, id, DONE_REPLY, 1);
     expect(fixture.dispatch(2, LEADER_N3, false).forwards).toEqual([]);
-    fixture.tracker.failAll({ kind: 'error', code: 'closed', message: 'stops' });
+    fixture.tracker.close({ kind: 'error', code: 'closed', message: 'stops' });
     expect(fixture.soleReplies).toEqual([DONE_REPLY]);
   });
 
@@ -157,7 +157,7 @@ describe('a write that the node may retry', () => {
     const fixture = new RequestFixture();
     completeSessionOpening(fixture, submitWrites(fixture, 1500));
     dispatchWrites(fixture, 1);
-    fixture.tracker.failAll({ kind: 'error', code: 'closed', message: 'stops' });
+    fixture.tracker.close({ kind: 'error', code: 'closed', message: 'stops' });
     const codes = fixture.replies.map(([reply]) => getErrorCodeOrKind(reply));
     expect([codes.slice(0, 1024), codes.slice(1024)].map((group) => [...new Set(group)])).toEqual([
       ['unknown'],

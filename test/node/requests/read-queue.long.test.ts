@@ -138,7 +138,7 @@ test('a node that stops closes the iterators of its paused reads', () => {
   fixture.submit(LIST);
   fixture.runTurn();
   expect(fixture.engine.hasOpenIterators).toBe(true);
-  fixture.requests.tracker.failAll({ kind: 'error', code: 'unavailable', message: 'stopping' });
+  fixture.requests.tracker.close({ kind: 'error', code: 'unavailable', message: 'stopping' });
   expect(fixture.engine.hasOpenIterators).toBe(false);
 });
 

@@ -442,7 +442,7 @@ describe('Requests that time out', () => {
     fixture.tracker.onApplied(5, createPutResult(5));
     fixture.serveReads(createMachine(5), () => 0);
     fixture.dispatch(502, N2, false);
-    fixture.tracker.failAll(createErrorReply('closed'));
+    fixture.tracker.close(createErrorReply('closed'));
     expect(fixture.soleReplies).toHaveLength(1);
     expect(fixture.tracker.deadlineMs).toBe(Infinity);
   });
@@ -534,7 +534,7 @@ describe('Membership changes and leadership transfers', () => {
   });
 });
 
-describe('Requests that are failed with failAll()', () => {
+describe('Requests that are failed with close()', () => {
   test('get different errors, depending on whether they may have taken effect', () => {
     const fixture = new RequestFixture();
     const requests: readonly LeaderRequest[] = [PUT, GET];
@@ -543,7 +543,7 @@ describe('Requests that are failed with failAll()', () => {
     for (const request of requests) fixture.submit(request); // forwarded
     fixture.dispatch(1, N2, false);
     for (const request of requests) fixture.submit(request); // not dispatched yet
-    fixture.tracker.failAll(createErrorReply('storage_failed'));
+    fixture.tracker.close(createErrorReply('storage_failed'));
     const codes = fixture.replies.map((replies) => replies.map((reply) => reply.kind === 'error' && reply.code));
     expect(codes).toEqual([
       ['unknown'],
@@ -561,7 +561,7 @@ describe('Requests that are failed with failAll()', () => {
     fixture.submit(SESSION_PUT);
     fixture.dispatch(0, N2, false);
     fixture.dispatch(1, undefined, false);
-    fixture.tracker.failAll(createErrorReply('storage_failed'));
+    fixture.tracker.close(createErrorReply('storage_failed'));
     expect(fixture.outcome).toBe('unknown');
   });
 });
