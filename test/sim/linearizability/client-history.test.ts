@@ -12,11 +12,7 @@ import type { Request } from '../../../src/net/protocol.ts';
 import { RequestRecorder } from '../../../src/sim/trace/request-recorder.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import {
-  generateCorrectHistory,
-  REALISTIC_HISTORY_PARAMS,
-  parseHistoryScript,
-} from '../linearizability/history-script.ts';
+import { generateCorrectHistory, REALISTIC_HISTORY_PARAMS, parseHistoryScript } from './history-script.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { LONG } from '../../support/tags.ts';
