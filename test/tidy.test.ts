@@ -15,8 +15,8 @@ import { requirePrograms, skipBecause } from './support/requirements.ts';
  */
 const LAYER_ORDER = `
   lib raft storage kv net node server client client.ts cluster index.ts
-  sim/linearizability sim/engine sim/trace sim/virtual sim/mutants sim/fuzz sim/script
-  dashboard lab learn/lessons learn/web cli`
+  sim/linearizability sim/engine sim/trace sim/virtual sim/mutants sim/fuzz
+  script dashboard lab learn/lessons learn/web cli`
   .trim()
   .split(/\s+/);
 

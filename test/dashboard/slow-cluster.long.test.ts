@@ -4,8 +4,8 @@
  */
 import { test } from 'vitest';
 import { startSlowCluster } from '../../src/dashboard/slow-cluster.ts';
-import { parseCommand } from '../../src/sim/script/commands.ts';
-import { Executor } from '../../src/sim/script/executor.ts';
+import { parseCommand } from '../../src/script/commands.ts';
+import { Executor } from '../../src/script/executor.ts';
 import { sampleRows } from '../support/tags.ts';
 
 test.concurrent.for(sampleRows(['channel', 'tcp'] as const, 2))(

@@ -7,7 +7,7 @@ import { splitKeys } from '../../src/dashboard/input/keys.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
 import { reservePort } from '../../src/net/listen.ts';
-import { LOAD_KEYS } from '../../src/sim/script/workload.ts';
+import { LOAD_KEYS } from '../../src/script/workload.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { until } from '../support/until.ts';
 import { expectWellFormed } from './frames.ts';

@@ -6,8 +6,8 @@ import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
 import { formatNodes } from '../../src/dashboard/tour/tour-prompts.ts';
 import { Tour, type TourPage } from '../../src/dashboard/tour/tour.ts';
 import { defined } from '../../src/lib/assert.ts';
-import { parseCommand } from '../../src/sim/script/commands.ts';
-import { Executor } from '../../src/sim/script/executor.ts';
+import { parseCommand } from '../../src/script/commands.ts';
+import { Executor } from '../../src/script/executor.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 const ITERATIONS_MAX = 600;

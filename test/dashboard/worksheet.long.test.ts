@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { at, unreachable } from '../../src/lib/assert.ts';
-import { REQUEST_TIMEOUT_MS } from '../../src/sim/script/executor.ts';
+import { REQUEST_TIMEOUT_MS } from '../../src/script/executor.ts';
 import { BIN } from '../cli/processes.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';

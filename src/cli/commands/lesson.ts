@@ -93,7 +93,7 @@ async function runLevelCheck(level: Level, fragment: string, flags: JsonFlags, c
   const { checkLevel } = await import('../../learn/lessons/level-check.ts');
   const { checkAsStudent } = await import('../../learn/web/play/student-check.ts');
   const { mutantRegistry } = await import('../../sim/mutants/index.ts');
-  const { Executor } = await import('../../sim/script/executor.ts');
+  const { Executor } = await import('../../script/executor.ts');
   const { VirtualCluster } = await import('../../sim/virtual/virtual-cluster.ts');
 
   const counts = { passed: 0, failed: 0 };

@@ -6,7 +6,7 @@ import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { shouldPrintEvent } from '../../cluster/event-stream.ts';
 import type { ClusterEvent, EventLevel } from '../../cluster/view.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
-import { parseScript, runScript, ScriptFailure, type ScriptLine } from '../../sim/script/script.ts';
+import { parseScript, runScript, ScriptFailure, type ScriptLine } from '../../script/script.ts';
 import { formatJsonLine, formatPlainLine } from '../../dashboard/plain/plain.ts';
 import type { Context } from '../command.ts';
 import { readAll } from '../context.ts';

@@ -2,9 +2,9 @@
  * Executes typed commands on a cluster, and runs the tour on it. The dashboard and the screen reader share this code.
  */
 import { hadNoEffect, getErrorMessage } from '../../lib/errors.ts';
-import { type Action, resolveLeader } from '../../sim/script/action.ts';
-import { parseCommand } from '../../sim/script/commands.ts';
-import { Executor } from '../../sim/script/executor.ts';
+import { type Action, resolveLeader } from '../../script/action.ts';
+import { parseCommand } from '../../script/commands.ts';
+import { Executor } from '../../script/executor.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { explainNoEffect, isPristine } from './no-effect.ts';
 import { describeReadWait, listWaitingReads } from '../queries.ts';

@@ -3,7 +3,7 @@
  * know.
  */
 import type { ClusterView } from '../../cluster/view.ts';
-import type { Action } from '../../sim/script/action.ts';
+import type { Action } from '../../script/action.ts';
 import { summarizeNodes } from '../state/dashboard-state.ts';
 import { findNode } from '../queries.ts';
 

@@ -4,8 +4,8 @@
  */
 import { textToLatin1 } from '../../lib/bytes.ts';
 import { formatCount } from '../../lib/units.ts';
-import type { Executor } from '../../sim/script/executor.ts';
-import type { AcknowledgedWrite } from '../../sim/script/workload.ts';
+import type { Executor } from '../../script/executor.ts';
+import type { AcknowledgedWrite } from '../../script/workload.ts';
 import type { ClusterView } from '../../cluster/view.ts';
 import { listRepairedIds, nameOrCountNodes } from './changes.ts';
 import { summarizeNodes } from '../state/dashboard-state.ts';

@@ -5,9 +5,9 @@
 import type { Readable } from 'node:stream';
 import { isUp } from '../../cluster/cluster-view.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
-import { formatAction } from '../../sim/script/action.ts';
-import { COMMANDS } from '../../sim/script/commands.ts';
-import type { Executor } from '../../sim/script/executor.ts';
+import { formatAction } from '../../script/action.ts';
+import { COMMANDS } from '../../script/commands.ts';
+import type { Executor } from '../../script/executor.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { describeEvent } from '../state/event-text.ts';
 import { CommandRunner } from '../input/command-runner.ts';

@@ -3,7 +3,7 @@ import { findMostCommittedStatus, isUp } from '../../cluster/cluster-view.ts';
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { type ElectionTimer, isLearner, type NodeStatus } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
-import type { HistorySummary, Executor } from '../../sim/script/executor.ts';
+import type { HistorySummary, Executor } from '../../script/executor.ts';
 import type { EventText } from './event-text.ts';
 import type { KeyspaceView } from './keyspace.ts';
 import { canWriteLog, findNode, isFollowingLeader, isInMinority, isVoter } from '../queries.ts';

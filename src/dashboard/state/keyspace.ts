@@ -10,7 +10,7 @@
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery, ValuePreview } from '../../node/requests/keyspace-reader.ts';
-import { LOAD_KEYS } from '../../sim/script/workload.ts';
+import { LOAD_KEYS } from '../../script/workload.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { findNode } from '../queries.ts';
 import { makePrintable } from '../terminal/text.ts';

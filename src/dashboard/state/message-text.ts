@@ -1,7 +1,7 @@
 /** Words a message that a node has received. The names and fields are those of the page, and so of Figure 2. */
 import type { ReceivedMessage } from '../../cluster/arrivals.ts';
 import { defined } from '../../lib/assert.ts';
-import { LOAD_KEYS } from '../../sim/script/workload.ts';
+import { LOAD_KEYS } from '../../script/workload.ts';
 import { describeEnvelope } from '../../sim/trace/trace-messages.ts';
 import type { Tone } from './event-text.ts';
 import { makePrintable } from '../terminal/text.ts';

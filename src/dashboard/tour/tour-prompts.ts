@@ -1,6 +1,6 @@
 /** Helpers for the steps of the tour: queries on a view, and prompts that lead the user back to a healthy cluster. */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
-import type { Executor } from '../../sim/script/executor.ts';
+import type { Executor } from '../../script/executor.ts';
 import { findNode, findTerm } from '../queries.ts';
 
 /** A voter has refused a candidate whose log is not up-to-date. A view does not show that, but an event does. */

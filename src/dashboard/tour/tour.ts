@@ -2,7 +2,7 @@
  * The guided tour. It only observes the cluster. It never acts on it, and never learns which keys were pressed.
  */
 import { at } from '../../lib/assert.ts';
-import type { Executor } from '../../sim/script/executor.ts';
+import type { Executor } from '../../script/executor.ts';
 import type { ClusterView } from '../../cluster/view.ts';
 import { type Prompt, type Refusal, findUnhealthyClusterPrompt } from './tour-prompts.ts';
 import { type StepProgress, STEPS } from './tour-steps.ts';

@@ -3,9 +3,9 @@ import { basename } from 'node:path';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { majority } from '../../raft/quorum.ts';
-import { type Action, resolveLeader } from '../../sim/script/action.ts';
-import { parseCommand } from '../../sim/script/commands.ts';
-import { LOAD_KEYS } from '../../sim/script/workload.ts';
+import { type Action, resolveLeader } from '../../script/action.ts';
+import { parseCommand } from '../../script/commands.ts';
+import { LOAD_KEYS } from '../../script/workload.ts';
 import { STORE_CONTROLS } from '../../dashboard/input/actions.ts';
 import type { CommandOutcome } from '../../dashboard/input/command-runner.ts';
 import {

@@ -4,11 +4,11 @@
  */
 import type { RunSetup } from '../../sim/virtual/api.ts';
 import { defined } from '../../lib/assert.ts';
-import { type Action, resolveLeader, performAction } from '../../sim/script/action.ts';
-import { parseCommand } from '../../sim/script/commands.ts';
-import { type Condition, parseCondition } from '../../sim/script/conditions.ts';
-import { waitForNextLine } from '../../sim/script/script.ts';
-import type { Executor } from '../../sim/script/executor.ts';
+import { type Action, resolveLeader, performAction } from '../../script/action.ts';
+import { parseCommand } from '../../script/commands.ts';
+import { type Condition, parseCondition } from '../../script/conditions.ts';
+import { waitForNextLine } from '../../script/script.ts';
+import type { Executor } from '../../script/executor.ts';
 
 /** A question that asks the student for a prediction. The run then shows which answer is right. */
 export interface Question {

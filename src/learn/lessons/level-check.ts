@@ -5,11 +5,11 @@
  */
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
-import { matchesCommand } from '../../sim/script/commands.ts';
+import { matchesCommand } from '../../script/commands.ts';
 import { parseAction, parseGoals } from './lesson.ts';
 import { type Level, actsOnCluster } from './level.ts';
 import { type PlayResult, explainMismatch, playLevel } from './level-play.ts';
-import type { Executor } from '../../sim/script/executor.ts';
+import type { Executor } from '../../script/executor.ts';
 
 /** The result of one check, in a sentence. */
 export interface LevelCheckResult {

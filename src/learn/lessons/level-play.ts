@@ -3,10 +3,10 @@
  */
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
 import { ExpectationFailure } from '../../sim/engine/selectors.ts';
-import { type Action, formatAction, resolveLeader, performAction } from '../../sim/script/action.ts';
-import type { Condition } from '../../sim/script/conditions.ts';
-import type { Executor } from '../../sim/script/executor.ts';
-import { waitForNextLine } from '../../sim/script/script.ts';
+import { type Action, formatAction, resolveLeader, performAction } from '../../script/action.ts';
+import type { Condition } from '../../script/conditions.ts';
+import type { Executor } from '../../script/executor.ts';
+import { waitForNextLine } from '../../script/script.ts';
 import { watchForDeadEnd } from './dead-end.ts';
 import { parseAction, parseGoals, startLesson } from './lesson.ts';
 import { actsOnCluster, type Level } from './level.ts';

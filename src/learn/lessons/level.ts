@@ -6,13 +6,13 @@
 import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
-import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../sim/script/commands.ts';
+import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../script/commands.ts';
 import { MUTANTS } from '../../sim/mutants/index.ts';
-import { CONDITIONS, parseCondition } from '../../sim/script/conditions.ts';
+import { CONDITIONS, parseCondition } from '../../script/conditions.ts';
 import { EXTENSIONS } from '../../sim/virtual/api.ts';
 import { type LessonSetup, type Question, CORRECT_ANSWER_SUFFIX, parseAction, createQuestion } from './lesson.ts';
 import { STOP_EVENTS } from './message-stops.ts';
-import { ScriptFailure } from '../../sim/script/script.ts';
+import { ScriptFailure } from '../../script/script.ts';
 
 /** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
 export interface Level extends LessonSetup {

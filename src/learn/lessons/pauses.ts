@@ -3,8 +3,8 @@
  * module also chooses the feedback on the commands that the student has executed.
  */
 import { at, unreachable } from '../../lib/assert.ts';
-import { formatAction } from '../../sim/script/action.ts';
-import type { Executor } from '../../sim/script/executor.ts';
+import { formatAction } from '../../script/action.ts';
+import type { Executor } from '../../script/executor.ts';
 import type { TimedCommand } from '../../sim/virtual/api.ts';
 import type { ServerState } from '../../sim/trace/trace.ts';
 import { watchForDeadEnd } from './dead-end.ts';

@@ -4,8 +4,8 @@
  * explained in the terms of the Raft paper.
  */
 import { majority } from '../../raft/quorum.ts';
-import type { Executor } from '../../sim/script/executor.ts';
-import { waitForNextLine } from '../../sim/script/script.ts';
+import type { Executor } from '../../script/executor.ts';
+import { waitForNextLine } from '../../script/script.ts';
 import type { TimedCommand } from '../../sim/virtual/api.ts';
 import { findEntry, findTerm } from '../../sim/trace/safety.ts';
 import type { Frame, LogEntry, ServerState, Trace } from '../../sim/trace/trace.ts';

@@ -7,7 +7,7 @@ import type { DashboardState } from '../../../src/dashboard/state/dashboard-stat
 import { handleKey } from '../../../src/dashboard/input/keys.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { Random } from '../../../src/lib/random.ts';
-import { type CommandDefinition, COMMANDS, matchesCommand } from '../../../src/sim/script/commands.ts';
+import { type CommandDefinition, COMMANDS, matchesCommand } from '../../../src/script/commands.ts';
 
 export interface Input {
   readonly name: string;

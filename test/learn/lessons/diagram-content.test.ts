@@ -10,7 +10,7 @@ import { describeRule } from '../../../src/learn/lessons/rules.ts';
 import { layOutDiagram, measureCommand } from '../../../src/learn/web/pictures/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
+import type { Executor } from '../../../src/script/executor.ts';
 import type { Frame, LogEntry, ServerState, Trace, TraceEvent, Violation } from '../../../src/sim/trace/trace.ts';
 import { findViolation } from '../../sim/trace/find-violation.ts';
 import { LONG } from '../../support/tags.ts';

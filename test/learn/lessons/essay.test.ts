@@ -5,8 +5,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { ALL_SECTIONS, listRuns, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
-import { waitForNextLine } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/script/executor.ts';
+import { waitForNextLine } from '../../../src/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 import { LONG } from '../../support/tags.ts';
 

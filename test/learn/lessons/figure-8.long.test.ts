@@ -9,8 +9,8 @@ import { playLevel } from '../../../src/learn/lessons/level-play.ts';
 import { findFeedback } from '../../../src/learn/lessons/pauses.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
-import { waitForNextLine } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/script/executor.ts';
+import { waitForNextLine } from '../../../src/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 
 const LEVEL = defined(

@@ -6,8 +6,8 @@ import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { findRuleEffect } from '../../../src/learn/lessons/rule-effect.ts';
 import { formatPauseReason, type PauseReason, watchForPause } from '../../../src/learn/lessons/pauses.ts';
 import { at } from '../../../src/lib/assert.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
-import { waitForNextLine } from '../../../src/sim/script/script.ts';
+import type { Executor } from '../../../src/script/executor.ts';
+import { waitForNextLine } from '../../../src/script/script.ts';
 import { startExecutor } from './start-executor.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
 

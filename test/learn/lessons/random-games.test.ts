@@ -7,9 +7,9 @@ import { parseAction, startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { parseCondition } from '../../../src/sim/script/conditions.ts';
-import type { Executor } from '../../../src/sim/script/executor.ts';
-import { waitForNextLine } from '../../../src/sim/script/script.ts';
+import { parseCondition } from '../../../src/script/conditions.ts';
+import type { Executor } from '../../../src/script/executor.ts';
+import { waitForNextLine } from '../../../src/script/script.ts';
 import { DEEP, LONG } from '../../support/tags.ts';
 import { startExecutor } from './start-executor.ts';
 

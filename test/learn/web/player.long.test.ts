@@ -7,7 +7,7 @@ import { IDLE_MS } from '../../../src/learn/web/play/player.ts';
 import { COMMANDS_MAX, RUN_MS_MAX } from '../../../src/learn/web/play/scene.ts';
 import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
-import { formatAction } from '../../../src/sim/script/action.ts';
+import { formatAction } from '../../../src/script/action.ts';
 import { type SharedRun, decodeRun, encodeRun } from '../../../src/sim/virtual/run-text.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 

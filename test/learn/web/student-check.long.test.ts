@@ -13,7 +13,7 @@ import * as playbackSpeed from '../../../src/learn/web/play/playback-speed.ts';
 import { checkAsStudent, checkNotice } from '../../../src/learn/web/play/student-check.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
+import { Executor } from '../../../src/script/executor.ts';
 import { ADVICE_WALKS } from './advice-walks.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 import { sampleRows } from '../../support/tags.ts';

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
-import { parseScript, runScript } from '../../../src/sim/script/script.ts';
+import { parseScript, runScript } from '../../../src/script/script.ts';
 import { buildSchedulerOptions } from '../../../src/sim/virtual/run-settings.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { LONG } from '../../support/tags.ts';

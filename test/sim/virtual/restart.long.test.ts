@@ -1,7 +1,7 @@
 /** Tests that a run on a simulated cluster does not depend on the runs before it. */
 import { expect, onTestFinished, test } from 'vitest';
 import { parseAction } from '../../../src/learn/lessons/lesson.ts';
-import { waitForNextLine } from '../../../src/sim/script/script.ts';
+import { waitForNextLine } from '../../../src/script/script.ts';
 import { startExecutor } from '../../learn/lessons/start-executor.ts';
 
 test.each(['add', 'replace n3'])('a run that is abandoned during "%s" does not affect the next run', async (change) => {

@@ -4,7 +4,7 @@ import { at } from '../../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
-import { parseScript, runScript } from '../../../src/sim/script/script.ts';
+import { parseScript, runScript } from '../../../src/script/script.ts';
 import { decodeRun, encodeRun, packBytes, type SharedRun, unpackBytes } from '../../../src/sim/virtual/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 

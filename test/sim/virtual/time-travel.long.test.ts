@@ -3,9 +3,9 @@ import { afterEach, describe, expect, test } from 'vitest';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
-import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
-import type { ActionResult } from '../../../src/sim/script/action.ts';
+import { parseCommand } from '../../../src/script/commands.ts';
+import { Executor } from '../../../src/script/executor.ts';
+import type { ActionResult } from '../../../src/script/action.ts';
 
 const executors: Executor[] = [];
 

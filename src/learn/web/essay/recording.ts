@@ -3,7 +3,7 @@
  * simulator.
  */
 import { at, defined } from '../../../lib/assert.ts';
-import { waitForNextLine } from '../../../sim/script/script.ts';
+import { waitForNextLine } from '../../../script/script.ts';
 import type { Frame, Trace, Violation } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/section.ts';
 import { parseAction } from '../../lessons/lesson.ts';

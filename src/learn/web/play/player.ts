@@ -5,9 +5,9 @@
  */
 import { at, defined } from '../../../lib/assert.ts';
 import { getErrorMessage, OxideError } from '../../../lib/errors.ts';
-import { type Action, formatAction } from '../../../sim/script/action.ts';
-import type { Executor } from '../../../sim/script/executor.ts';
-import { describeOutcome } from '../../../sim/script/script.ts';
+import { type Action, formatAction } from '../../../script/action.ts';
+import type { Executor } from '../../../script/executor.ts';
+import { describeOutcome } from '../../../script/script.ts';
 import type { Trace, Violation } from '../../../sim/trace/trace.ts';
 import { parseAction, parseGoals } from '../../lessons/lesson.ts';
 import { isLevel, runsOnAfterViolation } from '../../lessons/level.ts';

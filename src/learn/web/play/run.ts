@@ -7,10 +7,10 @@
 import { at } from '../../../lib/assert.ts';
 import { OxideError } from '../../../lib/errors.ts';
 import { mutantRegistry } from '../../../sim/mutants/index.ts';
-import { type Action, isOmittedFromCommandLog, performAction } from '../../../sim/script/action.ts';
-import { parseCommand } from '../../../sim/script/commands.ts';
-import { Executor } from '../../../sim/script/executor.ts';
-import { waitForNextLine } from '../../../sim/script/script.ts';
+import { type Action, isOmittedFromCommandLog, performAction } from '../../../script/action.ts';
+import { parseCommand } from '../../../script/commands.ts';
+import { Executor } from '../../../script/executor.ts';
+import { waitForNextLine } from '../../../script/script.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import type { Trace } from '../../../sim/trace/trace.ts';
 import { VirtualCluster } from '../../../sim/virtual/virtual-cluster.ts';

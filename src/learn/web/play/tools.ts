@@ -3,8 +3,8 @@
  * cluster.
  */
 import { at, defined } from '../../../lib/assert.ts';
-import { formatAction } from '../../../sim/script/action.ts';
-import { matchesCommand } from '../../../sim/script/commands.ts';
+import { formatAction } from '../../../script/action.ts';
+import { matchesCommand } from '../../../script/commands.ts';
 import type { Frame, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { isLevel } from '../../lessons/level.ts';

@@ -1,9 +1,9 @@
 /** Tests that the executor performs commands on a real cluster in real time, and under load. */
 import { expect, onTestFinished, test } from 'vitest';
-import { connect } from '../../../src/client.ts';
-import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { sharedCluster, startCluster } from '../../cluster/support.ts';
-import { until } from '../../support/until.ts';
+import { connect } from '../../src/client.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { sharedCluster, startCluster } from '../cluster/support.ts';
+import { until } from '../support/until.ts';
 import { openExecutor } from './open-executor.ts';
 
 const getSharedCluster = sharedCluster({ clientPorts: true });

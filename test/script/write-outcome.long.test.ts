@@ -1,15 +1,15 @@
 /** Tests that the logs of the nodes show whether a write without a response was committed or dropped. */
 import { afterEach, expect, test } from 'vitest';
-import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import type { ClientRequest } from '../../../src/sim/script/client-request.ts';
-import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import type { ClientRequest } from '../../src/script/client-request.ts';
+import { parseCommand } from '../../src/script/commands.ts';
+import { Executor } from '../../src/script/executor.ts';
 import {
   type TrackedWrite,
   createTrackedWrite,
   listNodesWithWrite,
   updateTrackedWrite,
-} from '../../../src/sim/script/write-outcome.ts';
+} from '../../src/script/write-outcome.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 

@@ -1,7 +1,7 @@
 /** Tests the command language of key bindings, prompts and scripts. */
 import { describe, expect, test } from 'vitest';
-import { type Action, formatAction } from '../../../src/sim/script/action.ts';
-import { COMMANDS, parseCommand } from '../../../src/sim/script/commands.ts';
+import { type Action, formatAction } from '../../src/script/action.ts';
+import { COMMANDS, parseCommand } from '../../src/script/commands.ts';
 
 function parseAction(text: string): Action {
   const parsed = parseCommand(text);

@@ -2,13 +2,13 @@
  * Tests that the check of the client history detects a write that was lost by a mutant (a node with a deliberate bug).
  */
 import { afterEach, expect, test } from 'vitest';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
-import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
-import type { ActionResult } from '../../../src/sim/script/action.ts';
-import { assert } from '../../../src/lib/assert.ts';
-import { awaitInVirtualTime } from '../../client/cluster/virtual-fixture.ts';
+import { mutantRegistry } from '../../src/sim/mutants/index.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { parseCommand } from '../../src/script/commands.ts';
+import { Executor } from '../../src/script/executor.ts';
+import type { ActionResult } from '../../src/script/action.ts';
+import { assert } from '../../src/lib/assert.ts';
+import { awaitInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 

@@ -1,10 +1,10 @@
 /** Tests how a lease ends in a simulated cluster: by the command `expire`, or when its time is over. */
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
-import type { StoreClient } from '../../../src/client/store-client.ts';
-import { createPut } from '../../../src/kv/operation.ts';
-import { textToLatin1 } from '../../../src/lib/bytes.ts';
-import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { awaitInVirtualTime } from '../../client/cluster/virtual-fixture.ts';
+import type { StoreClient } from '../../src/client/store-client.ts';
+import { createPut } from '../../src/kv/operation.ts';
+import { textToLatin1 } from '../../src/lib/bytes.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { awaitInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 import { openExecutor } from './open-executor.ts';
 
 const TTL_MS = 10_000;

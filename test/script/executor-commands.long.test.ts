@@ -1,8 +1,8 @@
 /** Tests that the executor performs commands on a cluster. */
 import { expect, onTestFinished, test } from 'vitest';
-import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { awaitInVirtualTime } from '../../client/cluster/virtual-fixture.ts';
-import { startCluster } from '../../cluster/support.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { awaitInVirtualTime } from '../client/cluster/virtual-fixture.ts';
+import { startCluster } from '../cluster/support.ts';
 import { openExecutor } from './open-executor.ts';
 
 test('the loss of an acknowledged write is reported as a violation', async () => {

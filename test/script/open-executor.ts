@@ -1,8 +1,8 @@
 /** Opens an executor that performs lines of text for the current test. */
 import { onTestFinished } from 'vitest';
-import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
-import type { InteractiveCluster } from '../../../src/sim/virtual/api.ts';
+import { parseCommand } from '../../src/script/commands.ts';
+import { Executor } from '../../src/script/executor.ts';
+import type { InteractiveCluster } from '../../src/sim/virtual/api.ts';
 
 export function openExecutor(cluster: InteractiveCluster): {
   executor: Executor;

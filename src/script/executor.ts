@@ -1,12 +1,12 @@
 /** Executes the user's actions on a cluster, and reports the result of each. */
-import { type Clock, SYSTEM_CLOCK } from '../../client/clock.ts';
-import type { LogClient, WriteResult } from '../../client/api.ts';
-import { StoreClient } from '../../client/store-client.ts';
-import type { InteractiveCluster, RunSetup, TimeControl } from '../virtual/api.ts';
-import type { ClusterView } from '../../cluster/view.ts';
-import { assert, unreachable } from '../../lib/assert.ts';
-import { hadNoEffect, OxideError } from '../../lib/errors.ts';
-import { ExpectationFailure } from '../engine/selectors.ts';
+import { type Clock, SYSTEM_CLOCK } from '../client/clock.ts';
+import type { LogClient, WriteResult } from '../client/api.ts';
+import { StoreClient } from '../client/store-client.ts';
+import type { InteractiveCluster, RunSetup, TimeControl } from '../sim/virtual/api.ts';
+import type { ClusterView } from '../cluster/view.ts';
+import { assert, unreachable } from '../lib/assert.ts';
+import { hadNoEffect, OxideError } from '../lib/errors.ts';
+import { ExpectationFailure } from '../sim/engine/selectors.ts';
 import {
   type ActionContext,
   type ActionResult,
@@ -19,7 +19,7 @@ import {
   performAction,
 } from './action.ts';
 import type { ClientRequest } from './client-request.ts';
-import { ClientHistory, type History, type ObservedStep } from '../linearizability/client-history.ts';
+import { ClientHistory, type History, type ObservedStep } from '../sim/linearizability/client-history.ts';
 import type { Condition, RequestStatus, ConditionContext } from './conditions.ts';
 import { expireLease } from './expire.ts';
 import { RevisionHistory } from './revision-history.ts';

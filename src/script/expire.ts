@@ -1,8 +1,8 @@
 /** Implements the `expire` command, which ends a lease immediately. */
-import type { StoreClient } from '../../client/store-client.ts';
-import { textToLatin1 } from '../../lib/bytes.ts';
-import { OxideError } from '../../lib/errors.ts';
-import { createRejectionError } from '../../net/rejection.ts';
+import type { StoreClient } from '../client/store-client.ts';
+import { textToLatin1 } from '../lib/bytes.ts';
+import { OxideError } from '../lib/errors.ts';
+import { createRejectionError } from '../net/rejection.ts';
 
 /**
  * Generated lease ids have at least this many hex digits. Shorter numbers are read only as decimal, because otherwise a

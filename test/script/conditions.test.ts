@@ -1,14 +1,14 @@
 /** Tests the conditions that scripts and lessons can expect of a cluster. */
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
-import type { ClusterView } from '../../../src/cluster/view.ts';
-import type { ActionResult } from '../../../src/sim/script/action.ts';
-import { parseCommand } from '../../../src/sim/script/commands.ts';
-import { CONDITIONS, parseCondition } from '../../../src/sim/script/conditions.ts';
-import { Executor } from '../../../src/sim/script/executor.ts';
-import { parseScript, runScript } from '../../../src/sim/script/script.ts';
-import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
-import { startCluster } from '../../cluster/support.ts';
-import { LONG } from '../../support/tags.ts';
+import type { ClusterView } from '../../src/cluster/view.ts';
+import type { ActionResult } from '../../src/script/action.ts';
+import { parseCommand } from '../../src/script/commands.ts';
+import { CONDITIONS, parseCondition } from '../../src/script/conditions.ts';
+import { Executor } from '../../src/script/executor.ts';
+import { parseScript, runScript } from '../../src/script/script.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { startCluster } from '../cluster/support.ts';
+import { LONG } from '../support/tags.ts';
 
 const LONG_TEXT = 'größe'.repeat(30);
 
