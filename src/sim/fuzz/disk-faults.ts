@@ -82,13 +82,13 @@ export class DiskFaults {
 
   /** Returns the faults that destroy data. Such a fault is skipped if the cluster could not survive it. */
   #createDataLossFaults(): Readonly<Record<DataLossFault, InjectFault>> {
-    const { plan, scheduler, supervisor } = this.#target;
+    const { plan, scheduler, serviceManager } = this.#target;
     return {
       wipe: (id) => {
         if (!this.#tryMarkDamaged(id, 'lost')) return undefined;
         this.wipedNodes.add(id);
         scheduler.wipe(id, false);
-        supervisor.scheduleRestart(id);
+        serviceManager.scheduleRestart(id);
         return `wipe n${id}`;
       },
       bitRot: (id) => (this.#tryMarkDamaged(id, 'corrupt') ? this.#corrupt(id, 'flip') : undefined),
@@ -234,7 +234,7 @@ export class DiskFaults {
 
   #cutPowerOfLyingDisk(id: NodeId, random: Random): void {
     if (!this.#lyingDisks.delete(id)) return;
-    const { plan, scheduler, supervisor } = this.#target;
+    const { plan, scheduler, serviceManager } = this.#target;
     const others = plan.nodes.filter((other) => other !== id);
     this.wipedNodes.add(id);
     this.#isolatedNodes.add(id);
@@ -245,15 +245,15 @@ export class DiskFaults {
     }
     scheduler.setDiskFaults(id, HEALTHY_DISK);
     scheduler.cutPower(id, random.pick(['random', 'random', 'loseAll'] as const));
-    supervisor.scheduleRestart(id);
+    serviceManager.scheduleRestart(id);
     this.#schedule.after(plan.electionMs * (2 + 4 * random.fraction()), () => this.#replaceDisk(id, others));
   }
 
   #replaceDisk(id: NodeId, others: readonly NodeId[]): void {
     if (!this.#isolatedNodes.delete(id)) return;
-    const { scheduler, supervisor } = this.#target;
+    const { scheduler, serviceManager } = this.#target;
     scheduler.wipe(id, false);
-    supervisor.scheduleRestart(id);
+    serviceManager.scheduleRestart(id);
     for (const other of others) {
       scheduler.network.restore(id, other);
       scheduler.network.restore(other, id);

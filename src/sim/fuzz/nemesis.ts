@@ -321,13 +321,13 @@ export class Nemesis {
    * its data directory, and then adds a new machine with the same id.
    */
   #awaitRemoval(id: NodeId, random: Random, pollsLeft: number): void {
-    const { plan, scheduler, supervisor, onNodeReplaced } = this.#target;
+    const { plan, scheduler, serviceManager, onNodeReplaced } = this.#target;
     this.schedule.after(plan.electionMs * REMOVAL_POLL_INTERVAL, () => {
       if (!this.#isRemoved(id)) return pollsLeft > 1 ? this.#awaitRemoval(id, random, pollsLeft - 1) : undefined;
       scheduler.annotate(`n${id} is removed: replace its machine`);
       onNodeReplaced(id);
       scheduler.wipe(id, true);
-      supervisor.scheduleRestart(id);
+      serviceManager.scheduleRestart(id);
       this.#addMember(id, random, ADD_REQUESTS_MAX);
     });
   }

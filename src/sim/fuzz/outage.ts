@@ -16,10 +16,10 @@ export const OUTAGE_PATH = 'ends without a leader: ';
 export type Outage = 'too many voters cannot start' | 'a loss of unknown extent' | 'no voter has the lost entries';
 
 /** Returns why no node can be elected, or undefined if one can be, or if damage is not the reason. */
-export function findOutage({ scheduler, supervisor, nemesis }: RunState): Outage | undefined {
+export function findOutage({ scheduler, serviceManager, nemesis }: RunState): Outage | undefined {
   const running = scheduler.nodes.flatMap(({ observation }) => observation ?? []);
   // A node is abandoned only after it has reported corruption on a disk that really was damaged.
-  const { abandonedNodes } = supervisor;
+  const { abandonedNodes } = serviceManager;
   if (running.length + abandonedNodes.size < scheduler.nodes.length) return undefined;
   if (running.some((candidate) => canWin(candidate, running))) return undefined;
 

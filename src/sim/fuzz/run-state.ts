@@ -7,14 +7,14 @@ import type { Scheduler } from '../engine/scheduler.ts';
 import type { RunPlan } from './generate.ts';
 import type { Nemesis } from './nemesis.ts';
 import type { TrafficMeter } from './availability.ts';
-import type { Supervisor } from './supervisor.ts';
+import type { ServiceManager } from './service-manager.ts';
 import type { Workload } from './workload.ts';
 
 /** The part of a run that a phase may read and control. */
 export interface RunState {
   readonly plan: RunPlan;
   readonly scheduler: Scheduler;
-  readonly supervisor: Supervisor;
+  readonly serviceManager: ServiceManager;
   readonly nemesis: Nemesis;
   readonly workload: Workload;
   readonly traffic: TrafficMeter;

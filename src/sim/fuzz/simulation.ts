@@ -26,7 +26,7 @@ import type { SchedulerObserver } from '../engine/scheduler-observer.ts';
 import { TrafficMeter } from './availability.ts';
 import { checkResourceExhaustion } from './exhaustion.ts';
 import { SteadyRun } from './steady.ts';
-import { Supervisor } from './supervisor.ts';
+import { ServiceManager } from './service-manager.ts';
 import { checkMissingSegments, checkTampering, corruptColdTable, corruptDeposedLeader } from './tampering.ts';
 import { type InvariantName, fail } from './violation.ts';
 import { Workload, type WorkloadOptions } from './workload.ts';
@@ -48,7 +48,7 @@ type StoppedNodeResult = Extract<HostResult, { readonly kind: 'down' }>;
 export class Simulation implements RunState, SchedulerObserver {
   readonly plan: RunPlan;
   readonly scheduler: Scheduler;
-  readonly supervisor: Supervisor;
+  readonly serviceManager: ServiceManager;
   readonly nemesis: Nemesis;
   readonly workload: Workload;
   readonly #expiringKeys: ExpiringKeys;
@@ -99,9 +99,9 @@ export class Simulation implements RunState, SchedulerObserver {
     });
     this.scheduler = scheduler;
 
-    this.supervisor = new Supervisor(scheduler, { seed, electionMs });
+    this.serviceManager = new ServiceManager(scheduler, { seed, electionMs });
     const onNodeReplaced = (id: NodeId): void => this.#invariants.recordWipe(id);
-    this.nemesis = new Nemesis({ scheduler, supervisor: this.supervisor, plan, onNodeReplaced });
+    this.nemesis = new Nemesis({ scheduler, serviceManager: this.serviceManager, plan, onNodeReplaced });
 
     const clientOptions: Pick<WorkloadOptions, 'nowMs' | 'send'> = {
       nowMs: () => scheduler.nowMs,
@@ -155,7 +155,7 @@ export class Simulation implements RunState, SchedulerObserver {
 
   get recoverableNodes(): readonly NodeId[] {
     return this.plan.nodes.filter(
-      (id) => !this.nemesis.diskFaults.wipedNodes.has(id) && !this.supervisor.abandonedNodes.has(id),
+      (id) => !this.nemesis.diskFaults.wipedNodes.has(id) && !this.serviceManager.abandonedNodes.has(id),
     );
   }
 
@@ -210,7 +210,7 @@ export class Simulation implements RunState, SchedulerObserver {
     if (this.#isChecked(node)) this.#checkTurn(node, result);
     for (const { text } of result.events) this.#paths.add(text);
     for (const situation of listLossSituations(this, node, result)) this.#paths.add(`${LOSS_PATH}${situation}`);
-    if (hasStopped(result.observation.storage)) this.supervisor.scheduleKill(node);
+    if (hasStopped(result.observation.storage)) this.serviceManager.scheduleKill(node);
     this.nemesis.onTurnFinished(node, result.observation);
   }
 
@@ -240,8 +240,8 @@ export class Simulation implements RunState, SchedulerObserver {
     if (this.#isChecked(node)) this.#invariants.recordDown(node, result, isMidTurn);
     else if (cause === 'bug') fail('assertion', `n${node} died: ${reason}`);
     this.#paths.add(`is down: ${cause}${isMidTurn ? ' in a turn' : ''}`);
-    if (cause === 'corruption') this.supervisor.abandonedNodes.add(node);
-    else this.supervisor.scheduleRestart(node);
+    if (cause === 'corruption') this.serviceManager.abandonedNodes.add(node);
+    else this.serviceManager.scheduleRestart(node);
   }
 
   onRequestSubmitted(id: number, _node: NodeId, request: Request): void {
@@ -260,7 +260,7 @@ export class Simulation implements RunState, SchedulerObserver {
 
   #startNodes(): void {
     const { plan, scheduler } = this;
-    for (const [i, id] of plan.nodes.entries()) this.supervisor.startAfter(id, i);
+    for (const [i, id] of plan.nodes.entries()) this.serviceManager.startAfter(id, i);
     if (!plan.hasWarmUp) return;
     const untilMs = 40 * plan.electionMs + 1000;
     const initialMembers = plan.nodeSettings.voters.map((id) => scheduler.node(id));

@@ -3,12 +3,12 @@ import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { RunPlan } from './generate.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
-import type { Supervisor } from './supervisor.ts';
+import type { ServiceManager } from './service-manager.ts';
 
 /** The cluster into which faults are injected. */
 export interface FaultTarget {
   readonly scheduler: Scheduler;
-  readonly supervisor: Supervisor;
+  readonly serviceManager: ServiceManager;
   readonly plan: RunPlan;
   /** Called when a node is replaced by a new node, which has neither the log nor the votes of the old one. */
   readonly onNodeReplaced: (id: NodeId) => void;

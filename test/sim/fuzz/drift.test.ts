@@ -12,7 +12,7 @@ import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { FaultSchedule } from '../../../src/sim/fuzz/fault-schedule.ts';
 import { type RunPlan, generateRunPlan } from '../../../src/sim/fuzz/generate.ts';
 import { Nemesis } from '../../../src/sim/fuzz/nemesis.ts';
-import { Supervisor } from '../../../src/sim/fuzz/supervisor.ts';
+import { ServiceManager } from '../../../src/sim/fuzz/service-manager.ts';
 import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 
@@ -62,8 +62,8 @@ test('the fault `drift` moves the pending timer of a complete node', () => {
   const rates = SEEDS.map((seed) => {
     const plan = createDriftPlan(seed);
     const { scheduler, firedAfterMs } = startNodeWithTimer(plan);
-    const supervisor = new Supervisor(scheduler, { seed: 'test', electionMs: plan.electionMs });
-    new Nemesis({ plan, scheduler, supervisor, onNodeReplaced: ignore }).start(undefined);
+    const serviceManager = new ServiceManager(scheduler, { seed: 'test', electionMs: plan.electionMs });
+    new Nemesis({ plan, scheduler, serviceManager, onNodeReplaced: ignore }).start(undefined);
     scheduler.run(3 * TIMER_MS);
     expect(firedAfterMs, `seed ${seed}`).toEqual([expect.closeTo(TIMER_MS, 3)]);
     return scheduler.node(1).clock.rate;

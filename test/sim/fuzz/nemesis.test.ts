@@ -5,7 +5,7 @@ import type { NodeHost } from '../../../src/sim/engine/host.ts';
 import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
 import { generateRunPlan } from '../../../src/sim/fuzz/generate.ts';
 import { Nemesis } from '../../../src/sim/fuzz/nemesis.ts';
-import { Supervisor } from '../../../src/sim/fuzz/supervisor.ts';
+import { ServiceManager } from '../../../src/sim/fuzz/service-manager.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 
 const ignore = (): void => undefined;
@@ -41,8 +41,8 @@ function replaceMachines(): ReadonlySet<number> {
   for (const id of plan.nodes) scheduler.start(id);
 
   const replacedIds = new Set<number>();
-  const supervisor = new Supervisor(scheduler, { seed: 'test', electionMs: plan.electionMs });
-  new Nemesis({ plan, scheduler, supervisor, onNodeReplaced: (id) => void replacedIds.add(id) }).start(undefined);
+  const serviceManager = new ServiceManager(scheduler, { seed: 'test', electionMs: plan.electionMs });
+  new Nemesis({ plan, scheduler, serviceManager, onNodeReplaced: (id) => void replacedIds.add(id) }).start(undefined);
   scheduler.run(20);
   leader.config = bootstrapConfig([1]);
   scheduler.run(5 * plan.electionMs);

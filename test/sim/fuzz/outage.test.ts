@@ -20,7 +20,7 @@ function createRun(states: readonly NodeState[], areDisksDamaged = true): RunSta
   });
   const run: unknown = {
     scheduler: { nodes, config },
-    supervisor: { abandonedNodes: new Set(ids.filter((id) => states[id - 1] === 'abandoned')) },
+    serviceManager: { abandonedNodes: new Set(ids.filter((id) => states[id - 1] === 'abandoned')) },
     nemesis: { diskFaults: { damagedNodes: new Set(areDisksDamaged ? ids : []) } },
   };
   // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- findOutage reads only these fields.

@@ -1,4 +1,4 @@
-/** Acts like a service manager: restarts crashed nodes after a while, and kills nodes whose disk has failed. */
+/** Acts like systemd: restarts crashed nodes after a while, and kills nodes whose disk has failed. */
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
@@ -6,7 +6,7 @@ import type { Scheduler } from '../engine/scheduler.ts';
 /** The shortest delay of a restart. */
 const RESTART_MS_MIN = 20;
 
-export class Supervisor {
+export class ServiceManager {
   readonly #scheduler: Scheduler;
   readonly #electionMs: number;
   readonly #randomByNode: ReadonlyMap<NodeId, Random>;
@@ -25,6 +25,7 @@ export class Supervisor {
   constructor(scheduler: Scheduler, { seed, electionMs }: { readonly seed: string; readonly electionMs: number }) {
     this.#scheduler = scheduler;
     this.#electionMs = electionMs;
+    // The label is part of the seed. Changing it would change every run, including those of the corpus.
     this.#randomByNode = new Map(scheduler.nodes.map(({ id }) => [id, new Random(`${seed}/supervisor/${id}`)]));
   }
 
