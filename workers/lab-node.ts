@@ -1,8 +1,8 @@
 /** The entry point of the process of `oxide-kv lab run`, and of its threads. All logic is in src/lab/live. */
 import { parentPort, workerData } from 'node:worker_threads';
-import { Supervisor } from '../src/lab/live/supervisor.ts';
+import { ThreadMonitor } from '../src/lab/live/thread-monitor.ts';
 import { NodeThread } from '../src/lab/live/thread.ts';
 import { at } from '../src/lib/assert.ts';
 
-if (parentPort === null) await new Supervisor(at(process.argv, 2), at(process.argv, 3)).run();
+if (parentPort === null) await new ThreadMonitor(at(process.argv, 2), at(process.argv, 3)).run();
 else new NodeThread(workerData, parentPort).run();

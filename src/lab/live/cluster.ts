@@ -1,5 +1,5 @@
 /**
- * Runs five of the student's nodes in real time. Their threads belong to a child process, which runs supervisor.ts,
+ * Runs five of the student's nodes in real time. Their threads belong to a child process, which runs thread-monitor.ts,
  * because V8 ends the whole process when a thread runs out of memory in one large allocation.
  */
 import { type ChildProcess, fork } from 'node:child_process';
@@ -11,7 +11,7 @@ import { resolvePackageFile } from '../../cluster/package-files.ts';
 import { discardPath } from '../../storage/fs.ts';
 import type { CodeError } from '../protocol.ts';
 import { explainExit, killAdapter, STDERR_CHARACTERS_MAX } from '../run-lab.ts';
-import type { LiveEvent, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
+import type { LiveEvent, LiveView, NodeAction, MonitorInput, MonitorOutput } from './protocol.ts';
 import { NODE_IDS } from './protocol.ts';
 
 /**
@@ -58,7 +58,7 @@ export class LiveCluster {
     let stderr = '';
     child.stderr?.on('data', (chunk) => (stderr = `${stderr}${chunk}`.slice(0, STDERR_CHARACTERS_MAX)));
     child.on('error', (error) => (stderr = String(error)));
-    child.on('message', (output: SupervisorOutput) => {
+    child.on('message', (output: MonitorOutput) => {
       this.view = output.view;
       for (const event of output.events) onEvent(event);
       failure ??= output.failure;
@@ -102,7 +102,7 @@ export class LiveCluster {
     await this.ended;
   }
 
-  #send(input: SupervisorInput): void {
+  #send(input: MonitorInput): void {
     // Sending fails only if the process has ended, which `ended` reports.
     this.#child.send(input, () => undefined);
   }

@@ -1,6 +1,6 @@
 /**
- * The plain data that a live cluster and its supervisor exchange. Texts from the student's code are already safe for a
- * terminal.
+ * The plain data that a live cluster and its thread monitor exchange. Texts from the student's code are already safe
+ * for a terminal.
  */
 import type { LinkView } from '../../cluster/view.ts';
 import type { EventLine } from '../../dashboard/state/dashboard-state.ts';
@@ -46,14 +46,14 @@ export interface LiveView {
 /** Something that happened. Node 0 stands for the whole cluster. The tone `muted` marks the output of `console.log`. */
 export type LiveEvent = Omit<EventLine, 'atMs'>;
 
-export type SupervisorInput =
+export type MonitorInput =
   | { readonly kind: 'act'; readonly action: NodeAction; readonly node: number }
   | { readonly kind: 'command'; readonly command: string; readonly node: number }
   | { readonly kind: 'snapshot'; readonly node: number }
   | { readonly kind: 'read'; readonly key: string; readonly node: number }
   | { readonly kind: 'links'; readonly faultyLinks: readonly LinkView[] };
 
-export interface SupervisorOutput {
+export interface MonitorOutput {
   readonly view: LiveView;
   readonly events: readonly LiveEvent[];
   /** The error that ends the cluster. */

@@ -30,9 +30,9 @@ import type { SourceSnapshot } from '../load/sources.ts';
 import { NODE_IDS } from './protocol.ts';
 
 /**
- * The cells that a thread shares with the supervisor. `isBusy` is 1 while the student's code runs. `entryCount` bounds
- * the length of a correct log. Cell `queued + id` has the size of the messages that are on their way from node `id`,
- * where 0 is the supervisor.
+ * The cells that a thread shares with the thread monitor. `isBusy` is 1 while the student's code runs. `entryCount`
+ * bounds the length of a correct log. Cell `queued + id` has the size of the messages that are on their way from node
+ * `id`, where 0 is the monitor.
  */
 export const CELL = { isFrozen: 0, isBusy: 1, checkedStep: 2, entryCount: 3, queued: 4 } as const;
 /** A link loses messages while this many KiB are on their way. Each message counts as at least 1 KiB. */
@@ -100,7 +100,7 @@ export type ThreadOutput =
 
 export class NodeThread {
   readonly #config: ThreadConfig;
-  readonly #supervisor: MessagePort;
+  readonly #monitor: MessagePort;
   readonly #cells: Int32Array;
   readonly #links: LinkFaultTable;
   readonly #program: StudentProgram;
@@ -116,9 +116,9 @@ export class NodeThread {
   /** The time at which all messages so far would have left, at the allowed rate. */
   #sentUntilMs = 0;
 
-  constructor(config: ThreadConfig, supervisor: MessagePort) {
+  constructor(config: ThreadConfig, monitor: MessagePort) {
     this.#config = config;
-    this.#supervisor = supervisor;
+    this.#monitor = monitor;
     this.#cells = config.cells;
     this.#links = new LinkFaultTable(config.links);
     this.#step = config.stepCount;
@@ -145,13 +145,13 @@ export class NodeThread {
     if (isFirst) return this.#report({ snapshot, optionalStages });
     const [header, savedState] = decodeUtf8Lossy(this.#stateFile.read(0, this.#stateFile.size())).split('\n');
     // The constructor may already send messages, so the ports are taken first.
-    for (let queued; (queued = receiveMessageOnPort(this.#supervisor));) this.#receive(queued.message);
+    for (let queued; (queued = receiveMessageOnPort(this.#monitor));) this.#receive(queued.message);
     this.#handle({ kind: 'start', peers, savedState }, JSON.parse(header || '{}').cause);
-    this.#supervisor.on('message', (input: ThreadInput) => this.#receive(input));
+    this.#monitor.on('message', (input: ThreadInput) => this.#receive(input));
   }
 
   #report(output: ThreadOutput): void {
-    this.#supervisor.postMessage(output);
+    this.#monitor.postMessage(output);
   }
 
   /**
@@ -178,8 +178,7 @@ export class NodeThread {
   }
 
   /**
-   * Persists, then reports, then sends. Wherever a crash falls, no peer sees a step that the supervisor will not hear
-   * of.
+   * Persists, then reports, then sends. Wherever a crash falls, no peer sees a step that the monitor will not hear of.
    */
   #handle(event: NodeEvent, cause?: StepReport['cause']): void {
     Atomics.wait(this.#cells, CELL.isFrozen, 1);
@@ -206,7 +205,7 @@ export class NodeThread {
     }
     if (this.#timers.size > this.#getBurstMax()) this.#fail(TIMERS_ERROR);
 
-    // The supervisor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see
+    // The monitor gets no `matchIndex`, because only an experiment can tell what its numbers mean (see
     // match-index.ts).
     const { log, matchIndex: _, ...fields } = newState;
     const keptCount = countCommonEntries(this.#state?.log ?? [], log);

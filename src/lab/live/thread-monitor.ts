@@ -22,7 +22,7 @@ import { ADAPTER_LIMITS, OWN_LIMITS, explainExit, HEAP_MIB_MAX } from '../run-la
 import { countCommonEntries, SafetyChecker, Violation } from '../search/safety.ts';
 import { INITIAL_STATE } from '../search/simulation.ts';
 import type { SourceSnapshot } from '../load/sources.ts';
-import type { LiveEvent, LiveNodeView, LiveView, NodeAction, SupervisorInput, SupervisorOutput } from './protocol.ts';
+import type { LiveEvent, LiveNodeView, LiveView, NodeAction, MonitorInput, MonitorOutput } from './protocol.ts';
 import { NODE_IDS } from './protocol.ts';
 import type { StepReport, ThreadConfig, ThreadInput, ThreadOutput } from './thread.ts';
 import { CELL, QUEUED_KIB_MAX } from './thread.ts';
@@ -95,7 +95,7 @@ class LiveNode {
   }
 }
 
-export class Supervisor {
+export class ThreadMonitor {
   readonly #nodes = NODE_IDS.map((id) => new LiveNode(id));
   readonly #safety = new SafetyChecker(this.#nodes, 4);
   readonly #links = new LinkFaultTable();
@@ -131,7 +131,7 @@ export class Supervisor {
     this.#start(at(this.#nodes, 0));
   }
 
-  #receive(input: SupervisorInput): void {
+  #receive(input: MonitorInput): void {
     if (input.kind === 'links') return this.#setLinks(input.faultyLinks);
     const node = at(this.#nodes, input.node - 1);
     switch (input.kind) {
@@ -217,7 +217,7 @@ export class Supervisor {
         this.#snapshot = output.snapshot;
         this.#optionalStages = output.optionalStages;
         // Node.js has queued the inputs that arrived before this moment.
-        process.on('message', (input: SupervisorInput) => this.#receive(input));
+        process.on('message', (input: MonitorInput) => this.#receive(input));
         return this.#nodes.forEach((each) => this.#start(each));
       }
 
@@ -377,7 +377,7 @@ export class Supervisor {
       optionalStages: this.#optionalStages,
       violation: this.#violation,
     };
-    const output: SupervisorOutput = { view, events: this.#events.splice(0), failure: this.#failure };
+    const output: MonitorOutput = { view, events: this.#events.splice(0), failure: this.#failure };
     this.#isSending = true;
     // After a failure, the process ends without waiting for the parent, which may be suspended.
     process.send?.(output, undefined, undefined, () => {
