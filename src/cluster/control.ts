@@ -68,8 +68,10 @@ export interface WorkerConfig {
         /** The other initial members or, for a node that joins, some nodes of the cluster. */
         readonly peers: readonly { readonly id: number; readonly address: Address }[];
       };
-  /** Holds two Int32. The thread is frozen while the first is not 0, and resets the second to show that it runs. */
+  /** Holds one Int32. The thread is frozen while it is not 0. */
   readonly freezeFlag: SharedArrayBuffer;
+  /** Holds one Int32. The supervisor adds 1 to it every second, and the thread resets it to show that it runs. */
+  readonly watchdogSeconds: SharedArrayBuffer;
   /** The flags of Node.js and V8 in this process, which determine the size of the thread's heap. */
   readonly runtimeFlags: string;
   /** The buffer of the node's `SharedHardwareFaults`, which holds the injected disk and clock faults. */

@@ -45,6 +45,8 @@ interface DriverOptions {
   readonly network: { readonly reachability: readonly PeerReachability[] };
   /** This memory is shared with the supervisor (see `WorkerConfig.freezeFlag`). */
   readonly freezeFlag: Int32Array;
+  /** This memory is shared too (see `WorkerConfig.watchdogSeconds`). */
+  readonly watchdogSeconds: Int32Array;
   /** The node's clock. The driver sets its rate according to `hardware.clock`. */
   readonly clock: NodeClock;
   readonly hardware: SharedHardwareFaults;
@@ -220,7 +222,7 @@ export class Driver {
    * how long they have been missing, and also needs the one report that shows their return.
    */
   #reportIfNeeded(): void {
-    Atomics.store(this.#options.freezeFlag, 1, 0); // See `WorkerHandle.onBlocked`.
+    Atomics.store(this.#options.watchdogSeconds, 0, 0); // See `WorkerHandle.onBlocked`.
     const events = this.#takeEvents();
     const hasDashboard = this.#options.logLevel === undefined;
     const isConnected = this.#node.leader !== 0 && !this.#hasUnreachablePeer && !this.#hasReportedUnreachablePeer;

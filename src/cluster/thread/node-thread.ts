@@ -163,6 +163,7 @@ async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerC
 
   const sharedState = {
     freezeFlag: new Int32Array(config.freezeFlag),
+    watchdogSeconds: new Int32Array(config.watchdogSeconds),
     hardware: new SharedHardwareFaults(config.hardware),
   };
   const { reportPort, logLevel } = config;

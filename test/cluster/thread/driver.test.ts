@@ -33,7 +33,8 @@ test('a node that always has work gets one turn per event loop iteration, even a
   const options = {
     node: fakeNode,
     network: { reachability: [] },
-    freezeFlag: new Int32Array(2),
+    freezeFlag: new Int32Array(1),
+    watchdogSeconds: new Int32Array(1),
     clock: new NodeClock(),
     hardware: new SharedHardwareFaults(),
     reportPort,
@@ -75,7 +76,8 @@ test(
       // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the fake has only the members that the driver uses
       node: node as unknown as Node,
       network: { reachability: [peer] },
-      freezeFlag: new Int32Array(2),
+      freezeFlag: new Int32Array(1),
+      watchdogSeconds: new Int32Array(1),
       clock: new NodeClock(),
       hardware: new SharedHardwareFaults(),
       reportPort,
