@@ -494,8 +494,9 @@ function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress
       ? `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in ` +
         `term ${last.term}, was less up-to-date. This is the election restriction (§5.4.1). It already stopped ` +
         `n${id} in the pre-vote, which compares logs as RequestVote does. ${pointToMessages('the replies')}`
-      : `This time no node refused n${id} because of its log, which is the election restriction (§5.4.1). A voter ` +
-        'checks other things first: the term, and with --lease-reads whether it has only just restarted.';
+      : `This time no node refused n${id} for having a less up-to-date log, so you did not see the election ` +
+        'restriction (§5.4.1) at work. A voter checks other things first: the term, and with --lease-reads whether ' +
+        'it has only just restarted.';
 
   return {
     pages: [
