@@ -18,7 +18,7 @@ import type { FileSystem } from '../../storage/fs.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../safety-hooks.ts';
 import type { NodeOptions } from '../env.ts';
 import { BootIds } from './boot-ids.ts';
-import { describeClusterMismatch } from './cluster-mismatch.ts';
+import { describeClusterMismatch } from './handshake-text.ts';
 import { PeerStore } from './peer-store.ts';
 import { type Origin, canAdoptRestoreId, describeRestoreMismatch, shouldAdoptRestoreId } from './restore-id.ts';
 

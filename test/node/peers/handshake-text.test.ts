@@ -1,6 +1,6 @@
 /** Checks what nodes say and log when they were started with different addresses. */
 import { describe, expect, test } from 'vitest';
-import { describeClusterMismatch } from '../../../src/node/peers/cluster-mismatch.ts';
+import { describeClusterMismatch } from '../../../src/node/peers/handshake-text.ts';
 import { RejectionLog } from '../../../src/node/peers/rejection-log.ts';
 
 describe('the refusal of a node with other addresses', () => {
