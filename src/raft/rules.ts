@@ -275,7 +275,7 @@ const DISK_FAULT_RULES = {
    * member.
    *
    * Second, leaders and candidates from before the removal take the id for the former member, so they reject this
-   * node's handshake (node/peers/handshakes.ts). One delayed append from such a leader may still arrive, but that
+   * node's handshake (node/peers/check-hello.ts). One delayed append from such a leader may still arrive, but that
    * leader cannot go on to send entries. To disregard such an append, `joinPosition` is the latest position received
    * before the first entry.
    *

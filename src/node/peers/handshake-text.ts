@@ -1,9 +1,16 @@
-/**
- * Explains why two nodes with different cluster names refuse each other. Neither node can know which of them is wrong,
- * and both log the same text. So the text blames neither, and gives up no directory that may hold data.
- */
+/** The sentences about handshakes. Each names a problem and, where there is one, its remedy. */
+import { unreachable } from '../../lib/assert.ts';
+import type { EnvelopeOf, RejectionCause } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
+import { isVoter } from '../../raft/membership.ts';
 import { describeListDifference, listExtraAddresses, parseClusterMembers } from '../../storage/cluster-name.ts';
+import type { NodeOptions } from '../env.ts';
+import type { OwnState } from './check-hello.ts';
+
+type Own = OwnState & { readonly memberAddressPolicy: NodeOptions['memberAddressPolicy'] };
+type Peer = EnvelopeOf<'hello'> & { readonly id: NodeId };
+/** What one of the two nodes of a handshake says about its cluster. */
+type Claim = Pick<Peer, 'id' | 'cluster' | 'initialMembers' | 'addedAtIndex'>;
 
 /** The remedy when a node that was started with `--join` seems to belong to another cluster. */
 const JOIN_REMEDY =
@@ -11,17 +18,90 @@ const JOIN_REMEDY =
   'and the same --cluster as the members or, if they have none, --peers with the addresses of all initial members';
 const ADDRESS_REMEDY =
   'Correct --peers or --addr on the wrong node; if it never joined a cluster, give it a new --data directory';
+const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories to their machines';
 
-/** What one of the two nodes of a handshake says about its cluster. */
-interface Claim {
-  readonly id: NodeId;
-  readonly cluster: string;
-  /** Whether the node was started to join a cluster, and has not been added yet. */
-  readonly isWaitingToJoin: boolean;
+/** The sentences with which the status lists a problem with a peer. */
+export const PEER_PROBLEMS = {
+  rejects: (id: NodeId, reason: string): string => `It refuses n${id}: ${reason}`,
+  rejectsDuplicate: (id: NodeId, reason: string): string => `It refuses a second n${id}: ${reason}`,
+  isRejectedBy: (id: NodeId, reason: string): string => `It is refused by n${id}: ${reason}`,
+  hasStopped: (id: NodeId, reason: string): string => `n${id} has stopped: ${reason}`,
+};
+
+export function describeRejection(why: RejectionCause, peer: Peer, own: Own): string {
+  const { id } = peer;
+  switch (why) {
+    case 'self':
+      return `n${id} is this node`;
+    case 'duplicate':
+      return describeDuplicate(id);
+    case 'otherRestore':
+      return describeRestoreMismatch(peer, own);
+    case 'otherCluster':
+      return describeClusterMismatch(peer, own);
+    case 'otherMembers': {
+      const peerMembers = formatNodeNames(peer.initialMembers);
+      const ownMembers = formatNodeNames(own.initialMembers);
+      return `n${id} was started with the initial members ${peerMembers}, but this cluster began with ${ownMembers}`;
+    }
+    case 'otherEngine': {
+      // Of the two nodes, the one that is not a voter yet is told to change its engine.
+      const [nodeToRestart, requiredEngine] = isVoter(own.config, own.id) ? [id, own.engine] : [own.id, peer.engine];
+      const remedy = `start n${nodeToRestart} with --engine ${requiredEngine} on an empty directory`;
+      return `n${id} uses the storage engine "${peer.engine}", but n${own.id} uses "${own.engine}": ${remedy}`;
+    }
+    case 'wiped':
+    case 'wipedInOtherCluster':
+      return `n${id} is on a new data directory, so it has lost its votes and acknowledgements: ${describeReplacement(id, own)}`;
+    case 'oldCopy': {
+      const problem = `n${id} runs on an old copy of its data directory, or two processes use its id`;
+      const remedy = `stop it, and if there is no newer copy, ${describeReplacement(id, own)}`;
+      return `${problem}. An old copy lacks its latest votes and acknowledgements: ${remedy}`;
+    }
+    case 'removed':
+      return `n${id} is no longer a member of this cluster`;
+    default:
+      return unreachable(why);
+  }
 }
 
+export function describeDuplicate(id: NodeId): string {
+  return `n${id} is used by two processes. Stop the one that has a copy of the data directory, or give it an id of its own`;
+}
+
+export function describeMajorityLoss(wipedVoters: readonly NodeId[]): string {
+  const problem = 'Too many voters have lost their data, so members cannot be changed';
+  const remedy = `start ${formatNodeNames(wipedVoters)} on their old directories`;
+  const ownKeys = `the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`;
+  const lastResort = `if those directories are lost, start a new cluster from a backup, or from ${ownKeys}`;
+  return `${problem}: ${remedy}; ${lastResort}`;
+}
+
+/** Explains why a node with an empty store serves no keys while a restored member runs. */
+export function describeEmptyStore(restoredMember: NodeId): string {
+  const problem = `n${restoredMember} comes from the restore of a backup, but this node does not, so it serves no keys`;
+  return `${problem}. To restore a cluster, ${RESTORE_REMEDY}`;
+}
+
+/** A restored directory may hold the only good copy of the data, so no remedy gives one up. */
+function describeRestoreMismatch(peer: Peer, own: Own): string {
+  if (peer.restoreId !== '' && own.restoreId !== '') {
+    return `n${peer.id} and n${own.id} come from separate restores, so their data differ: ${RESTORE_REMEDY}`;
+  }
+
+  const [restored, other] = peer.restoreId === '' ? [own, peer] : [peer, own];
+  const problem = `n${restored.id} comes from the restore of a backup, but n${other.id} does not`;
+  const text = `${problem}. To restore a cluster, ${RESTORE_REMEDY}`;
+  if (!other.isLogEmpty) return text;
+  return `${text}. If n${other.id} has only lost its disk, ${describeReplacement(other.id, own)}`;
+}
+
+/**
+ * Neither of two nodes with different cluster names can know which of them is wrong, and both log the same text. So the
+ * text blames neither, and gives up no directory that may hold data.
+ */
 export function describeClusterMismatch(peer: Claim, own: Claim): string {
-  const isEitherJoining = peer.isWaitingToJoin || own.isWaitingToJoin;
+  const isEitherJoining = isWaitingToJoin(peer) || isWaitingToJoin(own);
   const peerMembers = parseClusterMembers(peer.cluster);
   const ownMembers = parseClusterMembers(own.cluster);
   if (peerMembers === undefined || ownMembers === undefined) {
@@ -46,4 +126,20 @@ export function describeClusterMismatch(peer: Claim, own: Claim): string {
   const otherName = unlistedNode === peer ? `n${own.id}` : peerName;
   const problem = `${otherName} does not list ${differing[0]}, the --addr of n${unlistedNode.id}`;
   return `${problem}. Has that address changed? ${ADDRESS_REMEDY}`;
+}
+
+/** Returns whether a node was started to join a cluster, and has not been added yet. */
+function isWaitingToJoin({ initialMembers, addedAtIndex }: Claim): boolean {
+  return initialMembers.length === 0 && addedAtIndex === 0;
+}
+
+/** Names the commands that replace a member that has lost its data. */
+function describeReplacement(id: NodeId, { config, memberAddressPolicy }: Own): string {
+  const address = config.addresses.get(id) || 'ADDR';
+  const addArguments = memberAddressPolicy === 'none' ? `${id}` : `${id} ${address}`;
+  return `remove n${id} and add it again, with "oxide-kv member remove ${id}" and "oxide-kv member add ${addArguments}"`;
+}
+
+function formatNodeNames(ids: readonly NodeId[]): string {
+  return ids.map((id) => `n${id}`).join(' ');
 }

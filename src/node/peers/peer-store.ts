@@ -26,7 +26,7 @@ const FILE_NAME = 'peers.json';
 const PEERS_MAX = 10_000;
 
 /** The identity of a member's data directory, as the member reports it in its hello (handshake). */
-interface DirectoryIdentity extends BootId {
+export interface DirectoryIdentity extends BootId {
   /** The index at which the member was added, or 0 for an initial member. */
   readonly addedAtIndex: LogIndex;
   /** A wiped directory gets a new id. */

@@ -12,11 +12,11 @@ import type { Conditions } from '../conditions.ts';
 import type { PeerEndpoint, NodeOptions } from '../env.ts';
 import type { DiskGuard } from '../log/disk-guard.ts';
 import type { EventSink } from '../events.ts';
-import type { Handshakes } from './handshakes.ts';
+import { describeEmptyStore } from './handshake-text.ts';
+import type { Explanation, Handshakes } from './handshakes.ts';
 import type { Outbox } from './outbox.ts';
 import { CorruptionCheck } from './corruption-check.ts';
 import { RejectionLog } from './rejection-log.ts';
-import { describeEmptyStore } from './restore-id.ts';
 
 /** A rejected connection is no longer reported as a problem after this time without another attempt. */
 const REJECTED_CONNECTION_MS = 10_000;
@@ -50,8 +50,8 @@ export class Peers {
    */
   readonly stoppedPeers: Set<NodeId> = new Set();
   #clientAddress = '';
-  /** The reason why this node has stopped permanently. It is empty while the node works. */
-  #failureReason = '';
+  /** The reason why this node has stopped permanently. It is undefined while the node works. */
+  #failureReason: string | undefined;
   /** A description of the last connection that was rejected because it did not present the cluster's secret. */
   #rejectedConnection = { text: '', atMs: -Infinity };
   /** The configuration as of the last {@link syncConfig}. */
@@ -242,16 +242,16 @@ export class Peers {
   }
 
   /** Returns the rejection for a second process that connects with the id of a peer that is still running. */
-  createDuplicateRejection(peer: NodeId, runId: number, nowMs: number, reason?: string): Envelope {
-    const { rejection, isNew } = this.#node.handshakes.rejectDuplicate(peer, runId, nowMs, reason);
+  createDuplicateRejection(peer: NodeId, runId: number, nowMs: number, explanation?: Explanation): Envelope {
+    const { rejection, isNew } = this.#node.handshakes.rejectDuplicate(peer, runId, nowMs, explanation);
     if (isNew) this.#rejectionLog.add('rejectPeer', `refuses a second n${peer}: ${rejection.reason}`, nowMs);
     return rejection;
   }
 
   /** Returns the rejection for such a second process if its hello names another cluster, and otherwise undefined. */
   checkDuplicateHello(peer: NodeId, runId: number, hello: EnvelopeOf<'hello'>, nowMs: number): Envelope | undefined {
-    const reason = this.#node.handshakes.checkDuplicateCluster(peer, hello);
-    return reason === undefined ? undefined : this.createDuplicateRejection(peer, runId, nowMs, reason);
+    const explanation = this.#node.handshakes.checkDuplicateCluster(peer, hello);
+    return explanation === undefined ? undefined : this.createDuplicateRejection(peer, runId, nowMs, explanation);
   }
 
   /**
@@ -270,7 +270,7 @@ export class Peers {
     for (const id of ids) {
       const hello = this.#node.handshakes.createHello(id, this.#clientAddress);
       this.#node.outbox.add(id, memoryBytesMax === undefined ? hello : { ...hello, memoryBytesMax });
-      if (this.#failureReason !== '') this.#node.outbox.add(id, { kind: 'alarm', reason: this.#failureReason });
+      if (this.#failureReason !== undefined) this.#node.outbox.add(id, { kind: 'alarm', reason: this.#failureReason });
     }
   }
 }

@@ -226,7 +226,7 @@ describe('SocketTransport with untrusted connections', () => {
     await closed;
     const rejection: Envelope = {
       kind: 'rejection',
-      isDataLoss: false,
+      why: 'duplicate',
       reason: 'another is there',
       configIndex: 0,
       runId: 6,

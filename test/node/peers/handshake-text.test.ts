@@ -4,7 +4,7 @@ import { describeClusterMismatch } from '../../../src/node/peers/handshake-text.
 import { RejectionLog } from '../../../src/node/peers/rejection-log.ts';
 
 describe('the refusal of a node with other addresses', () => {
-  const own = { id: 1, cluster: '1=a:1,2=b:1,3=c:1', isWaitingToJoin: false };
+  const own = { id: 1, cluster: '1=a:1,2=b:1,3=c:1', initialMembers: [1, 2, 3], addedAtIndex: 0 };
   const remedy =
     'Correct --peers or --addr on the wrong node; if it never joined a cluster, give it a new --data directory';
 
@@ -32,11 +32,11 @@ describe('the refusal of a node with other addresses', () => {
       'n2 at b:1 does not list a:1, the --addr of n1. Has that address changed?',
     ],
   ])('names the difference after %s', (_name, id, cluster, difference) => {
-    expect(describeClusterMismatch({ id, cluster, isWaitingToJoin: false }, own)).toBe(`${difference} ${remedy}`);
+    expect(describeClusterMismatch({ ...own, id, cluster }, own)).toBe(`${difference} ${remedy}`);
   });
 
   test('tells a node that joins which addresses it needs', () => {
-    expect(describeClusterMismatch({ id: 4, cluster: '1=a:1,2=b:1', isWaitingToJoin: true }, own)).toMatch(
+    expect(describeClusterMismatch({ ...own, id: 4, cluster: '1=a:1,2=b:1', initialMembers: [] }, own)).toMatch(
       /^n4 does not list c:1, but n1 does; a node that joins needs/,
     );
   });

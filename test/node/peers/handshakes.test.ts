@@ -476,7 +476,7 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.members).toEqual([3]);
     const rejection = {
       kind: 'rejection',
-      isDataLoss: false,
+      why: 'removed',
       reason: 'n2 is no longer a member of this cluster',
       configIndex: 11,
       runId: 7,
@@ -515,7 +515,7 @@ describe('Handshakes during membership changes', () => {
   });
 
   test('considers itself rejected only if the rejecting member has a newer configuration', () => {
-    const rejection = { kind: 'rejection', isDataLoss: false, reason: 'go', configIndex: 5, runId: 5 } as const;
+    const rejection = { kind: 'rejection', why: 'removed', reason: 'go', configIndex: 5, runId: 5 } as const;
     const nodeBehind = openHandshakes(createDurableDisk(), { index: 4 });
     expect(nodeBehind.recordRejection(2, rejection)).toBe(true);
     // The rejection does not count before the handshake, because the peer may belong to another cluster.
