@@ -126,12 +126,13 @@ async function reportResponse(
   report({ atMs: clock.nowMs(), node: 0, level: 0, kind: 'answer', text, detail: { kind: 'notice' } });
 }
 
-/** Describes the outcome of a request. Never rejects. */
-export async function describeOutcome(result: Promise<ActionResult>): Promise<string> {
+/** Describes the outcome of a request. Never rejects. `unknownText` replaces the text for an unknown outcome. */
+export async function describeOutcome(result: Promise<ActionResult>, unknownText?: string): Promise<string> {
   try {
     const { text } = await result;
     return text === '' ? 'ok' : `ok, ${text}`;
   } catch (error) {
-    return `${classifyRequestError(error)}: ${getErrorMessage(error)}`;
+    const status = classifyRequestError(error);
+    return status === 'unknown' && unknownText !== undefined ? unknownText : `${status}: ${getErrorMessage(error)}`;
   }
 }

@@ -37,6 +37,7 @@ interface DeliveryContext {
    * rule is switched off.
    */
   readonly check: (isMet: boolean, passText: string, failText: string, isAccepted?: boolean) => boolean;
+  readonly setEffect: (effect: DeliveryPreview['effect']) => void;
 }
 
 /** Predicts the effect of a message if it were delivered in the state of `frame`. */
@@ -66,14 +67,17 @@ export function previewDelivery(message: Message, frame: Frame, context: RaftVar
   };
   const rules = RULE_MUTANTS.find(({ name }) => name === context.mutantName)?.rules ?? RULES;
   const hasLeaderStickiness = context.extensions?.includes('stickiness') ?? true;
-  const effect = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check });
+  let effect: DeliveryPreview['effect'];
+  const setEffect: DeliveryContext['setEffect'] = (value) => void (effect = value);
+  const phrase = predictEffect({ message, server, frame, rules, hasLeaderStickiness, check, setEffect });
 
   const isCut = frame.links.some((link) => link.from === from && link.to === to && link.fault === 'cut');
   if (isCut && status === 'inFlight' && selector !== undefined) {
     return createUndeliverablePreview(`n${to} will not receive it`, `The link from n${from} to n${to} is cut`);
   }
   return {
-    summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${effect}`,
+    summary: `${server.status === 'frozen' ? 'Once it is thawed' : 'On delivery'}, n${to} will ${phrase}`,
+    effect,
     checks,
   };
 }
@@ -244,7 +248,7 @@ function predictAppend({ message, server, rules, check }: DeliveryContext): stri
 }
 
 /** Predicts whether a follower installs a snapshot (Figure 13, InstallSnapshot RPC). */
-function predictInstall({ message, server, rules, check }: DeliveryContext): string {
+function predictInstall({ message, server, rules, check, setEffect }: DeliveryContext): string {
   const index = readField(message, 'lastIncludedIndex');
   const { commitIndex } = server;
   const passText = `The snapshot ends at index ${index}, after its commitIndex ${commitIndex}`;
@@ -252,9 +256,10 @@ function predictInstall({ message, server, rules, check }: DeliveryContext): str
   if (!check(index > commitIndex, passText, failText, rules.shouldInstallSnapshot(index, commitIndex))) {
     return 'keep its own state';
   }
-  return message.fields.some(({ name, value }) => name === 'done' && value === 'true')
-    ? 'install the snapshot'
-    : 'wait for the rest of the snapshot';
+  const isLastPart = message.fields.some(({ name, value }) => name === 'done' && value === 'true');
+  if (!isLastPart) return 'wait for the rest of the snapshot';
+  setEffect('installSnapshot');
+  return 'install the snapshot';
 }
 
 /**
@@ -314,14 +319,17 @@ function predictVoteCount({ message, server, frame, rules, check }: DeliveryCont
 }
 
 /** Predicts how a leader handles the reply of a follower (Figure 2, Rules for Servers, Leaders). */
-function predictFollowerReply({ message, server, frame, rules, check }: DeliveryContext): string {
+function predictFollowerReply({ message, server, frame, rules, check, setEffect }: DeliveryContext): string {
   const { from, kind, rpc } = message;
   const progress = server.progress.find(({ id }) => id === from);
   // A rejection that has only the fields `term` and `success` is the reply to a request from an earlier term. It says
   // nothing about the follower's log.
   if (progress === undefined || (kind === 'rejected' && message.fields.length === 2)) return 'ignore the reply';
   if (rpc === 'heartbeat') return `note that n${from} still follows it`;
-  if (kind === 'rejected') return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
+  if (kind === 'rejected') {
+    setEffect('retry');
+    return `retry from an earlier nextIndex for n${from}, unless it has done so already`;
+  }
 
   const matchIndex = readField(message, 'matchIndex');
   const isBeyondMatchIndex = matchIndex > progress.matchIndex;

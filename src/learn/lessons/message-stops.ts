@@ -20,12 +20,12 @@ export const STOP_EVENTS: Readonly<Record<string, (delivery: Delivery) => boolea
   heartbeat: ({ name }) => name === 'Heartbeat',
   'rejected AppendEntries': ({ name, term, before, replyKind }) =>
     name === 'AppendEntries' && term >= before.currentTerm && replyKind === 'rejected',
-  'rejection reply': ({ summary }) => summary.includes('retry from an earlier nextIndex'),
+  'rejection reply': ({ effect }) => effect === 'retry',
   overwrite: ({ name, before, after }) =>
     name === 'AppendEntries' && before.log.some(({ index, term }) => findTerm(after, index) !== term),
   commit: ({ before, after }) => after.commitIndex > before.commitIndex,
   'step down': ({ term, before }) => before.role === 'leader' && term > before.currentTerm,
-  InstallSnapshot: ({ name, summary }) => name === 'InstallSnapshot' && summary.endsWith('install the snapshot'),
+  InstallSnapshot: ({ effect }) => effect === 'installSnapshot',
   'skipped check': ({ checks }) => checks.some(({ isRuleOff }) => isRuleOff === true),
 };
 

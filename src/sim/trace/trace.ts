@@ -100,6 +100,8 @@ export interface Message {
 export interface DeliveryPreview {
   /** A sentence such as `On delivery, n3 will append the entry`. */
   readonly summary: string;
+  /** Set if the summary announces one of the two effects at which a lesson can stop. */
+  readonly effect?: 'retry' | 'installSnapshot' | undefined;
   readonly checks: readonly { readonly isMet: boolean; readonly text: string; readonly isRuleOff?: true }[];
 }
 

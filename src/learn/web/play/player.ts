@@ -418,9 +418,7 @@ export class Player {
       if (this.#run === run) this.#update({ lastOutcome: `\`${formatAction(action)}\` → ${outcome}` });
     };
     showOutcome(action.kind === 'request' ? 'sent, no response yet' : 'waiting');
-    void describeOutcome(result).then((outcome) =>
-      showOutcome(outcome.startsWith('unknown') ? 'no response, so it may or may not take effect' : outcome),
-    );
+    void describeOutcome(result, 'no response, so it may or may not take effect').then(showOutcome);
   }
 
   /** Returns the level's feedback on the moves if there is any, and otherwise the generic reason for the pause. */
