@@ -15,7 +15,7 @@ interface ReachabilityEvent {
 /** Describes each unreachable peer in one sentence. */
 export function describeUnreachablePeers(peers: readonly PeerReachability[]): readonly string[] {
   return peers
-    .filter(({ failureReason }) => failureReason !== '')
+    .filter(({ failureReason }) => failureReason !== undefined)
     .map(({ id, address, failureReason }) => `It cannot reach n${id} at ${address}: ${failureReason}`);
 }
 
@@ -34,7 +34,7 @@ export class ReachabilityMonitor {
 
   /** Records the current reachability of the peers, and returns the changes to report at `nowMs`. */
   update(peers: readonly PeerReachability[], hasLeader: boolean, nowMs: number): readonly ReachabilityEvent[] {
-    const unreachable = peers.filter(({ failureReason }) => failureReason !== '');
+    const unreachable = peers.filter(({ failureReason }) => failureReason !== undefined);
     const reconnectEvents = this.#trackUnreachable(unreachable, nowMs).filter(({ node }) =>
       peers.some(({ id }) => id === node),
     );

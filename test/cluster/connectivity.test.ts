@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { ReachabilityMonitor } from '../../src/cluster/connectivity.ts';
 import type { PeerReachability } from '../../src/net/peers/socket.ts';
 
-function peer(id: number, failureReason = ''): PeerReachability {
+function peer(id: number, failureReason?: string): PeerReachability {
   return { id, address: `h${id}:1`, failureReason };
 }
 

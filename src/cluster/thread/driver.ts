@@ -230,7 +230,7 @@ export class Driver {
   }
 
   get #hasUnreachablePeer(): boolean {
-    return this.#options.network.reachability.some(({ failureReason }) => failureReason !== '');
+    return this.#options.network.reachability.some(({ failureReason }) => failureReason !== undefined);
   }
 
   /** Takes the node's new events, and drops those that the supervisor would not show. */

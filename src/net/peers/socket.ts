@@ -110,8 +110,8 @@ interface SocketTransportOptions {
 export interface PeerReachability {
   readonly id: NodeId;
   readonly address: string;
-  /** Why the peer is unreachable, such as `connection refused`. It is empty if the peer is reachable. */
-  readonly failureReason: string;
+  /** Why the peer is unreachable, such as `connection refused`. It is undefined if the peer is reachable. */
+  readonly failureReason: string | undefined;
 }
 
 interface OutgoingPeer {
@@ -122,8 +122,8 @@ interface OutgoingPeer {
   /** The address at which the peer last responded. A refusal at its other address says nothing about the peer. */
   confirmedAddress?: Address;
   dialCount: number;
-  /** Why the last attempt failed. It is empty during the first attempt and after a successful handshake. */
-  failureReason: string;
+  /** Why the last attempt failed. It is undefined during the first attempt and after a successful handshake. */
+  failureReason: string | undefined;
   /** The time of the last input from the peer. */
   lastInputMs: number;
   socket: Socket | undefined;
@@ -204,7 +204,7 @@ export class SocketTransport implements Transport {
         address,
         fallbackAddress,
         dialCount: 0,
-        failureReason: '',
+        failureReason: undefined,
         lastInputMs: performance.now(),
         socket: undefined,
         call: undefined,
@@ -231,8 +231,8 @@ export class SocketTransport implements Transport {
   get reachability(): readonly PeerReachability[] {
     const cutoffMs = performance.now() - UNREACHABLE_AFTER_MS;
     return Array.from(this.#outgoingPeers.values(), ({ id, address, call, failureReason, lastInputMs }) => {
-      const isConnected = (call !== undefined && failureReason === '') || this.#incomingPeers.has(id);
-      const timeoutReason = lastInputMs < cutoffMs ? 'no answer' : '';
+      const isConnected = (call !== undefined && failureReason === undefined) || this.#incomingPeers.has(id);
+      const timeoutReason = lastInputMs < cutoffMs ? 'no answer' : undefined;
       return {
         id,
         address: formatAddress(address),
@@ -272,7 +272,7 @@ export class SocketTransport implements Transport {
     const onHandshake = (peer: Handshake | undefined): boolean => {
       hasResponded = true;
       outgoing.failureReason = describeMismatch(peer, outgoing.id);
-      if (outgoing.failureReason !== '') {
+      if (outgoing.failureReason !== undefined) {
         // If the wrong program listens at this address, it is unlikely to go away soon, so retries use the longest
         // backoff.
         outgoing.backoffMs = RECONNECT_MS_MAX;
@@ -325,7 +325,7 @@ export class SocketTransport implements Transport {
         outgoing.failureReason =
           'it closes the connection before the handshake: is it configured with a secret while this node is not?';
         outgoing.backoffMs = RECONNECT_MS_MAX;
-      } else if (wasConnected && outgoing.failureReason === '') {
+      } else if (wasConnected && outgoing.failureReason === undefined) {
         outgoing.failureReason = 'it closed the connection';
       }
 
@@ -492,13 +492,13 @@ export class SocketTransport implements Transport {
 }
 
 /**
- * Describes why the program at the address of node `id` is not that node or is incompatible. Returns '' for the right
- * node.
+ * Describes why the program at the address of node `id` is not that node or is incompatible. Returns undefined for the
+ * right node.
  */
-function describeMismatch(peer: Handshake | undefined, id: NodeId): string {
+function describeMismatch(peer: Handshake | undefined, id: NodeId): string | undefined {
   if (peer === undefined) return 'no node answers there: is it a client port?';
   if (peer.id !== id) return `n${peer.id} answers there`;
-  if (peer.protocolVersion === PROTOCOL_VERSION) return '';
+  if (peer.protocolVersion === PROTOCOL_VERSION) return undefined;
   const peerVersion = `version ${peer.version} (protocol ${peer.protocolVersion})`;
   const ownVersion = `version ${VERSION} (protocol ${PROTOCOL_VERSION})`;
   return `it runs ${peerVersion}, which is incompatible with ${ownVersion} here`;

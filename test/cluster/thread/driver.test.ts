@@ -55,7 +55,11 @@ test(
   LONG,
   async () => {
     const events: NodeEvent[] = [];
-    const peer = { id: 2, address: '', failureReason: '' };
+    const peer: { id: number; address: string; failureReason: string | undefined } = {
+      id: 2,
+      address: '',
+      failureReason: undefined,
+    };
     let checkCount = 0;
     const node = {
       leader: 1,
@@ -107,7 +111,7 @@ test(
 
     peer.failureReason = 'no answer';
     expect(await awaitReports()).not.toEqual([]);
-    peer.failureReason = '';
+    peer.failureReason = undefined;
     expect(await awaitReports()).toEqual([[]]);
     expect(await awaitReports()).toEqual([]);
 

@@ -410,7 +410,7 @@ describe('SocketTransport', () => {
     await expect.poll(() => first.connectedPeers).toEqual([2]);
     first.transport.send(2, [createNumberedEnvelope(1)]);
     await expect.poll(() => movedPeer.received.map(({ envelope }) => readEnvelopeNumber(envelope))).toEqual([1]);
-    expect(first.transport.reachability).toMatchObject([{ failureReason: '' }]);
+    expect(first.transport.reachability).toMatchObject([{ failureReason: undefined }]);
   });
 
   test('sends large messages on the incoming connection from a peer when the outgoing one is permanently gone', async () => {
@@ -440,11 +440,13 @@ describe('SocketTransport', () => {
     // This socket connects as node 2, but does not respond to pings.
     const second = await openSocket(ports[0]);
     second.write(HANDSHAKE);
-    await expect.poll(() => first.transport.reachability.map(({ failureReason }) => failureReason)).toEqual(['', '']);
     await expect
       .poll(() => first.transport.reachability.map(({ failureReason }) => failureReason))
-      .toEqual(['no answer', '']);
-    expect(third.transport.reachability).toMatchObject([{ failureReason: '' }]);
+      .toEqual([undefined, undefined]);
+    await expect
+      .poll(() => first.transport.reachability.map(({ failureReason }) => failureReason))
+      .toEqual(['no answer', undefined]);
+    expect(third.transport.reachability).toMatchObject([{ failureReason: undefined }]);
   });
 
   test('redials a peer that does not respond to pings, but keeps an idle connection to a peer that does', async () => {
@@ -462,7 +464,7 @@ describe('SocketTransport', () => {
     );
     first.transport.setPeers([createLocalPeer(2, ports[1]), createLocalPeer(3, ports[2])]);
     await expect.poll(() => acceptedSockets.length).toBeGreaterThan(2);
-    expect(first.transport.reachability).toMatchObject([{ failureReason: 'no answer' }, { failureReason: '' }]);
+    expect(first.transport.reachability).toMatchObject([{ failureReason: 'no answer' }, { failureReason: undefined }]);
     expect(first.gonePeers, 'a silent process may only be paused').not.toContain(2);
     expect(first.disconnectedPeers).not.toContain(3);
     expect(third.disconnectedPeers).toEqual([]);
