@@ -100,26 +100,22 @@ function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: 
 
   const prefix = toLatin1(readKey(flags.keys ?? '', {}));
   const store = openKeyValues({ path, prefix });
-  try {
-    for (const keyValue of store.keyValues) {
-      if (out.isClosed) break;
-      out.json({
-        ...createJsonField('key', fromLatin1(keyValue.key), false),
-        ...createJsonField('value', fromLatin1(keyValue.value), false),
-        ttlMs: store.getTtlMs(keyValue),
-      });
-    }
-
-    const { index, commitIndex, revision } = store;
-    const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
-    if (!flags.json) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
-    if (store.problems.size === 0) return EXIT.ok;
-    for (const problem of store.problems) err.line(sanitize(problem));
-    err.line('Keys can be missing, older values and deleted keys can return, and conditional writes can differ');
-    return EXIT.failed;
-  } finally {
-    store.close();
+  for (const keyValue of store.keyValues) {
+    if (out.isClosed) break;
+    out.json({
+      ...createJsonField('key', fromLatin1(keyValue.key), false),
+      ...createJsonField('value', fromLatin1(keyValue.value), false),
+      ttlMs: store.getTtlMs(keyValue),
+    });
   }
+
+  const { index, commitIndex, revision } = store;
+  const uncommittedText = commitIndex < index ? `; entries after ${commitIndex} may not be committed` : '';
+  if (!flags.json) err.line(`As of index ${index}, revision ${revision}${uncommittedText}`);
+  if (store.problems.size === 0) return EXIT.ok;
+  for (const problem of store.problems) err.line(sanitize(problem));
+  err.line('Keys can be missing, older values and deleted keys can return, and conditional writes can differ');
+  return EXIT.failed;
 }
 
 interface Inspection {

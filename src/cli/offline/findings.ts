@@ -5,6 +5,17 @@
 import { CorruptionError, StorageError } from '../../lib/errors.ts';
 import type { Finding } from './report.ts';
 
+/** Returns the result of `read`, or undefined if the data are damaged or unreadable. Any other error is a bug. */
+export function tryOrReport<T>(problems: Set<string> | undefined, read: () => T, prefix = ''): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (!(error instanceof CorruptionError || error instanceof StorageError)) throw error;
+    problems?.add(prefix + error.message);
+    return undefined;
+  }
+}
+
 export class Findings {
   readonly list: Finding[] = [];
 

@@ -4,11 +4,11 @@
  * acknowledgement for them. An overlay file system ensures that nothing is written.
  */
 import { decodeUtf8, getPrefixEnd } from '../../lib/bytes.ts';
-import { getErrorMessage } from '../../lib/errors.ts';
+import { ALL_KEYS } from '../../lib/key-range.ts';
 import { LineSplitter } from '../../lib/line-splitter.ts';
 import { runToEnd } from '../../lib/run-to-end.ts';
-import { decodeCommand } from '../../kv/command-codec.ts';
-import { formatCountersLine, formatSessionLine, parseStateLine } from '../../kv/state-lines.ts';
+import { decodeCommand, encodeCommand } from '../../kv/command-codec.ts';
+import { type StateLine, formatCountersLine, parseStateLine } from '../../kv/state-lines.ts';
 import { StateMachine } from '../../kv/state-machine.ts';
 import { FIRST_REVISION, Store } from '../../kv/store.ts';
 import { readLossFile } from '../../node/log/log-damage.ts';
@@ -17,18 +17,18 @@ import { RULES } from '../../raft/rules.ts';
 import { readFile } from '../../storage/files.ts';
 import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
 import { getStatePath } from '../../storage/lsm/file-names.ts';
-import { LsmEngine } from '../../storage/lsm/lsm-engine.ts';
+import { readManifest } from '../../storage/lsm/manifest.ts';
 import { readStateFile } from '../../storage/lsm/state-file.ts';
-import { DEFAULT_LSM_OPTIONS } from '../../storage/lsm/table-format.ts';
-import { Tree } from '../../storage/lsm/tree.ts';
+import { EMPTY_STATE } from '../../storage/lsm/tree-state.ts';
 import { MemoryEngine } from '../../storage/memory-engine.ts';
 import { MemoryStore } from '../../storage/memory-store.ts';
 import { OverlayFileSystem } from '../../storage/overlay.ts';
 import { parseSnapshotIndex } from '../../storage/snapshot-store.ts';
 import type { Version, VersionEngine } from '../../storage/version-engine.ts';
 import { parseVersion } from '../../storage/version-lines.ts';
-import { Findings } from './findings.ts';
+import { Findings, tryOrReport } from './findings.ts';
 import { inspectLog } from './inspect-log.ts';
+import { SalvagedTree } from './salvaged-tree.ts';
 
 interface StoredKeyValues {
   /** The index of the last applied entry. A running cluster may have committed more. */
@@ -42,15 +42,14 @@ interface StoredKeyValues {
   readonly keyValues: IterableIterator<Version>;
   /** Returns an upper bound on the remaining time to live of a key, or undefined if the key does not expire. */
   readonly getTtlMs: (keyValue: Version) => number | undefined;
-  close(): void;
 }
 
-type SalvagedLines = { readonly state: readonly string[]; readonly versions: Iterable<Version> };
+type SalvagedLines = { readonly state: readonly StateLine[]; readonly versions: Iterable<Version> };
 
 interface Salvage {
   readonly engine: VersionEngine;
   readonly machine: Readonly<StateMachine>;
-  readonly tree?: Tree;
+  readonly areSessionsLost: boolean;
 }
 
 /** Opens a directory to read the intact keys that begin with `prefix`, a latin-1 string. A tree needs its manifest. */
@@ -70,9 +69,9 @@ export function openKeyValues({ path, prefix }: { readonly path: string; readonl
   if (isSetAside) log = readLog(fs, path, 'damaged', problems);
 
   const [salvage, folder] = fs.exists(`${path}/lsm`) ? [salvageTree, 'lsm'] : [salvageSnapshot, 'snapshots'];
-  const { machine, engine, tree } = salvage(fs, `${path}/${isSetAside ? 'damaged-data' : folder}`, log, problems);
+  const { machine, engine, areSessionsLost } = salvage(fs, `${path}/${isSetAside ? 'damaged-data' : folder}`, problems);
   const checkpointIndex = machine.appliedIndex;
-  if (log.base.index <= checkpointIndex) applyAll(machine, log, problems);
+  if (log.base.index <= checkpointIndex) applyAll(machine, log, areSessionsLost, problems);
   else problems.add(`Later writes are missing because the log has no entry ${checkpointIndex + 1}`);
 
   const { appliedIndex: index, store } = machine;
@@ -82,7 +81,7 @@ export function openKeyValues({ path, prefix }: { readonly path: string; readonl
     const lease = machine.leases.get(id);
     return lease && Math.max(1, machine.leases.remainingMs(lease));
   };
-  return { index, commitIndex, revision: store.revision, problems, keyValues, getTtlMs, close: () => tree?.close() };
+  return { index, commitIndex, revision: store.revision, problems, keyValues, getTtlMs };
 }
 
 function readLog(fs: FileSystem, path: string, folder: string, problems: Set<string>): ReplayedLog {
@@ -93,55 +92,89 @@ function readLog(fs: FileSystem, path: string, folder: string, problems: Set<str
   return replay;
 }
 
-/** An entry can fail if it needs what was skipped, as the expiry of a lost key does. The later ones still apply. */
-function applyAll(machine: Readonly<StateMachine>, { entries }: ReplayedLog, problems: Set<string>): void {
-  for (const { kind, index, payload } of entries) {
+function applyAll(
+  machine: Readonly<StateMachine>,
+  log: ReplayedLog,
+  areSessionsLost: boolean,
+  problems: Set<string>,
+): void {
+  const selectCommand = areSessionsLost ? createRetryFilter() : (payload: Uint8Array): Uint8Array => payload;
+  for (const { kind, index, payload } of log.entries) {
     if (index !== machine.appliedIndex + 1) continue;
-    if (kind === 'command') tryOrReport(problems, () => machine.apply(index, payload), 'A log entry fails: ');
-    else machine.applyNoop(index);
+    const apply = (): void => {
+      const command = kind === 'command' ? selectCommand(payload) : undefined;
+      if (command === undefined) machine.applyNoop(index);
+      else machine.apply(index, command);
+    };
+    tryOrReport(problems, apply, 'A log entry fails: ');
   }
 }
 
-function salvageTree(fs: FileSystem, directory: string, log: ReplayedLog, problems: Set<string>): Salvage {
-  const tree = new Tree({ fs, directory, options: DEFAULT_LSM_OPTIONS, tryRead: (run) => tryOrReport(problems, run) });
-  const engine = new LsmEngine(tree, undefined);
+/**
+ * The state machine would reject the commands of a lost session. The filter returns each command without its session,
+ * or undefined if the log itself shows that the command is a retry.
+ */
+function createRetryFilter(): (payload: Uint8Array) => Uint8Array | undefined {
+  const seenCommands = new Set<string>();
+  const ackedBelowById = new Map<number, number>();
+  return (payload) => {
+    const command = decodeCommand(payload);
+    if (command.kind === 'openSession' || command.session === undefined) return payload;
+
+    const { id, seq } = command.session;
+    const ackedBelow = Math.max(command.session.ackedBelow, ackedBelowById.get(id) ?? 0);
+    const isRetry = seq < ackedBelow || seenCommands.has(`${id}/${seq}`);
+    ackedBelowById.set(id, ackedBelow);
+    seenCommands.add(`${id}/${seq}`);
+    return isRetry ? undefined : encodeCommand({ ...command, session: undefined });
+  };
+}
+
+function salvageTree(fs: FileSystem, directory: string, problems: Set<string>): Salvage {
+  const { checkpoint, levels } = readManifest({ fs, directory })?.state ?? EMPTY_STATE;
+  const engine = new SalvagedTree({ fs, directory, levels, problems });
   const machine = new StateMachine(engine);
-  const { checkpoint, levels } = tree.state;
-  if (checkpoint !== undefined) {
-    const path = getStatePath(directory, checkpoint.fileNumber);
+  if (checkpoint === undefined) return { engine, machine, areSessionsLost: false };
+
+  const isIntact = tryOrReport(problems, () => {
+    machine.restore(checkpoint.index, readStateFile(fs, directory, checkpoint).state);
+    return true;
+  });
+  if (!isIntact) {
+    const { state } = salvageLines(fs, getStatePath(directory, checkpoint.fileNumber));
     const revision = levels.flat().reduce((max, { meta }) => Math.max(max, meta.revisionMax), FIRST_REVISION);
-    const intactFile = tryOrReport(problems, () => readStateFile(fs, directory, checkpoint));
-    const { state } = intactFile ?? salvageLines(fs, path, log, revision);
-    tryOrReport(intactFile ? problems : undefined, () => machine.restore(checkpoint.index, state));
+    restoreCountersAndLeases(machine, checkpoint.index, state, revision);
+    for (const { key, lease } of engine.scan(ALL_KEYS, revision)) machine.leases.restoreKey(lease, key);
   }
-  return { engine, machine, tree };
+  engine.matchLeases(machine.leases);
+  return { engine, machine, areSessionsLost: !isIntact };
 }
 
-function salvageSnapshot(fs: FileSystem, directory: string, log: ReplayedLog, problems: Set<string>): Salvage {
+function salvageSnapshot(fs: FileSystem, directory: string, problems: Set<string>): Salvage {
   const store = tryOrReport(problems, () => new MemoryStore({ fs, directory }));
   const engine = store?.engine ?? new MemoryEngine();
   const machine = new StateMachine(engine);
   if (store?.newestCheckpoint) machine.restore(store.newestCheckpoint.meta.index, store.newestCheckpoint.state);
-  if (store !== undefined) return { engine, machine };
+  if (store !== undefined) return { engine, machine, areSessionsLost: false };
 
   problems.add('A snapshot has only one checksum. The lines that parse are printed, and any of them may be wrong');
   const name = fs.list(directory).findLast((each) => parseSnapshotIndex(each) !== undefined) ?? '';
-  const { state, versions } = salvageLines(fs, `${directory}/${name}`, log, FIRST_REVISION);
-  tryOrReport(undefined, () => machine.restore(parseSnapshotIndex(name) ?? 0, state));
+  const { state, versions } = salvageLines(fs, `${directory}/${name}`);
+  restoreCountersAndLeases(machine, parseSnapshotIndex(name) ?? 0, state, FIRST_REVISION);
 
-  // A damaged revision may lie in the future, and the engine would then refuse the writes of the log.
-  const { revision } = machine.store;
-  engine.replace(Array.from(versions, (version) => (version.revision > revision ? { ...version, revision } : version)));
-  return { engine, machine };
+  // The writes of the log would fail on a damaged revision that lies in the future, and on a key whose lease is lost.
+  const repairVersion = (version: Version): Version => {
+    const isAttached = machine.leases.restoreKey(version.lease, version.key);
+    const revision = Math.min(version.revision, machine.store.revision);
+    return { ...version, revision, lease: isAttached ? version.lease : 0n };
+  };
+  engine.replace(Array.from(versions, repairVersion));
+  return { engine, machine, areSessionsLost: true };
 }
 
-/**
- * Reads a damaged snapshot or state file. Its header may be wrong too, so each line is recognized by its own form. The
- * writes of the log must still apply, so their sessions are made up, and lost counters continue from `revision`.
- */
-function salvageLines(fs: FileSystem, path: string, log: ReplayedLog, revision: number): SalvagedLines {
-  let countersLine = formatCountersLine({ ...new Store(new MemoryEngine()).counters, revision });
-  const leaseLines: string[] = [];
+/** Reads a damaged snapshot or state file. Its header may be wrong too, so each line is recognized by its own form. */
+function salvageLines(fs: FileSystem, path: string): SalvagedLines {
+  const state: StateLine[] = [];
   const newestByKey = new Map<string, Version>();
   const lines = new LineSplitter(Infinity);
   if (fs.exists(path)) lines.push(readFile(fs, path));
@@ -149,24 +182,22 @@ function salvageLines(fs: FileSystem, path: string, log: ReplayedLog, revision: 
     const line = decodeUtf8(bytes) ?? '';
     const version = tryOrReport(undefined, () => parseVersion(line, 0));
     if (version && !newestByKey.has(version.key)) newestByKey.set(version.key, version);
-    const kind = version ? undefined : tryOrReport(undefined, () => parseStateLine(line, 0).kind);
-    if (kind === 'counters') countersLine = line;
-    if (kind === 'lease' || kind === 'keys') leaseLines.push(line);
+    const stateLine = version ? undefined : tryOrReport(undefined, () => parseStateLine(line, 0));
+    if (stateLine !== undefined) state.push(stateLine);
   }
-
-  // A restore ends at the keys of a lost lease, so the sessions come first. It objects to that order only at its end.
-  const commands = log.entries.filter(({ kind }) => kind === 'command').map(({ payload }) => decodeCommand(payload));
-  const ids = commands.flatMap((command) => (command.kind === 'openSession' ? [] : (command.session?.id ?? [])));
-  const sessionLines = Array.from(new Set(ids), (id) => formatSessionLine({ id, ackedBelow: 0, responses: [] }));
-  return { state: [countersLine, ...sessionLines, ...leaseLines], versions: newestByKey.values() };
+  return { state, versions: newestByKey.values() };
 }
 
-/** Catches failed assertions too, because a state with holes breaks the invariants of the state machine. */
-function tryOrReport<T>(problems: Set<string> | undefined, run: () => T, prefix = ''): T | undefined {
-  try {
-    return run();
-  } catch (error) {
-    problems?.add(prefix + getErrorMessage(error));
-    return undefined;
-  }
+/** The leases have no keys yet. The caller attaches those that it finds, so that keys and leases agree. */
+function restoreCountersAndLeases(
+  machine: Readonly<StateMachine>,
+  index: number,
+  state: readonly StateLine[],
+  revisionMin: number,
+): void {
+  const countersLine = state.find((line) => line.kind === 'counters');
+  const counters = countersLine?.counters ?? new Store(new MemoryEngine()).counters;
+  const revision = Math.max(counters.revision, revisionMin);
+  machine.restore(index, [formatCountersLine({ ...counters, revision }, countersLine?.leaseClockMs)]);
+  for (const line of state) if (line.kind === 'lease') machine.leases.restore(line.lease);
 }

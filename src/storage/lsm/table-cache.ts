@@ -7,7 +7,7 @@ import { StorageError } from '../../lib/errors.ts';
 import type { File, FileSystem } from '../fs.ts';
 import type { BlockCache } from './block-cache.ts';
 import { type TableMeta, getTablePath } from './table-format.ts';
-import { Table, type TryRead } from './table.ts';
+import { Table } from './table.ts';
 
 /** A lowered limit lasts for this many openings, because a lack of descriptors may pass. */
 const LOWERED_LIMIT_OPENINGS = 1000;
@@ -20,7 +20,6 @@ interface TableCacheOptions {
   readonly openTablesMax: number;
   /** Opens an arbitrary existing file, only to reserve a file descriptor. */
   readonly openPlaceholderFile: () => File;
-  readonly tryRead?: TryRead | undefined;
 }
 
 export class TableCache {
@@ -47,12 +46,11 @@ export class TableCache {
 
   /** Adds a table, without opening it. */
   add(meta: TableMeta): void {
-    const { fs, directory, blockCache, tryRead } = this.#options;
+    const { fs, directory, blockCache } = this.#options;
     const table: Table = new Table({
       fs,
       directory,
       meta,
-      tryRead,
       cache: blockCache,
       onOpen: () => {
         this.#evictToLimit();

@@ -15,15 +15,14 @@ import {
   BLOCK_KINDS,
   Block,
   type BlockHandle,
-  type BlockKind,
   createDamageError,
   createCorruptionError,
   verifyAndStripTrailer,
 } from './block.ts';
-import { isValidFilter, mayContain } from './bloom.ts';
-import { type TableMeta, type Run, PROPERTIES_CODEC, PropertiesCollector, getTablePath } from './table-format.ts';
-import { checkHandles, checkProperties, readFooter } from './table-parts.ts';
-import { TableIndex } from './table-index.ts';
+import { mayContain } from './bloom.ts';
+import { type TableMeta, type Run, PropertiesCollector, getTablePath } from './table-format.ts';
+import { checkLength, checkProperties, readMetaBlocks } from './table-parts.ts';
+import type { TableIndex } from './table-index.ts';
 
 /** A scan caches only this many blocks, so that a long scan does not evict the blocks of other readers. */
 const CACHED_BLOCKS_PER_SCAN = 3;
@@ -35,9 +34,6 @@ const VERIFY_BYTES_PER_STEP = 1024 * 1024;
 /** The read-ahead is small because a merge reads many tables at once. */
 const READ_AHEAD_BYTES = 64 * 1024;
 
-/** Runs a read, and returns undefined if it fails. A rescue passes this to skip damage, which a node must never do. */
-export type TryRead = <T>(read: () => T) => T | undefined;
-
 interface TableOptions {
   readonly fs: FileSystem;
   readonly directory: string;
@@ -47,7 +43,6 @@ interface TableOptions {
   readonly onOpen?: () => void;
   /** Closes another file when no descriptor is free. Returns false if there is no file to close. */
   readonly freeDescriptor?: () => boolean;
-  readonly tryRead?: TryRead | undefined;
 }
 
 /** The open file of a table, with the index and the filter that were loaded from it. */
@@ -68,7 +63,6 @@ export class Table {
   readonly #fs: FileSystem;
   readonly #onOpen: (() => void) | undefined;
   readonly #freeDescriptor: () => boolean;
-  readonly #tryRead: TryRead | undefined;
   readonly #cache: BlockCache;
   readonly #cachedBlocks: CachedTableBlocks;
   #openTable: OpenTable | undefined;
@@ -81,7 +75,6 @@ export class Table {
     this.#fs = options.fs;
     this.#onOpen = options.onOpen;
     this.#freeDescriptor = options.freeDescriptor ?? ((): boolean => false);
-    this.#tryRead = options.tryRead;
     this.#cache = options.cache;
     this.#cachedBlocks = new CachedTableBlocks(options.cache);
   }
@@ -92,14 +85,11 @@ export class Table {
    */
   get(key: string, revision: number): Version | undefined {
     const { meta } = this;
-    if (revision < meta.revisionMin || key < meta.firstKey || key > meta.lastKey || this.#shouldSkip()) {
-      return undefined;
-    }
+    if (revision < meta.revisionMin || key < meta.firstKey || key > meta.lastKey) return undefined;
     const { filter, index } = this.#ensureOpen();
     if (!mayContain(filter, key)) return undefined;
     const blockNumber = index.find(key, revision);
     if (blockNumber === index.handles.length || index.isLargeVersionAfter(blockNumber, `${key}\0`)) return undefined;
-    if (this.#shouldSkip(blockNumber)) return undefined;
     return this.#loadBlock(blockNumber).get(key, revision, index.prefixLength);
   }
 
@@ -114,16 +104,11 @@ export class Table {
   }
 
   *#scanBatches({ start, end }: KeyRange, revision: number): Iterator<readonly Version[]> {
-    if (this.#shouldSkip()) return;
     let blockNumber = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
     let seekCount = 0;
     for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
       if (end !== undefined && this.#ensureOpen().index.isLargeVersionAfter(blockNumber, end)) return;
-      if (this.#shouldSkip(blockNumber)) {
-        blockNumber += 1;
-        continue;
-      }
       const shouldCache = readCount <= CACHED_BLOCKS_PER_SCAN + Math.min(seekCount, CACHED_SEEKS_PER_SCAN);
       const block = shouldCache ? this.#loadBlock(blockNumber) : this.#loadBlockUncached(blockNumber);
 
@@ -156,12 +141,6 @@ export class Table {
   *#scanUncachedBatches(): Iterator<readonly Version[]> {
     const { file, index } = this.#ensureOpen();
     for (const { block } of this.#readBlocks(file, index)) yield block.decodeVersions();
-  }
-
-  /** Whether a rescue cannot read this block or, without a number, the whole table. */
-  #shouldSkip(blockNumber?: number): boolean {
-    if (this.#tryRead === undefined) return false;
-    return !this.#tryRead(() => (blockNumber === undefined ? this.#ensureOpen() : this.#loadBlock(blockNumber)));
   }
 
   #loadBlock(blockNumber: number): Block {
@@ -240,7 +219,7 @@ export class Table {
   ): Generator<{ readonly rawBytes: Uint8Array; readonly block: Block; readonly offset: number }> {
     const readAhead = new ReadAhead(file, getDataEnd(handles));
     for (const { offset, bytes } of handles) {
-      const rawBytes = this.#checkLength(readAhead.read(offset, bytes), offset, bytes);
+      const rawBytes = checkLength(readAhead.read(offset, bytes), this.#path, offset, bytes);
       yield { rawBytes, block: this.#decodeBlock(rawBytes, offset), offset };
     }
   }
@@ -299,37 +278,8 @@ export class Table {
   }
 
   #readIndexAndFilter(file: File): OpenTable {
-    const path = this.#path;
-    const size = file.size();
-    if (size !== this.meta.bytes) {
-      throw createDamageError(path, size, `it has ${size} bytes, expected ${this.meta.bytes}`);
-    }
-
-    // The three blocks between the data and the footer are adjacent, so one read fetches them all.
-    const footer = readFooter(file, path, size);
-    const { filterOffset, indexOffset, propertiesOffset, footerOffset } = footer;
-    const rawBytes = this.#read(file, filterOffset, footerOffset - filterOffset);
-    function extractBlock(kind: BlockKind, start: number, end: number): Uint8Array {
-      return verifyAndStripTrailer(rawBytes.subarray(start - filterOffset, end - filterOffset), kind, path, start);
-    }
-
-    // A rescue can do with an empty filter, which rules out no key.
-    const readFilter = (): Uint8Array => extractBlock(BLOCK_KINDS.filter, filterOffset, indexOffset);
-    const filter = this.#tryRead === undefined ? readFilter() : (this.#tryRead(readFilter) ?? new Uint8Array(0));
-    if (!isValidFilter(filter)) throw createCorruptionError(path, filterOffset, 'its Bloom filter is invalid');
-
-    const properties = PROPERTIES_CODEC.decodeIfValid(
-      extractBlock(BLOCK_KINDS.properties, propertiesOffset, footerOffset),
-    );
-    if (properties === undefined) {
-      throw createCorruptionError(path, propertiesOffset, 'its properties block is invalid');
-    }
-
-    const block = new Block(extractBlock(BLOCK_KINDS.index, indexOffset, propertiesOffset), path, indexOffset);
-    const index = new TableIndex(block, properties);
-    checkHandles(index.handles, filterOffset, path, indexOffset);
-    checkProperties({ blockCount: index.handles.length, ...this.meta }, properties, path, propertiesOffset);
-    return { file, index, filter };
+    const { decodeFilter, decodeIndex } = readMetaBlocks(file, this.#path, this.meta);
+    return { file, filter: decodeFilter(), index: decodeIndex() };
   }
 
   #readBlock(file: File, { offset, bytes }: BlockHandle, buffer?: Uint8Array): Block {
@@ -341,12 +291,7 @@ export class Table {
   }
 
   #read(file: File, offset: number, length: number, buffer?: Uint8Array): Uint8Array {
-    return this.#checkLength(file.read(offset, length, buffer?.subarray(0, length)), offset, length);
-  }
-
-  #checkLength(bytes: Uint8Array, offset: number, length: number): Uint8Array {
-    if (bytes.length === length) return bytes;
-    throw createDamageError(this.#path, offset, `only ${bytes.length} of ${length} bytes could be read`);
+    return checkLength(file.read(offset, length, buffer?.subarray(0, length)), this.#path, offset, length);
   }
 }
 

@@ -15,7 +15,7 @@ import { CURRENT_FILE_NAME, type StoredManifest, Manifest } from './manifest.ts'
 import { FileRetention, type UnusedFile } from './retention.ts';
 import { TableCache } from './table-cache.ts';
 import { type LsmOptions, type TableMeta, getTablePath } from './table-format.ts';
-import type { Table, TryRead } from './table.ts';
+import type { Table } from './table.ts';
 import type { TreeEdit, TreeState } from './tree-state.ts';
 
 interface TreeOptions {
@@ -25,7 +25,6 @@ interface TreeOptions {
   readonly options: LsmOptions;
   /** A new manifest is started when the edits reach this size; default `MANIFEST_EDIT_BYTES_MAX`. */
   readonly manifestEditBytesMax?: number | undefined;
-  readonly tryRead?: TryRead;
 }
 
 export class Tree {
@@ -51,7 +50,7 @@ export class Tree {
    * @throws CorruptionError for a damaged manifest, and for a file that is missing; StorageError for a newer format
    */
   constructor(treeOptions: TreeOptions) {
-    const { fs, directory, options, manifestEditBytesMax, tryRead } = treeOptions;
+    const { fs, directory, options, manifestEditBytesMax } = treeOptions;
     this.fs = fs;
     this.directory = directory;
     this.options = options;
@@ -63,7 +62,6 @@ export class Tree {
       directory,
       editBytesMax: manifestEditBytesMax,
       verify: (stored) => {
-        if (tryRead !== undefined) return;
         verifyFilesExist(fs, directory, stored);
         verifyTableSizes(fs, directory, stored.state);
       },
@@ -77,7 +75,6 @@ export class Tree {
         blockCache: this.blockCache,
         openTablesMax,
         openPlaceholderFile,
-        tryRead,
       });
     } catch (error) {
       this.#manifest.close();

@@ -1,11 +1,22 @@
 /** Tests what `inspect --keys` rescues from damaged directories. */
 import { cpSync, readFileSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
-import { at } from '../../../src/lib/assert.ts';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { Findings } from '../../../src/cli/offline/findings.ts';
+import { inspectLog } from '../../../src/cli/offline/inspect-log.ts';
+import { openKeyValues } from '../../../src/cli/offline/key-values.ts';
+import { encodeCommand } from '../../../src/kv/command-codec.ts';
+import { createPut } from '../../../src/kv/operation.ts';
+import { StateMachine } from '../../../src/kv/state-machine.ts';
+import { AssertionError, at } from '../../../src/lib/assert.ts';
+import { runToEnd } from '../../../src/lib/run-to-end.ts';
+import { makeCommands } from '../../../src/raft/entry.ts';
+import { LogStore } from '../../../src/node/log/log-store.ts';
+import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
+import { Block } from '../../../src/storage/lsm/block.ts';
 import { quarantineData } from '../../../src/node/recovery/state-loss.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
-import { startCluster } from '../../cluster/support.ts';
+import { createStoreClient, startCluster } from '../../cluster/support.ts';
 import { ENGINES, copyFixture, describeDirectory, readKeyValues } from '../../fixtures/copy.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { sampleRows } from '../../support/tags.ts';
@@ -20,6 +31,10 @@ function flipBit(path: string, offset: number, mask = 1): void {
   const bytes = readFileSync(path);
   bytes[offset] = at(bytes, offset) ^ mask;
   writeFileSync(path, bytes);
+}
+
+function encodePut(value: string, seq: number, ackedBelow: number): Uint8Array {
+  return encodeCommand({ kind: 'operation', operation: createPut('x', value), session: { id: 77, seq, ackedBelow } });
 }
 
 /** Expects a warning, the exit code 1 and unchanged files. */
@@ -40,7 +55,7 @@ test('a damaged block costs only its own keys, even if the log needs them', asyn
   await cluster.node(1).compact();
   for (const key of 'abcde') await client.set(key, `value of ${key}${padding}`);
   await cluster.node(1).compact();
-  // The older version of "c" returns with a lease that no longer exists, so its deletion cannot be applied.
+  // The older version of "c" returns with a lease that no longer exists. Its deletion must still apply.
   await client.delete('c');
   await client.set('a', 'new');
   await cluster.stop();
@@ -50,9 +65,40 @@ test('a damaged block costs only its own keys, even if the log needs them', asyn
   for (const key of 'ac') flipBit(table, readFileSync(table).indexOf(`value of ${key}`));
   const { lines, err } = await rescue(directory);
   const intactLines = ['b', 'd', 'e'].map((key) => JSON.stringify({ key, value: `value of ${key}${padding}` }));
-  expect(lines).toEqual(expect.arrayContaining(['{"key":"a","value":"new"}', ...intactLines]));
+  expect(lines).toEqual(['{"key":"a","value":"new"}', ...intactLines]);
   expect(err.match(/3\.sst" at offset \d+/g)).toHaveLength(2);
-  expect(err).toContain('A log entry fails');
+});
+
+test('a lease that has lost a key is still revoked, with its other keys', async () => {
+  const cluster = await startCluster({ nodes: 1, engine: 'lsm', dataDir: temporaryDirectory() });
+  await cluster.client().set('other', 'x');
+  const client = createStoreClient(cluster);
+  await client.executeOperation({ kind: 'leaseGrant', id: 7n, ttlSeconds: 3600 });
+  await client.executeOperation(createPut('b', 'old'));
+  await cluster.node(1).compact();
+  for (const key of 'abc') await client.executeOperation(createPut(key, `value of ${key}${'x'.repeat(5000)}`, 7n));
+  await cluster.node(1).compact();
+  await client.executeOperation({ kind: 'leaseRevoke', id: 7n });
+  await cluster.stop();
+
+  // The key "a" is lost, and "b" returns in an older version that had no lease.
+  const directory = `${cluster.dataDir}/node-1`;
+  const table = findFile(directory, '3.sst');
+  for (const key of 'ab') flipBit(table, readFileSync(table).indexOf(`value of ${key}`));
+  expect((await rescue(directory)).lines).toEqual(['{"key":"other","value":"x"}']);
+});
+
+test.each([
+  ['applying an entry', () => vi.spyOn(StateMachine.prototype, 'apply')],
+  ['restoring the state', () => vi.spyOn(StateMachine.prototype, 'restore')],
+  ['decoding a block', () => vi.spyOn(Block.prototype, 'decodeVersions')],
+])('an assertion that fails while %s is not taken for damage', (_, createSpy) => {
+  const path = `${copyFixture('format-9-lsm')}/node-1`;
+  const spy = createSpy().mockImplementationOnce(() => {
+    throw new AssertionError('A bug');
+  });
+  onTestFinished(() => spy.mockRestore());
+  expect(() => [...openKeyValues({ path, prefix: '' }).keyValues]).toThrow(AssertionError);
 });
 
 test.each<[string, number, (path: string, bytes: Buffer) => void]>([
@@ -116,6 +162,30 @@ test.each(ENGINES)('on %s, a damaged line of the state costs no write of the log
     expect(lines, field).toEqual(['{"key":"b","value":"new"}', expect.stringContaining('expiring')]);
     flipBit(path, offset);
   }
+});
+
+test('retries in the log are not applied although their session is lost', async () => {
+  const directory = `${copyFixture('format-9-memory')}/node-1`;
+  const { store, recovered } = LogStore.open({
+    fs: new NodeFileSystem(),
+    directory,
+    dataDirectoryId: 'id',
+    canRestoreFromPeers: () => false,
+    checkpoints: { position: runToEnd(inspectLog(new NodeFileSystem(), directory, new Findings())).replay.base },
+    safetyHooks: SAFETY_HOOKS,
+  });
+  const payloads = [
+    encodePut('first', 2, 2),
+    encodePut('second', 3, 2),
+    encodePut('first', 2, 2),
+    encodePut('abandoned', 1, 1),
+  ];
+  const last = at(recovered.entries, recovered.entries.length - 1);
+  store.write({ append: { after: last.index, entries: makeCommands(last.term, last.index + 1, payloads) } });
+  store.close();
+
+  flipBit(findFile(directory, '.jsonl'), 0);
+  expect((await rescue(directory)).lines).toContain('{"key":"x","value":"second"}');
 });
 
 describe.each(ENGINES)('data of %s that were set aside', (engine) => {

@@ -220,13 +220,9 @@ function readStoredState(directory: string): StoredState | undefined {
   if (!existsSync(`${directory}/node.json`)) return { term: 0, lastIndex: 0, revision: 0, keyValues: new Map() };
   try {
     const store = openKeyValues({ path: directory, prefix: '' });
-    try {
-      const keyValues = new Map(Array.from(store.keyValues, ({ key, value, revision }) => [key, { value, revision }]));
-      if (store.problems.size > 0) return undefined;
-      return { term: readLog(directory).hardState.term, lastIndex: store.index, revision: store.revision, keyValues };
-    } finally {
-      store.close();
-    }
+    const keyValues = new Map(Array.from(store.keyValues, ({ key, value, revision }) => [key, { value, revision }]));
+    if (store.problems.size > 0) return undefined;
+    return { term: readLog(directory).hardState.term, lastIndex: store.index, revision: store.revision, keyValues };
   } catch {
     return undefined;
   }
