@@ -11,9 +11,9 @@ import { readStateFile } from '../../storage/lsm/state-file.ts';
 import { type TableMeta, getTablePath } from '../../storage/lsm/table-format.ts';
 import { Table } from '../../storage/lsm/table.ts';
 import type { TreeState } from '../../storage/lsm/tree-state.ts';
-import { OverlayFileSystem } from '../../storage/overlay.ts';
 import type { Findings } from './findings.ts';
 import { inspectSnapshot, type ReadOptions } from './inspect-snapshots.ts';
+import { OverlayFileSystem } from './overlay.ts';
 import type { LevelReport, ReadProgress, SnapshotReport, TreeReport } from './report.ts';
 
 /** The report on the LSM tree, and the cluster configuration in the tree's checkpoint. */

@@ -22,12 +22,12 @@ import { readStateFile } from '../../storage/lsm/state-file.ts';
 import { EMPTY_STATE } from '../../storage/lsm/tree-state.ts';
 import { MemoryEngine } from '../../storage/memory-engine.ts';
 import { MemoryStore } from '../../storage/memory-store.ts';
-import { OverlayFileSystem } from '../../storage/overlay.ts';
 import { parseSnapshotIndex } from '../../storage/snapshot-store.ts';
 import type { Version, VersionEngine } from '../../storage/version-engine.ts';
 import { parseVersion } from '../../storage/version-lines.ts';
 import { Findings, tryOrReport } from './findings.ts';
 import { inspectLog } from './inspect-log.ts';
+import { OverlayFileSystem } from './overlay.ts';
 import { SalvagedTree } from './salvaged-tree.ts';
 
 interface StoredKeyValues {

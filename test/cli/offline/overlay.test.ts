@@ -3,11 +3,11 @@
  * it.
  */
 import { describe, expect, test } from 'vitest';
-import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { readTextFile, replaceFile } from '../../src/storage/files.ts';
-import { OverlayFileSystem } from '../../src/storage/overlay.ts';
-import { describeFileSystem } from '../conformance/file-system.ts';
+import { encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { readTextFile, replaceFile } from '../../../src/storage/files.ts';
+import { OverlayFileSystem } from '../../../src/cli/offline/overlay.ts';
+import { describeFileSystem } from '../../conformance/file-system.ts';
 
 describeFileSystem('OverlayFileSystem', () => {
   const base = new CrashFileSystem();
