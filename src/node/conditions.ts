@@ -13,6 +13,8 @@ import type { Raft } from '../raft/raft.ts';
 const ACTIVITIES = [
   // Take requests, handle the peers' messages, and use the disk.
   'work',
+  // Write to the log on the node's own account, as a leader does to end a lease.
+  'writeLog',
   'serveKeys',
   // Answer a serializable read, which needs no leader.
   'readStale',
@@ -67,7 +69,7 @@ export const FORBIDDEN_ACTIVITIES: Readonly<Record<Condition, readonly Activity[
   emptyStore: ['serveKeys', 'reportReady', 'watch', 'backUp', 'vouch'],
   abstaining: ['reportReady', 'watch', 'backUp', 'vouch', 'renewFiles', 'deleteDamagedData'],
   // The node acknowledges nothing, so its commit index does not advance.
-  writeBlocked: ['readLocally', 'reportReady', 'watch', 'vouch', 'renewFiles'],
+  writeBlocked: ['writeLog', 'readLocally', 'reportReady', 'watch', 'vouch', 'renewFiles'],
   // A backup is allowed, as in etcd, because this node may have the last copy.
   leaderless: ['reportReady', 'watch'],
   replaying: ['backUp'],

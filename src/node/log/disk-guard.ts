@@ -35,8 +35,6 @@ export interface DiskGuard {
   readonly waitReason: WriteBlockReason;
   /** Whether the disk could take the data of a peer beside the node's own. */
   readonly hasRoomForCopy: boolean;
-  /** Whether writes can currently be made durable. */
-  readonly canWrite: boolean;
   /** Whether writes of the core are waiting, or would have to wait because the directory is gone. */
   readonly isWriteBlocked: boolean;
   /** The reason why client writes are rejected, or undefined if they are accepted. */

@@ -498,11 +498,7 @@ export class Handshakes {
     return isNew;
   }
 
-  /**
-   * Whether a member rejects this node, because this node was removed or has lost its directory. A rejected node lacks
-   * committed entries and cannot win an election. It does not start elections, because they would only disrupt the
-   * other nodes (thesis §4.2.3).
-   */
+  /** Whether a member rejects this node, because this node was removed or has lost its directory. */
   get isRejected(): boolean {
     return this.receivedRejectionText !== undefined;
   }

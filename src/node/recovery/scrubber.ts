@@ -114,7 +114,7 @@ export class Scrubber {
       return 'too few other voters are intact for a safe repair, so replace this node or restore a backup';
     }
     return this.#node.diskQuota.hasRoomForCopy
-      ? 'its peers will repair it once a majority of the voters is running and has verified its own data'
+      ? 'its peers will repair it once a majority of the voters is healthy and has verified its own data'
       : 'a repair needs room for a second copy of its tables, so free some space';
   }
 

@@ -87,10 +87,6 @@ export class DiskQuota implements DiskGuard {
     this.#node = node;
   }
 
-  get canWrite(): boolean {
-    return this.#node.storageFailure === undefined && !this.isWriteBlocked;
-  }
-
   get hasRoomForCopy(): boolean {
     return this.freeBytes > this.#estimateNewFileBytes();
   }
@@ -105,7 +101,7 @@ export class DiskQuota implements DiskGuard {
   }
 
   checkDirectory(nowMs: number): void {
-    if (nowMs < this.#nextDirectoryCheckMs || this.#node.storageFailure !== undefined) return;
+    if (nowMs < this.#nextDirectoryCheckMs || !this.#node.conditions.allow('work')) return;
     this.#nextDirectoryCheckMs = nowMs + DIRECTORY_CHECK_INTERVAL_MS;
 
     const isGone = this.#isDirectoryGone();
@@ -131,7 +127,7 @@ export class DiskQuota implements DiskGuard {
   }
 
   checkSpace(nowMs: number): void {
-    if (nowMs < this.#nextSpaceCheckMs || this.#node.storageFailure !== undefined) return;
+    if (nowMs < this.#nextSpaceCheckMs || !this.#node.conditions.allow('work')) return;
     this.#nextSpaceCheckMs = nowMs + SPACE_CHECK_INTERVAL_MS;
 
     const { fs, options, checkpoints, snapshots, logStore } = this.#node;
@@ -223,7 +219,7 @@ export class DiskQuota implements DiskGuard {
     return `${description} ("${this.#node.options.directory}" has ${formatMebibytes(this.freeBytes)} left): ${advice}`;
   }
 
-  /** Stops snapshots and table compactions permanently, because the node has failed or stopped. */
+  /** Cancels the deadline of paused background work, which will never resume. */
   close(): void {
     this.#backgroundResumeAtMs = Infinity;
   }
