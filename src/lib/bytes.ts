@@ -81,13 +81,19 @@ const SHARED_ARRAY_BYTES_MAX = SHARED_BUFFER_BYTES / 4;
 let sharedBuffer = new ArrayBuffer(0);
 let sharedOffset = 0;
 
+/** Returns an array in a buffer of its own. A long one is not zeroed, so the caller must write every byte of it. */
+export function allocateUnfilled(length: number): OwnedBytes {
+  if (length <= SHARED_ARRAY_BYTES_MAX) return new Uint8Array(length);
+  return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+}
+
 /**
  * Returns an array for short-lived data, which the caller must fill. Short arrays are views of a common buffer, because
  * V8 allocates each buffer of more than 64 bytes outside its heap, which costs more than all other work on a small
  * value. A view keeps the whole buffer in memory, so whoever stores the array for long must copy it.
  */
 export function allocateShared(length: number): Uint8Array {
-  if (length > SHARED_ARRAY_BYTES_MAX) return new Uint8Array(Buffer.allocUnsafeSlow(length).buffer);
+  if (length > SHARED_ARRAY_BYTES_MAX) return allocateUnfilled(length);
   if (sharedOffset + length > sharedBuffer.byteLength) {
     sharedBuffer = new ArrayBuffer(SHARED_BUFFER_BYTES);
     sharedOffset = 0;
@@ -162,7 +168,8 @@ const ASCII = /^[\0-\x7f]*$/;
 
 /** ASCII text has the same encoding in UTF-8 and latin-1, so it needs no conversion. */
 export function isAscii(text: string): boolean {
-  return ASCII.test(text);
+  // Any other character takes more than one byte in UTF-8, and Node.js counts bytes faster than a pattern matches.
+  return text.length > LOOP_CHARS_MAX ? Buffer.byteLength(text) === text.length : ASCII.test(text);
 }
 
 /** V8 represents a substring of at least this length as a view, which keeps the whole original string alive. */
@@ -196,7 +203,7 @@ export function countBytes(parts: readonly Uint8Array[]): number {
 
 /** Concatenates byte strings into a newly allocated array. */
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  const joined = new Uint8Array(countBytes(parts));
+  const joined = allocateUnfilled(countBytes(parts));
   let offset = 0;
   for (const part of parts) {
     joined.set(part, offset);

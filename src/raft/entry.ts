@@ -12,7 +12,15 @@
  * ```
  */
 import { at } from '../lib/assert.ts';
-import { concatBytes, readUint64, readUint32At, readUint64At, writeUint64, createView } from '../lib/bytes.ts';
+import {
+  allocateUnfilled,
+  concatBytes,
+  readUint64,
+  readUint32At,
+  readUint64At,
+  writeUint64,
+  createView,
+} from '../lib/bytes.ts';
 
 /** Identifies a node of the cluster. Ids start at 1 and are never reused. 0 means no node. */
 export type NodeId = number;
@@ -84,7 +92,7 @@ export function makeEntry(fields: {
 export function makeCommands(term: Term, firstIndex: LogIndex, payloads: readonly Uint8Array[]): readonly Entry[] {
   let totalBytes = 0;
   for (const payload of payloads) totalBytes += ENTRY_HEADER_BYTES + payload.length;
-  const bytes = new Uint8Array(totalBytes);
+  const bytes = allocateUnfilled(totalBytes);
   const view = new DataView(bytes.buffer);
 
   const entries: Entry[] = [];
@@ -169,18 +177,24 @@ export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
  * otherwise.
  */
 export function encodeEntries(entries: readonly Entry[]): Uint8Array {
-  const [first] = entries;
-  if (first === undefined) return new Uint8Array(0);
+  const parts = encodeEntriesInParts(entries);
+  return parts.length === 1 ? at(parts, 0) : concatBytes(parts);
+}
 
-  // Entries that arrived or were proposed together still lie side by side in one chunk, and need no copy.
-  const { chunk, start } = first;
-  let nextOffset = start;
-  let isContiguous = true;
-  for (const entry of entries) {
-    isContiguous &&= entry.chunk === chunk && entry.start === nextOffset;
-    nextOffset = entry.end;
+/**
+ * Returns the same bytes as {@link encodeEntries}, without joining them. Entries that arrived or were proposed together
+ * still lie side by side in one chunk, and make one part.
+ */
+export function encodeEntriesInParts(entries: readonly Entry[]): readonly Uint8Array[] {
+  const parts: Uint8Array[] = [];
+  let partStart: number | undefined;
+  for (const [i, { chunk, start, end }] of entries.entries()) {
+    partStart ??= start;
+    const next = entries[i + 1];
+    const isPartContinued = next?.chunk === chunk && next.start === end;
+    if (isPartContinued) continue;
+    parts.push(chunk.subarray(partStart, end));
+    partStart = undefined;
   }
-
-  if (isContiguous) return chunk.subarray(start, nextOffset);
-  return concatBytes(entries.map((entry) => entry.encoded));
+  return parts;
 }

@@ -13,6 +13,7 @@ import {
   readUint64,
   decodeUtf8,
   encodeUtf8,
+  isAscii,
   writeUint64,
 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
@@ -147,4 +148,10 @@ test('binary values are recognized without decoding them', () => {
   expect(decodeUtf8(Uint8Array.of(0x61, 0x80))).toBeUndefined();
   expect(decodeUtf8(Uint8Array.of(0x61))).toBe('a');
   expect(decode).toHaveBeenCalledOnce();
+});
+
+test.each([1, 256, 257, 5000])('isAscii finds any other character at the end of %i characters', (length) => {
+  const start = 'a'.repeat(length - 1);
+  expect(isAscii(`${start}\x7f`)).toBe(true);
+  for (const last of ['\x80', '\xff', '€', '\ud800']) expect(isAscii(start + last)).toBe(false);
 });

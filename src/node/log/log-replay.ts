@@ -12,7 +12,7 @@
  */
 import { CorruptionError } from '../../lib/errors.ts';
 import { type Schema, createCodec, bool, integer, struct } from '../../lib/codec/schema.ts';
-import { type Entry, type LogIndex, decodeEntries, encodeEntries } from '../../raft/entry.ts';
+import { type Entry, type LogIndex, decodeEntries, encodeEntriesInParts } from '../../raft/entry.ts';
 import type { HardState, LogPosition, Write } from '../../raft/messages.ts';
 import type { WalRecord } from '../../storage/wal/segment.ts';
 
@@ -35,7 +35,7 @@ const BASE_CODEC = createCodec(
 
 export function encodeWrite(hardState: HardState, append: Write['append']): readonly Uint8Array[] {
   const header = { hardState, hasAppend: append !== undefined, after: append?.after ?? 0 };
-  return [WRITE_HEADER_CODEC.encode(header), encodeEntries(append?.entries ?? [])];
+  return [WRITE_HEADER_CODEC.encode(header), ...encodeEntriesInParts(append?.entries ?? [])];
 }
 
 export function encodeBase(record: Omit<Extract<LogRecord, { kind: 'base' }>, 'kind'>): Uint8Array {

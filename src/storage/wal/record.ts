@@ -28,7 +28,8 @@ const TAG_OFFSET = 13;
  */
 const RECORD_PAYLOAD_BYTES_MAX: number = 1 << 28;
 
-const REUSED_BUFFER_BYTES_MAX = 1 << 20;
+/** A batch of large values fits, since a new buffer for each would cost more than filling it. */
+const REUSED_BUFFER_BYTES_MAX = 1 << 22;
 
 /** The position of a record, which its checksum covers. */
 export interface RecordLocation {
