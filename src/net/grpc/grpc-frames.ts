@@ -64,13 +64,17 @@ export class MessageSplitter {
   readonly #onMessage: (message: Uint8Array) => void;
   /**
    * The parts of the incomplete message. They are copies, because a view would keep the whole received buffer alive.
+   * Nothing is allocated for bytes that have only been announced, so a message holds no more than a server has counted.
    */
-  #parts: Uint8Array[] = [];
+  readonly #parts: Uint8Array[] = [];
   #pendingBytes = 0;
   /** The number of bytes that must have arrived before parsing can make progress. */
   #neededBytes = PREFIX_BYTES;
 
-  /** @param onMessage receives each message as soon as it is complete, as a view of the received bytes */
+  /**
+   * @param onMessage receives each message as soon as it is complete. It is a view of the chunk if it lies within one,
+   *   and otherwise shares a new buffer only with its prefix.
+   */
   constructor(bytesMax: number, onMessage: (message: Uint8Array) => void) {
     this.bytesMax = bytesMax;
     this.#onMessage = onMessage;
@@ -88,30 +92,36 @@ export class MessageSplitter {
    * @throws OxideError for a message that is compressed (`bad_request`) or too long (`too_large`)
    */
   push(chunk: Uint8Array): number {
-    this.#pendingBytes += chunk.length;
-    if (this.#pendingBytes < this.#neededBytes) {
-      this.#parts.push(new Uint8Array(chunk));
-      return 0;
-    }
-
-    const buffered = this.#parts.length === 0 ? chunk : concatBytes([...this.#parts, chunk]);
     let messageCount = 0;
     let offset = 0;
-    this.#neededBytes = PREFIX_BYTES;
-    while (buffered.length - offset >= PREFIX_BYTES) {
-      const end = offset + PREFIX_BYTES + this.#readLength(buffered, offset);
-      if (end > buffered.length) {
-        this.#neededBytes = end - offset;
-        break;
-      }
-      this.#onMessage(buffered.subarray(offset + PREFIX_BYTES, end));
-      messageCount += 1;
+    while (offset < chunk.length) {
+      const hasPrefix = this.#pendingBytes === 0 && chunk.length - offset >= PREFIX_BYTES;
+      if (hasPrefix) this.#neededBytes = PREFIX_BYTES + this.#readLength(chunk, offset);
+      const end = offset + this.#neededBytes - this.#pendingBytes;
+      const isWhole = hasPrefix && end <= chunk.length;
+      const message = isWhole ? chunk.subarray(offset + PREFIX_BYTES, end) : this.#collect(chunk.subarray(offset, end));
       offset = end;
-    }
+      if (message === undefined) continue;
 
-    this.#pendingBytes = buffered.length - offset;
-    this.#parts = this.#pendingBytes === 0 ? [] : [new Uint8Array(buffered.subarray(offset))];
+      this.#pendingBytes = 0;
+      this.#neededBytes = PREFIX_BYTES;
+      this.#onMessage(message);
+      messageCount += 1;
+    }
     return messageCount;
+  }
+
+  /** Adds a part to the incomplete message. Returns the message if that completes it. */
+  #collect(part: Uint8Array): Uint8Array | undefined {
+    this.#pendingBytes += part.length;
+    if (this.#pendingBytes === PREFIX_BYTES) {
+      this.#neededBytes = PREFIX_BYTES + this.#readLength(concatBytes([...this.#parts, part]), 0);
+    }
+    if (this.#pendingBytes < this.#neededBytes) {
+      this.#parts.push(new Uint8Array(part));
+      return undefined;
+    }
+    return concatBytes([...this.#parts.splice(0), part]).subarray(PREFIX_BYTES);
   }
 
   #readLength(bytes: Uint8Array, offset: number): number {

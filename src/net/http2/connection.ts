@@ -21,7 +21,7 @@ import {
 } from './frames.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
 import { Http2Stream, STREAM_WINDOW_BYTES, type StreamHost, type StreamListener } from './stream.ts';
-import { FRAME_BYTES_MAX, FrameWriter, INITIAL_WINDOW_BYTES } from './writer.ts';
+import { FRAME_BYTES_MAX, FRAME_HEADER_BYTES, FrameWriter, INITIAL_WINDOW_BYTES } from './writer.ts';
 
 export type { Http2Stream, StreamListener } from './stream.ts';
 
@@ -72,6 +72,8 @@ export class Http2Connection {
   /** A field block that awaits CONTINUATION frames. */
   #partialBlock: { readonly id: number; readonly flags: number; readonly bytes: Buffer } | undefined;
   #unparsedBytes: Buffer = EMPTY_BUFFER;
+  /** The buffer in which a frame is being put together from several reads. It begins with `#unparsedBytes`. */
+  #frameBuffer: Buffer | undefined;
   /** The number of frames received, not counting those of an incomplete field block. */
   #frameCount = 0;
   /** The peer's SETTINGS_INITIAL_WINDOW_SIZE and SETTINGS_MAX_CONCURRENT_STREAMS. */
@@ -167,10 +169,7 @@ export class Http2Connection {
         Http2Code.enhanceYourCalm,
         'Peer does not read the frames sent to it',
       );
-      const bytes = this.#unparsedBytes.length === 0 ? chunk : joinInput(this.#unparsedBytes, chunk);
-      const offset = this.#readFrames(bytes);
-      // An empty view would take time to create, and would keep the whole buffer alive.
-      this.#unparsedBytes = offset === bytes.length ? EMPTY_BUFFER : bytes.subarray(offset);
+      this.#readChunk(chunk);
     } catch (error) {
       if (!(error instanceof Http2Error)) throw error;
       this.#sendGoAway(error.code, error.message);
@@ -179,6 +178,43 @@ export class Http2Connection {
       this.#closeIfDrained();
       setTimeout(() => this.#socket.destroy(), LINGER_MS).unref();
     }
+  }
+
+  /** Only the frame that the last chunk has left incomplete is joined. The frames after it are read in place. */
+  #readChunk(chunk: Buffer): void {
+    let rest = chunk;
+    while (rest.length > 0 && this.#state !== 'closed') {
+      const hasIncompleteFrame = this.#unparsedBytes.length > 0;
+      const part = hasIncompleteFrame ? rest.subarray(0, this.#countMissingBytes()) : rest;
+      rest = part === rest ? EMPTY_BUFFER : rest.subarray(part.length);
+
+      const bytes = hasIncompleteFrame ? this.#joinToUnparsed(part) : part;
+      const offset = this.#readFrames(bytes);
+      // An empty view would take time to create, and would keep the whole buffer alive.
+      this.#unparsedBytes = offset === bytes.length ? EMPTY_BUFFER : bytes.subarray(offset);
+    }
+  }
+
+  /** Returns the number of bytes that the incomplete preface, frame header or frame lacks. */
+  #countMissingBytes(): number {
+    const bytes = this.#unparsedBytes;
+    if (this.#state === 'preface') return PREFACE.length - bytes.length;
+    const payloadBytes = bytes.length < FRAME_HEADER_BYTES ? 0 : bytes.readUIntBE(0, 3);
+    return FRAME_HEADER_BYTES + payloadBytes - bytes.length;
+  }
+
+  /** Returns the incomplete frame with its next part. Each byte is copied at most once, however small the parts are. */
+  #joinToUnparsed(part: Buffer): Buffer {
+    const { buffer, byteOffset, length } = this.#unparsedBytes;
+    // A server gets each read of its socket in slices, which are smaller than a frame, and need no copy.
+    const isAdjacent = part.buffer === buffer && part.byteOffset === byteOffset + length;
+    if (isAdjacent) return Buffer.from(buffer, byteOffset, length + part.length);
+
+    const frame = this.#frameBuffer ?? Buffer.concat([this.#unparsedBytes], length + this.#countMissingBytes());
+    frame.set(part, length);
+    const joined = frame.subarray(0, length + part.length);
+    this.#frameBuffer = joined.length < frame.length ? frame : undefined;
+    return joined;
   }
 
   /** Handles all complete frames, and returns the number of bytes consumed. */
@@ -195,8 +231,8 @@ export class Http2Connection {
       this.#state = 'settings';
     }
 
-    while (bytes.length - offset >= 9 && this.#state !== 'closed') {
-      const start = offset + 9;
+    while (bytes.length - offset >= FRAME_HEADER_BYTES && this.#state !== 'closed') {
+      const start = offset + FRAME_HEADER_BYTES;
       const end = start + bytes.readUIntBE(offset, 3);
       checkProtocol(end - start <= FRAME_BYTES_MAX, Http2Code.frameSize, 'Frame exceeds SETTINGS_MAX_FRAME_SIZE');
       if (end > bytes.length) break;
@@ -373,11 +409,4 @@ export class Http2Connection {
     payload.writeUInt32BE(code, 4);
     this.#writer.writeFrame(FrameType.goAway, 0, 0, payload);
   }
-}
-
-/** A server gets each read of its socket in slices, which are smaller than a frame, and can be joined without a copy. */
-function joinInput(first: Buffer, second: Buffer): Buffer {
-  const { buffer, byteOffset, length } = first;
-  const areAdjacent = second.buffer === buffer && second.byteOffset === byteOffset + length;
-  return areAdjacent ? Buffer.from(buffer, byteOffset, length + second.length) : Buffer.concat([first, second]);
 }

@@ -3,10 +3,11 @@
  * because damaged data would otherwise reach the disk of the receiving node.
  */
 import { crc32 } from '../../storage/checksum.ts';
-import { isBytes } from '../../lib/bytes.ts';
+import { at } from '../../lib/assert.ts';
+import { countBytes, isBytes } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { type Schema, array, named, natural, struct } from '../../lib/codec/schema.ts';
-import { createProtobufCodec } from '../../lib/codec/protobuf.ts';
+import { createProtobufCodec, encodeInChunks } from '../../lib/codec/protobuf.ts';
 import { envelope } from '../codec.ts';
 import { PREFIX_BYTES, writePrefix } from '../grpc/grpc-frames.ts';
 import type { Envelope } from '../protocol.ts';
@@ -44,17 +45,22 @@ export function countItems(value: unknown): number {
   return fields.reduce((sum: number, field) => sum + countItems(field), Array.isArray(value) ? value.length : 0);
 }
 
-/** Encodes a message with its gRPC prefix. A short message shares its ArrayBuffer with other messages. */
-export function encodeBatch(envelopes: readonly Envelope[]): Uint8Array {
+/**
+ * Encodes a message with its gRPC prefix. Large byte strings, such as log entries, are among the chunks, and must not
+ * change afterwards.
+ */
+export function encodeBatch(envelopes: readonly Envelope[]): readonly Uint8Array[] {
   const payloadStart = PREFIX_BYTES + CHECKSUM_BYTES;
-  const bytes = BATCH_CODEC.encode({ envelopes }, payloadStart);
-  const checksum = crc32(bytes, payloadStart);
-  writePrefix(bytes, bytes.length - PREFIX_BYTES);
+  const chunks = encodeInChunks(batch, { envelopes }, payloadStart);
+  const checksum = chunks.reduce((seed, chunk, i) => crc32(chunk, i === 0 ? payloadStart : 0, chunk.length, seed), 0);
+
+  const bytes = at(chunks, 0);
+  writePrefix(bytes, countBytes(chunks) - PREFIX_BYTES);
   bytes[PREFIX_BYTES] = CHECKSUM_TAG;
   for (let i = 1; i < CHECKSUM_BYTES; i++) {
     bytes[PREFIX_BYTES + i] = ((checksum >>> (7 * (i - 1))) & 0x7f) | (i === CHECKSUM_BYTES - 1 ? 0 : 0x80);
   }
-  return bytes;
+  return chunks;
 }
 
 /**

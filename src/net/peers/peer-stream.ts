@@ -5,6 +5,7 @@
  * programs in other languages.
  */
 import type { Duplex } from 'node:stream';
+import { countBytes } from '../../lib/bytes.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { encodeFields } from '../http2/hpack.ts';
 import type { HeaderField } from '../http2/frames.ts';
@@ -14,6 +15,7 @@ import {
   createTrailers,
   encodeRequestHeaders,
   OK_TRAILERS,
+  PREFIX_BYTES,
   RESPONSE_FIELDS,
 } from '../grpc/grpc-frames.ts';
 import { Http2Connection } from '../http2/connection.ts';
@@ -110,14 +112,15 @@ export class PeerCall {
   send(envelopes: readonly Envelope[]): number {
     const stream = this.#stream;
     if (stream === undefined || stream.isClosed || this.#http2.unsentBytes > QUEUE_BYTES_MAX) return 0;
-    const message = encodeBatch(envelopes);
+    const chunks = encodeBatch(envelopes);
+    const bytes = countBytes(chunks);
     // Each item takes at least two bytes, so the items of a short message need not be counted.
-    const hasFewItems = message.length <= 2 * BATCH_ITEMS_MAX || countItems(envelopes) <= BATCH_ITEMS_MAX;
-    if (hasFewItems && message.length <= (this.#hasSentHello ? MESSAGE_BYTES_MAX : HELLO_BYTES_MAX)) {
+    const hasFewItems = bytes <= 2 * BATCH_ITEMS_MAX || countItems(envelopes) <= BATCH_ITEMS_MAX;
+    if (hasFewItems && bytes <= (this.#hasSentHello ? MESSAGE_BYTES_MAX : HELLO_BYTES_MAX)) {
       this.#hasSentHello ||= envelopes.some(isHello);
-      stream.write(message);
+      stream.writeAll(chunks);
       this.#http2.flush();
-      return message.length;
+      return bytes;
     }
     // A burst of large requests or replies can exceed what the peer accepts in one message, so the list is split.
     const half = Math.ceil(envelopes.length / 2);
@@ -206,9 +209,10 @@ export class PeerCall {
   #handleMessage(message: Uint8Array): void {
     // Another connection may have replaced this one.
     if (this.#isEnded || this.socket.destroyed) return;
-    // The message is copied because the decoded log entries are long-lived views of it. Without the copy, they would
-    // keep the whole received buffer alive.
-    const envelopes = decodeBatch(new Uint8Array(message));
+    // The decoded log entries are long-lived views of the message. So a message that lies among others in a received
+    // buffer is copied, or the entries would keep that whole buffer alive.
+    const ownsBuffer = message.buffer.byteLength === PREFIX_BYTES + message.length;
+    const envelopes = decodeBatch(ownsBuffer ? message : new Uint8Array(message));
     if (envelopes === undefined) {
       this.socket.destroy();
       return;

@@ -3,8 +3,8 @@ import protobuf from 'protobufjs';
 import { chmod, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
+import { encodeJoinedBatch } from '../../net/peers/peer-frames.ts';
 import { PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
-import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
 import { createNumberedEnvelope } from '../../conformance/transport.ts';
 import { sharedDirectory, temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
@@ -119,8 +119,11 @@ test('proto prints a schema that protobufjs can use to decode a batch of peer me
   const { requestStream, responseStream, requestType } = root.lookupService('Peers').methods['Stream'] ?? {};
   expect([requestStream, responseStream, requestType]).toEqual([true, true, 'Batch']);
   const batch = root.lookupType('Batch');
-  const decodedBatch = batch.toObject(batch.decode(encodeBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)), {
-    longs: Number,
-  });
+  const decodedBatch = batch.toObject(
+    batch.decode(encodeJoinedBatch([createNumberedEnvelope(7)]).subarray(PREFIX_BYTES)),
+    {
+      longs: Number,
+    },
+  );
   expect(decodedBatch).toMatchObject({ crc32: expect.any(Number), envelopes: [{ forward: { id: 7 } }] });
 });

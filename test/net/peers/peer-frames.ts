@@ -37,7 +37,7 @@ export function encodeHandshake(
 
 /** Encodes a message as it is sent over the wire. */
 export function encodeMessage(...envelopes: readonly Envelope[]): Uint8Array {
-  return buildFrame(FrameType.data, 0, 1, encodeBatch(envelopes));
+  return buildFrame(FrameType.data, 0, 1, encodeJoinedBatch(envelopes));
 }
 
 /** Encodes a DATA frame with a gRPC length prefix that announces a message of `length` bytes. */
@@ -45,4 +45,8 @@ export function encodeLengthPrefix(length: number): Uint8Array {
   const prefix = new Uint8Array(13);
   writePrefix(prefix, length);
   return buildFrame(FrameType.data, 0, 1, prefix);
+}
+
+export function encodeJoinedBatch(envelopes: readonly Envelope[]): Uint8Array {
+  return concatBytes(encodeBatch(envelopes));
 }

@@ -12,7 +12,8 @@ import { Random } from '../../../src/lib/random.ts';
 import { ENVELOPES_CODEC, envelope } from '../../../src/net/codec.ts';
 import { PREFIX_BYTES, writePrefix } from '../../../src/net/grpc/grpc-frames.ts';
 import { PeerCall } from '../../../src/net/peers/peer-stream.ts';
-import { BATCH_ITEMS_MAX, countItems, decodeBatch, encodeBatch } from '../../../src/net/peers/peer-messages.ts';
+import { BATCH_ITEMS_MAX, countItems, decodeBatch } from '../../../src/net/peers/peer-messages.ts';
+import { encodeJoinedBatch } from './peer-frames.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';
 import { LEASES_MAX, RANGE_BYTES_MAX, type QueryResult } from '../../../src/kv/operation.ts';
 import { KEY_VALUE_OVERHEAD_BYTES } from '../../../src/kv/range.ts';
@@ -88,7 +89,7 @@ function feedCorruptedInput(random: Random, role: 'server' | 'client', batches: 
 describe('PeerCall', () => {
   test.each(['server', 'client'] as const)('a %s never throws on corrupted input', async (role) => {
     const random = new Random(`broken calls of a ${role}`);
-    const batches = Array.from({ length: 200 }, () => encodeBatch([generateValue(envelope, random)])).filter(
+    const batches = Array.from({ length: 200 }, () => encodeJoinedBatch([generateValue(envelope, random)])).filter(
       ({ length }) => length < 5_000,
     );
     const rounds = scaleIterations(40_000);
@@ -118,7 +119,7 @@ const createLeaseReply = (id: number, keyCount: number): Envelope => {
   return createReply(id, { kind: 'leaseTimeToLive', revision: 1, id: 1n, lease });
 };
 const decodeAgain = (envelopes: readonly Envelope[]): readonly Envelope[] | undefined =>
-  decodeBatch(encodeBatch(envelopes).subarray(PREFIX_BYTES));
+  decodeBatch(encodeJoinedBatch(envelopes).subarray(PREFIX_BYTES));
 
 /** Creates a batch that exceeds the limit by `extraCount` items. */
 const createBatch = (extraCount: number): readonly Envelope[] =>
@@ -176,7 +177,7 @@ describe('a batch', () => {
     const random = new Random('batches');
     for (let remaining = scaleIterations(5_000); remaining > 0; remaining--) {
       const envelopes = [generateValue(envelope, random), generateValue(envelope, random)];
-      const message = Uint8Array.from(encodeBatch(envelopes).subarray(PREFIX_BYTES));
+      const message = Uint8Array.from(encodeJoinedBatch(envelopes).subarray(PREFIX_BYTES));
       const decoded = decodeBatch(message);
       expect(decoded && ENVELOPES_CODEC.encode(decoded)).toEqual(ENVELOPES_CODEC.encode(envelopes));
       const bit = random.int(0, 8 * message.length - 1);
@@ -186,7 +187,7 @@ describe('a batch', () => {
   });
 
   test('without envelopes is a valid ping, with or without a checksum', () => {
-    expect(decodeBatch(encodeBatch([]).subarray(PREFIX_BYTES))).toEqual([]);
+    expect(decodeBatch(encodeJoinedBatch([]).subarray(PREFIX_BYTES))).toEqual([]);
     expect(decodeBatch(new Uint8Array(0))).toEqual([]);
   });
 });

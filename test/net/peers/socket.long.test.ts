@@ -5,7 +5,6 @@ import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { FrameType } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type Handshake, PeerCall } from '../../../src/net/peers/peer-stream.ts';
-import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';
 import { PROTOCOL_VERSION } from '../../../src/net/peers/socket.ts';
 import { HELLO, describeTransport, readEnvelopeNumber, createNumberedEnvelope } from '../../conformance/transport.ts';
@@ -20,6 +19,7 @@ import {
   encodeLengthPrefix,
   encodeMessage,
   encodeOpeningFrames,
+  encodeJoinedBatch,
 } from './peer-frames.ts';
 import {
   HOST,
@@ -94,7 +94,7 @@ async function connectAsNode(
 describe('SocketTransport with untrusted connections', () => {
   const flippedBitMessage = new Uint8Array(VALID_MESSAGE);
   flippedBitMessage[flippedBitMessage.length - 2] = (flippedBitMessage.at(-2) ?? 0) ^ 1;
-  const badChecksumMessage = encodeBatch([createNumberedEnvelope(8)]).slice();
+  const badChecksumMessage = encodeJoinedBatch([createNumberedEnvelope(8)]).slice();
   badChecksumMessage[7] = (badChecksumMessage[7] ?? 0) ^ 1;
   // A new call needs a new stream. Header fields on stream 1 would be the trailers of the first call.
   const secondCall = encodeOpeningFrames(createCallHeaders(`${PROTOCOL_VERSION} 3 5 0.9.0`), 3);
