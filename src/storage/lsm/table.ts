@@ -12,6 +12,7 @@ import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
 import { type BlockCache, CachedTableBlocks } from './block-cache.ts';
 import {
+  BLOCK_BYTES_MAX,
   BLOCK_KINDS,
   Block,
   type BlockHandle,
@@ -31,8 +32,10 @@ const CACHED_BLOCKS_PER_SCAN = 3;
  */
 const CACHED_SEEKS_PER_SCAN = 512;
 const VERIFY_BYTES_PER_STEP = 1024 * 1024;
-/** The read-ahead is small because a merge reads many tables at once. */
+/** The read-ahead is small because a merge or a scan reads many tables at once. */
 const READ_AHEAD_BYTES = 64 * 1024;
+/** A scan reads ahead only after this many adjacent small blocks, so that a short scan reads no more than it needs. */
+const BLOCKS_BEFORE_READ_AHEAD = 16;
 
 interface TableOptions {
   readonly fs: FileSystem;
@@ -107,10 +110,16 @@ export class Table {
     let blockNumber = this.#ensureOpen().index.find(start, Number.MAX_SAFE_INTEGER);
     let interval: number | undefined;
     let seekCount = 0;
+    let adjacentCount = 0;
+    let readAhead: ReadAhead | undefined;
     for (let readCount = 1; blockNumber < this.#ensureOpen().index.handles.length; readCount++) {
       if (end !== undefined && this.#ensureOpen().index.isLargeVersionAfter(blockNumber, end)) return;
+
+      const isLarge = at(this.#ensureOpen().index.handles, blockNumber).bytes > BLOCK_BYTES_MAX;
+      adjacentCount = isLarge ? 0 : adjacentCount + 1;
+      readAhead = adjacentCount > BLOCKS_BEFORE_READ_AHEAD ? (readAhead ?? this.#createReadAhead(end)) : undefined;
       const shouldCache = readCount <= CACHED_BLOCKS_PER_SCAN + Math.min(seekCount, CACHED_SEEKS_PER_SCAN);
-      const block = shouldCache ? this.#loadBlock(blockNumber) : this.#loadBlockUncached(blockNumber);
+      const block = shouldCache ? this.#loadBlock(blockNumber) : this.#loadBlockUncached(blockNumber, readAhead);
 
       const isFirstBatch = interval === undefined;
       interval ??= block.findInterval(start);
@@ -134,6 +143,7 @@ export class Table {
       if (nextKeyBlock > blockNumber) {
         blockNumber = nextKeyBlock;
         seekCount += 1;
+        adjacentCount = 0;
       }
     }
   }
@@ -156,9 +166,21 @@ export class Table {
   }
 
   /** Works like `#loadBlock`, but does not add the block to the cache. */
-  #loadBlockUncached(blockNumber: number): Block {
+  #loadBlockUncached(blockNumber: number, readAhead: ReadAhead | undefined): Block {
+    const cached = this.#cachedBlocks.get(blockNumber);
+    if (cached !== undefined) return cached;
+
     const { file, index } = this.#ensureOpen();
-    return this.#cachedBlocks.get(blockNumber) ?? this.#readBlock(file, at(index.handles, blockNumber));
+    const handle = at(index.handles, blockNumber);
+    if (readAhead === undefined) return this.#readBlock(file, handle);
+    return this.#decodeBlock(readAhead.read(file, handle), handle.offset);
+  }
+
+  /** The read-ahead stops before the block in which a scan up to `end` ends, because the scan may not need it. */
+  #createReadAhead(end: string | undefined): ReadAhead {
+    const { index } = this.#ensureOpen();
+    const lastBlock = end === undefined ? undefined : index.handles[index.find(end, Number.MAX_SAFE_INTEGER)];
+    return new ReadAhead(this.#path, lastBlock?.offset ?? getDataEnd(index.handles));
   }
 
   /** Verifies every byte. */
@@ -217,9 +239,10 @@ export class Table {
     file: File,
     { handles }: TableIndex,
   ): Generator<{ readonly rawBytes: Uint8Array; readonly block: Block; readonly offset: number }> {
-    const readAhead = new ReadAhead(file, getDataEnd(handles));
-    for (const { offset, bytes } of handles) {
-      const rawBytes = checkLength(readAhead.read(offset, bytes), this.#path, offset, bytes);
+    const readAhead = new ReadAhead(this.#path, getDataEnd(handles));
+    for (const handle of handles) {
+      const { offset } = handle;
+      const rawBytes = readAhead.read(file, handle);
       yield { rawBytes, block: this.#decodeBlock(rawBytes, offset), offset };
     }
   }
@@ -340,9 +363,12 @@ function getDataEnd(handles: readonly BlockHandle[]): number {
   return last === undefined ? 0 : last.offset + last.bytes;
 }
 
-/** Reads a file sequentially, in large pieces and into the same buffer. The caller opens and closes the file. */
+/**
+ * Reads a file sequentially, in large pieces and into the same buffer. Each call is given the open file, because a
+ * table may be unloaded and opened again while a scan is paused.
+ */
 class ReadAhead {
-  readonly #file: File;
+  readonly #path: string;
   /** The offset at which read-ahead stops. */
   readonly #end: number;
   #buffer: Uint8Array = new Uint8Array(0);
@@ -350,22 +376,23 @@ class ReadAhead {
   #chunk: Uint8Array = new Uint8Array(0);
   #offset = 0;
 
-  constructor(file: File, end: number) {
-    this.#file = file;
+  constructor(path: string, end: number) {
+    this.#path = path;
     this.#end = end;
   }
 
-  /** Reads `length` bytes at `offset`, or fewer at the end of the file. The result is valid until the next call. */
-  read(offset: number, length: number): Uint8Array {
-    const isBuffered = offset >= this.#offset && offset + length <= this.#offset + this.#chunk.length;
-    if (!isBuffered) this.#fill(offset, length);
-    return this.#chunk.subarray(offset - this.#offset, offset - this.#offset + length);
+  /** Reads the bytes of a block. The result is valid until the next call. */
+  read(file: File, { offset, bytes }: BlockHandle): Uint8Array {
+    const isBuffered = offset >= this.#offset && offset + bytes <= this.#offset + this.#chunk.length;
+    if (!isBuffered) this.#fill(file, offset, bytes);
+    const start = offset - this.#offset;
+    return checkLength(this.#chunk.subarray(start, start + bytes), this.#path, offset, bytes);
   }
 
-  #fill(offset: number, length: number): void {
+  #fill(file: File, offset: number, length: number): void {
     const readBytes = Math.max(length, Math.min(READ_AHEAD_BYTES, this.#end - offset));
     if (this.#buffer.length < readBytes) this.#buffer = new Uint8Array(readBytes);
-    this.#chunk = this.#file.read(offset, readBytes, this.#buffer.subarray(0, readBytes));
+    this.#chunk = file.read(offset, readBytes, this.#buffer.subarray(0, readBytes));
     this.#offset = offset;
   }
 }
