@@ -136,13 +136,19 @@ function pickNextTables({ levels, options, cursors }: PickInput, level: number):
  * is merged one level down, because its tombstones may still hide older versions. Otherwise the table is rewritten in
  * its own level, without the old history.
  */
-function pickHistoryCompaction({ levels, compactedRevision, reclaimRevision }: PickInput): CompactionPlan | undefined {
+function pickHistoryCompaction(input: PickInput): CompactionPlan | undefined {
+  const { levels, options, compactedRevision, reclaimRevision } = input;
+  // Moving level 0 down may rewrite all of level 1. Unless that is cheap, level 0 waits until it has enough tables.
+  const shouldLevel0Wait = sumTableBytes(at(levels, 1)) > options.tableBytesMax;
+
   let bestTable: LevelTable | undefined;
   let highestRatio = 0;
   for (const table of iterateTables(levels)) {
     if (reclaimRevision !== undefined) {
       if (!mayHoldCompacted(levels, table, reclaimRevision)) continue;
       bestTable ??= table;
+    } else if (table.level === 0 && shouldLevel0Wait) {
+      continue;
     }
 
     const ratio = estimateDroppableVersions(table, compactedRevision) / table.meta.versionCount;
