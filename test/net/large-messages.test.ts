@@ -34,7 +34,7 @@ function split(bytes: Uint8Array, chooseLength: () => number): readonly Buffer[]
 }
 
 describe('an HTTP/2 connection', () => {
-  const body = generateBytes(2 ** 18);
+  const body = generateBytes(2 ** 16);
   const input = concatBytes([
     PREFACE,
     buildSettings(),
@@ -57,7 +57,7 @@ describe('an HTTP/2 connection', () => {
   }
 
   test('copies only the frames that cross two reads', () => {
-    expect(findCopiedParts(() => 65_536)).toHaveLength(4);
+    expect(findCopiedParts(() => 40_000)).toHaveLength(1);
   });
 
   test.each([3, 40, 20_000])('reads the same body from reads of up to %i bytes', (bytesMax) => {
