@@ -83,7 +83,7 @@ export class RecordEncoder {
 
   #ensureCapacity(bytes: number): Uint8Array {
     if (bytes <= this.#buffer.length) return this.#buffer;
-    const largerBuffer = new Uint8Array(Math.max(bytes, this.#buffer.length * 2));
+    const largerBuffer = new Uint8Array(Math.max(bytes, Math.min(this.#buffer.length * 2, REUSED_BUFFER_BYTES_MAX)));
     if (largerBuffer.length <= REUSED_BUFFER_BYTES_MAX) this.#buffer = largerBuffer;
     return largerBuffer;
   }
