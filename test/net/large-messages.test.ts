@@ -77,6 +77,18 @@ describe('MessageSplitter', () => {
     expect(splitter.pendingBytes).toBe(0);
   });
 
+  // A connection delivers the remaining frames of a read even after its socket has been destroyed.
+  test.each([1, 2, 3, 4, 5])('ignores what follows an invalid prefix that is split after %i bytes', (offset) => {
+    const received: Uint8Array[] = [];
+    const splitter = new MessageSplitter(100, (message) => received.push(message));
+    const prefix = Uint8Array.of(0, 255, 255, 255, 255);
+    const pushPrefix = (): number => splitter.push(prefix.subarray(0, offset)) + splitter.push(prefix.subarray(offset));
+    expect(pushPrefix).toThrow('larger than max');
+
+    expect(splitter.push(addPrefix(Uint8Array.of(1)))).toBe(0);
+    expect(received).toEqual([]);
+  });
+
   test('joins a message without the ones after it, so that its receiver need not copy it again', () => {
     const bufferSizes: number[] = [];
     const splitter = new MessageSplitter(100_000, ({ buffer }) => bufferSizes.push(buffer.byteLength));

@@ -70,6 +70,7 @@ export class MessageSplitter {
   #pendingBytes = 0;
   /** The number of bytes that must have arrived before parsing can make progress. */
   #neededBytes = PREFIX_BYTES;
+  #hasFailed = false;
 
   /**
    * @param onMessage receives each message as soon as it is complete. It is a view of the chunk if it lies within one,
@@ -86,12 +87,23 @@ export class MessageSplitter {
   }
 
   /**
-   * Consumes the next chunk of the stream.
+   * Consumes the next chunk of the stream. After an error, the start of the next message is unknown, so all further
+   * chunks are ignored.
    *
    * @returns the number of messages that the chunk completes
    * @throws OxideError for a message that is compressed (`bad_request`) or too long (`too_large`)
    */
   push(chunk: Uint8Array): number {
+    if (this.#hasFailed) return 0;
+    try {
+      return this.#split(chunk);
+    } catch (error) {
+      this.#hasFailed = true;
+      throw error;
+    }
+  }
+
+  #split(chunk: Uint8Array): number {
     let messageCount = 0;
     let offset = 0;
     while (offset < chunk.length) {
