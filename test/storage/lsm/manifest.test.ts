@@ -1,5 +1,6 @@
 /** Tests that the manifest returns exactly the edits that were appended, or reports what is wrong. */
 import { beforeAll, describe, expect, test } from 'vitest';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { encodeUtf8, formatHex32 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
@@ -234,7 +235,6 @@ describe('Manifest with damaged files', () => {
 
   test('every flipped bit is either detected or harmless', () => {
     let detectedCount = 0;
-    let harmlessCount = 0;
     for (const [name, bytes] of files) {
       for (let bit = 0; bit < bytes.length * 8; bit += getStride()) {
         const flipped = bytes.slice();
@@ -242,7 +242,10 @@ describe('Manifest with damaged files', () => {
         const fs = createDisk(new Map([...files, [name, flipped]]));
         try {
           if (countEdits(fs) !== 2) expect.fail(`${name}, bit ${bit}`);
-          harmlessCount += 1;
+          // Each edit is followed by a sync mark, an empty record that proves that the edit was durable. Only flips in
+          // the last sync mark are harmless. No record follows it, so recovery treats damage to it as a torn write.
+          const isInLastSyncMark = name !== CURRENT_FILE_NAME && bit >> 3 >= bytes.length - RECORD_HEADER_BYTES;
+          if (!isInLastSyncMark) expect.fail(`${name}, bit ${bit} is not detected`);
         } catch (error) {
           if (!(error instanceof CorruptionError)) throw error;
           if (!error.message.includes(`${DIRECTORY}/`)) expect.fail(error.message);
@@ -250,9 +253,6 @@ describe('Manifest with damaged files', () => {
         }
       }
     }
-    // Each edit is followed by a sync mark, an empty record of 15 bytes that proves that the edit was durable. Only
-    // flips in the last sync mark are harmless. No record follows it, so recovery treats damage to it as a torn write.
-    expect(harmlessCount).toBeLessThanOrEqual(scaleIterations(13 * 8));
     expect(detectedCount).toBeGreaterThan(scaleIterations(5000));
   });
 
