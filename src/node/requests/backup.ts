@@ -131,9 +131,8 @@ class OpenBackup implements Backup {
         this.fail(createErrorReply('unavailable', `${error.message}: try again`));
       } else if (error instanceof DiskDamageError || isUnreadable(error)) {
         this.#node.scrubber.reportDamage(error);
-        this.fail(
-          createErrorReply('unavailable', `This node has a damaged table, so back up another: ${error.message}`),
-        );
+        const table = error instanceof DiskDamageError ? 'a damaged table' : 'an unreadable table';
+        this.fail(createErrorReply('unavailable', `This node has ${table}, so back up another: ${error.message}`));
       } else {
         this.#node.failStorage(error);
       }

@@ -314,6 +314,21 @@ const MANY_SNAPSHOTS = {
 };
 
 describe('a leader', () => {
+  test('that cannot read its snapshot sends a new one, and does not call the old one damaged', () => {
+    const { network, observer } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
+    network.isolate(3);
+    const { fs } = network.runUntilElected();
+    fs.intercept = ({ kind, path }) => {
+      if (kind !== 'read' || !path.startsWith('data/snapshots/')) return undefined;
+      fs.intercept = undefined;
+      return { kind: 'error', errno: 'EIO' };
+    };
+    network.heal();
+    expect(network.runUntil(() => isInstalled(network), 30_000)).toBe(true);
+    expect(observer.findEvents('to replace an unreadable one')).toHaveLength(1);
+    expect(observer.findEvents('damaged')).toEqual([]);
+  });
+
   test('whose snapshot is damaged on disk sends none of it, reports the damage, and sends a new one', () => {
     const { network, observer } = startWithSnapshot({ keyCount: 300, valueBytes: 10_000 });
     network.isolate(3);
