@@ -148,7 +148,7 @@ test.for(['damaged', 'unreadable'])('a backup that meets a %s table fails, and t
   const backup = cluster.host(1).runningNode.openBackup();
   let part = backup.next();
   while (part === undefined || part.kind === 'part') part = backup.next();
-  expect(part).toMatchObject({ code: 'unavailable', message: expect.stringContaining('damaged table') });
+  expect(part).toMatchObject({ code: 'unavailable', message: expect.stringContaining(`${state} table`) });
   cluster.wait(30_000);
   expect(cluster.emptiedIds).toEqual([]);
   expect(cluster.status(1)).toMatchObject({ storage: 'ok', problems: [DAMAGE_PROBLEM] });
