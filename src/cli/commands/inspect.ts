@@ -16,6 +16,7 @@ import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/in
 import { openKeyValues } from '../offline/key-values.ts';
 import type { Finding, NodeReport } from '../offline/report.ts';
 import type { DeclaredFlags } from '../options/options.ts';
+import { formatSafeJson } from '../io/output.ts';
 import { ProgressLine, formatProgressBar } from '../io/progress.ts';
 
 /** The exit code for a path that is not a data directory. */
@@ -76,7 +77,7 @@ async function runInspect(directory: string, flags: InspectFlags, context: Conte
       exitCode: EXIT_NOT_DATA_DIRECTORY,
     });
   }
-  if (flags.keys !== undefined) return printKeys(paths, flags, context);
+  if (flags.keys !== undefined) return await printKeys(paths, flags, context);
 
   const inspections: Inspection[] = [];
   for (const each of paths) inspections.push(await inspectAndPrint(each, flags, context));
@@ -89,7 +90,7 @@ async function runInspect(directory: string, flags: InspectFlags, context: Conte
   return isValid ? EXIT.ok : EXIT.failed;
 }
 
-function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: Context): number {
+async function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: Context): Promise<number> {
   const [path, ...others] = paths;
   if (path === undefined || others.length > 0) {
     throw new UsageError(
@@ -102,11 +103,12 @@ function printKeys(paths: readonly string[], flags: InspectFlags, { out, err }: 
   const store = openKeyValues({ path, prefix });
   for (const keyValue of store.keyValues) {
     if (out.isClosed) break;
-    out.json({
+    const line = formatSafeJson({
       ...createJsonField('key', fromLatin1(keyValue.key), false),
       ...createJsonField('value', fromLatin1(keyValue.value), false),
       ttlMs: store.getTtlMs(keyValue),
     });
+    await out.writeAndWait(`${line}\n`);
   }
 
   const { index, commitIndex, revision } = store;

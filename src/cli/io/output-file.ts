@@ -162,10 +162,7 @@ function openStandardOutput({ out, err }: Context): OutputFile {
   return {
     messageOutput: err,
     async write(chunk) {
-      const hasBufferSpace = out.write(chunk);
-      if (!hasBufferSpace && !out.isClosed) {
-        await Promise.race([out.closed, new Promise<void>((resolve) => out.once('drain', () => resolve()))]);
-      }
+      await out.writeAndWait(chunk);
       throwIfFailed();
     },
     async commit() {

@@ -108,6 +108,16 @@ export class CliOutput {
     this.#sink.once(event, listener);
   }
 
+  /**
+   * Writes `chunk` unchanged, and resolves when the stream can take more or the pipe is closed. Output as large as a
+   * store must be written this way, or it would pile up in memory in front of a slow reader.
+   */
+  async writeAndWait(chunk: string | Uint8Array): Promise<void> {
+    const hasBufferSpace = this.write(chunk);
+    if (hasBufferSpace || this.#isClosed) return;
+    await Promise.race([this.closed, new Promise<void>((resolve) => this.once('drain', () => resolve()))]);
+  }
+
   /** Writes one line of text, with the characters that are unsafe for a terminal replaced. */
   line(text: string): void {
     const adjustedText = this.#isStartedByNpm ? text.replaceAll(COMMAND_PATTERN, 'npx $&') : text;

@@ -1,13 +1,16 @@
 /** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Writable } from 'node:stream';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { CliOutput } from '../../../src/cli/io/output.ts';
+import { run } from '../../../src/cli/main.ts';
 import { DirectoryLock } from '../../../src/cluster/directory/directory-lock.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { copyFixture } from '../../fixtures/copy.ts';
 import { sharedDirectory } from '../../support/directories.ts';
 import { fillDirectory } from '../offline/support.ts';
-import { type CommandResult, runInProcess } from '../fake-context.ts';
+import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
 
 const folder = sharedDirectory();
 
@@ -192,4 +195,22 @@ test('inspect --keys prints the key-values of one node as JSON lines', async () 
       /^As of index \d+, .*\nLater writes are missing because the log is damaged: wal\/000001\.wal: offset \d+: /,
     ),
   });
+});
+
+test('inspect --keys waits for a slow reader, so that a large store does not pile up in memory', async () => {
+  const path = join(copyFixture('format-9-lsm'), 'node-1');
+  const backlogs: number[] = [];
+  const pipe = new Writable({
+    highWaterMark: 1,
+    write(chunk: Buffer, _encoding, done) {
+      if (chunk.length > 0) backlogs.push(this.writableLength - chunk.length);
+      setImmediate(done);
+    },
+  });
+
+  const context = { ...createFakeContext({}), out: new CliOutput(pipe) };
+  expect(await run(['inspect', path, '--keys', ''], context)).toBe(0);
+
+  expect(backlogs.length).toBeGreaterThan(3);
+  expect(Math.max(...backlogs)).toBe(0);
 });
