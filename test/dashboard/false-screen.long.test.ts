@@ -22,7 +22,7 @@ const SEEDS = process.env['SEED']?.split(',').map(Number) ?? Array.from({ length
 const CONCURRENT_EPISODES = 3;
 
 /** A run that compares a subject less often than this has not tested it. A usual run has at least twice as many. */
-const COUNTS_MIN: Readonly<Record<Exclude<Parameters<Counters['get']>[0], 'abandoned comparison'>, number>> = {
+const COUNTS_MIN: Readonly<Record<Parameters<Counters['get']>[0], number>> = {
   frame: 250,
   'frame with a starting node': 2,
   header: 200,
@@ -167,12 +167,14 @@ test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout
     return { name, opening, hand, options: chooseOptions(random), choices: random.fork(name) };
   });
   const failures: string[] = [];
+  const abandonedComparisons: string[] = [];
   const playRemainingPlans = async (): Promise<void> => {
     for (let plan = plans.shift(); plan !== undefined; plan = plans.shift()) {
       const { name, opening, hand, options, choices } = plan;
       const episode = await Episode.start(options, counters);
       const failure = await playEpisode(episode, opening, hand, choices).catch((error: unknown) => String(error));
       await episode.stop();
+      abandonedComparisons.push(...episode.abandonedComparisons);
       for (const text of [episode.frameFailure, failure]) {
         if (text !== undefined) failures.push(`SEED=${seed}, episode "${name}": ${text}`);
       }
@@ -184,5 +186,5 @@ test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout
   const counts: Partial<Record<string, number>> = Object.fromEntries(counters);
   const neglectedSubjects = Object.entries(COUNTS_MIN).filter(([subject, min]) => (counts[subject] ?? 0) < min);
   expect(neglectedSubjects, `Too few comparisons: ${JSON.stringify(counts)}`).toEqual([]);
-  expect(counts['abandoned comparison'] ?? 0).toBeLessThanOrEqual(ABANDONED_COMPARISONS_MAX);
+  expect(abandonedComparisons.length, abandonedComparisons.join('\n\n')).toBeLessThanOrEqual(ABANDONED_COMPARISONS_MAX);
 });

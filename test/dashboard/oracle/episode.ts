@@ -29,7 +29,7 @@ const POLL_INTERVAL_MS = 50;
 const PORT_COUNT = 16;
 
 /** The number of times that each subject was compared and found true, and of the frames that were checked. */
-export type Counters = Map<Subject | 'frame' | 'frame with a starting node' | 'abandoned comparison', number>;
+export type Counters = Map<Subject | 'frame' | 'frame with a starting node', number>;
 
 export interface EpisodeOptions extends Required<Pick<ClusterOptions, 'nodes' | 'engine' | 'transport' | 'seed'>> {
   /** The number of rows in the keyspace panel. */
@@ -55,6 +55,8 @@ export class Episode implements Past {
   screen: Frame;
   /** The description of the first frame that broke a rule. The episode goes on after such a frame. */
   frameFailure: string | undefined;
+  /** The description of each comparison that was given up because the cluster kept changing. */
+  readonly abandonedComparisons: string[] = [];
   readonly #cluster: Cluster;
   readonly #session: ObservedSession;
   readonly #sources: Sources;
@@ -194,14 +196,25 @@ export class Episode implements Past {
         throw new Error(this.#describeFailure(mismatches));
       }
       if (elapsedMs > RESTLESS_MS_MAX) {
-        this.#count('abandoned comparison');
+        this.abandonedComparisons.push(this.#describeFailure(mismatches));
         this.confirmedStatuses.clear();
         return observation;
       }
-      // Under a fast load, the nodes have always moved on by the time that a frame is published.
-      if (elapsedMs > UNSETTLED_MS_MAX && this.screen.summary.loadRate > 0) this.#send(typeCommand('load off'));
+      if (elapsedMs > UNSETTLED_MS_MAX) this.#slowDown();
       await sleep(POLL_INTERVAL_MS);
     }
+  }
+
+  /** Ends what changes the nodes faster than frames are published, because no frame could agree with them. */
+  #slowDown(): void {
+    const { header, nodes, summary } = this.screen;
+    if (summary.loadRate > 0) this.#send(typeCommand('load off'));
+    if (header.leader !== 0) return;
+
+    // A node with a full disk grants pre-votes, but cannot store a vote. A candidate that needs this vote starts one
+    // term after another, and with a fast clock it starts about 25 in a second.
+    const fastNodes = nodes.filter(({ faults }) => faults.includes('clock fast'));
+    for (const { id } of fastNodes) this.#send(typeCommand(`clock n${id} normal`));
   }
 
   #count(name: Parameters<Counters['get']>[0]): void {
