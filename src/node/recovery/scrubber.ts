@@ -113,6 +113,9 @@ export class Scrubber {
     if (!this.#canPeersConfirm) {
       return 'too few other voters are intact for a safe repair, so replace this node or restore a backup';
     }
+    if (this.#hasOnlyCopy) {
+      return `no other voter has the data, so restore a backup or read the intact keys with "oxide-kv inspect DIR --keys ''"`;
+    }
     return this.#node.diskQuota.hasRoomForCopy
       ? 'its peers will repair it once a majority of the voters is healthy and has verified its own data'
       : 'a repair needs room for a second copy of its tables, so free some space';
@@ -120,14 +123,24 @@ export class Scrubber {
 
   /** Whether a table is damaged, and will stay so until an operator acts. */
   get hasLastingDamage(): boolean {
-    return this.#ownRequest !== undefined && !(this.#canPeersConfirm && this.#node.diskQuota.hasRoomForCopy);
+    if (this.#ownRequest === undefined) return false;
+    return !this.#canPeersConfirm || this.#hasOnlyCopy || !this.#node.diskQuota.hasRoomForCopy;
   }
 
   get #canPeersConfirm(): boolean {
-    const { raft, options, nowMs } = this.#node;
-    const isDamaged = (peer: NodeId): boolean =>
-      nowMs < (this.#requestTimesMs.get(peer) ?? -Infinity) + REQUEST_AGE_MS_MAX;
-    return isMajority(RULES.quorums(raft.log.config), (voter) => voter !== options.id && !isDamaged(voter));
+    const { raft, options } = this.#node;
+    return isMajority(RULES.quorums(raft.log.config), (voter) => voter !== options.id && !this.#isDamaged(voter));
+  }
+
+  /** Whether this node leads, and each other voter is damaged too or waits for the snapshot that it cannot send. */
+  get #hasOnlyCopy(): boolean {
+    const { role, peers, first, config } = this.#node.raft.status;
+    const otherVoters = peers.filter(({ id }) => isVoter(config, id));
+    return role === 'leader' && otherVoters.every(({ id, next }) => next < first || this.#isDamaged(id));
+  }
+
+  #isDamaged(peer: NodeId): boolean {
+    return this.#node.nowMs < (this.#requestTimesMs.get(peer) ?? -Infinity) + REQUEST_AGE_MS_MAX;
   }
 
   /** Handles damage that a snapshot for a peer or a backup has met. Both only read, so the node can go on serving. */

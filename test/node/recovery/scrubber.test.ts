@@ -162,6 +162,33 @@ test('no repair is promised if the table of a peer is missing', LONG, () => {
   expect([cluster.status(1).hasLastingDamage, cluster.emptiedIds]).toEqual([true, []]);
 });
 
+test.for([
+  { lostCount: 1, nodes: 3, isRepaired: true },
+  { lostCount: 2, nodes: 3, isRepaired: false },
+  { lostCount: 2, nodes: 5, isRepaired: true },
+])('a damaged leader says whether it can be repaired after $lostCount of $nodes lost their data', LONG, (row) => {
+  const cluster = new ColdCluster({ nodes: row.nodes });
+  const leaderId = cluster.runUntilElected().id;
+  const followerIds = cluster.hosts.map(({ id }) => id).filter((id) => id !== leaderId);
+  const lostIds = followerIds.slice(0, row.lostCount);
+  for (const id of [leaderId, ...lostIds]) cluster.damage(id);
+  for (const id of lostIds) cluster.restart(id);
+  cluster.wait(500);
+  for (const id of lostIds) cluster.submitAndWait(id, { kind: 'query', query: createRangeQuery(ALL_KEYS) });
+  for (const id of lostIds) cluster.restart(id);
+  expect(cluster.emptiedIds).toEqual(lostIds);
+  cluster.wait(30_000);
+
+  expect(cluster.emptiedIds.includes(leaderId)).toBe(row.isRepaired);
+  if (row.isRepaired) return;
+  // The leader tries to send a snapshot with each heartbeat, and its answer must not depend on the moment.
+  for (let i = 0; i < 20; i++) {
+    cluster.wait(7);
+    const { problems, hasLastingDamage } = cluster.status(leaderId);
+    expect([problems[0], hasLastingDamage]).toEqual([expect.stringMatching(/no other voter has the data/), true]);
+  }
+});
+
 test('a node keeps its data until it has room for a copy', LONG, () => {
   const cluster = new ColdCluster();
   const { fs } = cluster.host(1);
