@@ -59,7 +59,7 @@ export class NodeInspector {
    * `isAbstaining` means that the node has lost a part of its log, `lostLog`, and abstains from elections until that
    * part is restored.
    */
-  getInvariantState(): Pick<NodeStatus, 'raft' | 'storage' | 'snapshotIndex'> & {
+  getInvariantState(): Pick<NodeStatus, 'raft' | 'storage' | 'snapshotIndex' | 'hasLastingDamage'> & {
     readonly base: LogPosition;
     readonly isAbstaining: boolean;
     readonly isCaughtUp: boolean;
@@ -67,11 +67,12 @@ export class NodeInspector {
     /** The configuration before the current one, for as long as the current one is uncommitted. */
     readonly previousConfig?: Config | undefined;
   } {
-    const { raft, checkpoints, diskQuota, catchUp } = this.#replica;
+    const { raft, checkpoints, diskQuota, catchUp, scrubber } = this.#replica;
     const baseIndex = raft.status.first - 1;
     return {
       raft: raft.status,
       storage: diskQuota.state,
+      hasLastingDamage: scrubber.hasLastingDamage,
       isAbstaining: raft.abstainReason !== undefined,
       isCaughtUp: catchUp.isDone,
       lostLog: raft.lostLog,

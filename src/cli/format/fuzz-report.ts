@@ -56,11 +56,11 @@ export function describeTotals(
     `  vacuous     ${formatCount(totals.vacuous, 'seed')} (${vacuousPercent} %) made too little progress to test anything`,
   ];
 
-  const prefixes = { 'lost logs': LOSS_PATH, 'no leader': OUTAGE_PATH, adversity: ADVERSITY_PATH };
+  const prefixes = { 'lost logs': LOSS_PATH, outages: OUTAGE_PATH, adversity: ADVERSITY_PATH };
   for (const [label, prefix] of Object.entries(prefixes)) {
     const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
     for (const [path, count] of paths) {
-      lines.push(`  ${label}   ${formatCount(count, 'seed')}: ${path.slice(prefix.length)}`);
+      lines.push(`  ${label.padEnd(12)}${formatCount(count, 'seed')}: ${path.slice(prefix.length)}`);
     }
   }
 

@@ -1,26 +1,32 @@
 /**
- * Explains why a damaged cluster has no leader although all other faults have ended. A reason counts only if the
- * observed logs prove that no node can be elected. The proof uses no code of the Raft core.
+ * Explains why a damaged cluster does not recover although all other faults have ended. A reason counts only if the
+ * observed logs prove that no node can be elected, or that no voter has intact data to send. The proof uses no code of
+ * the Raft core.
  */
 import type { NodeId } from '../../raft/entry.ts';
-import { isVoter } from '../../raft/membership.ts';
+import { isVoter, listMembers } from '../../raft/membership.ts';
 import type { HostResult, Observation } from '../engine/host.ts';
 import { isQuorum } from './config-checker.ts';
 import type { RunState } from './run-state.ts';
 
 /** The prefixes of the code paths (see `PathCoverage`) under which a run reports its losses and its outage. */
 export const LOSS_PATH = 'has lost entries: ';
-export const OUTAGE_PATH = 'ends without a leader: ';
+export const OUTAGE_PATH = 'ends in an outage: ';
 
 /** README.md describes these kinds. */
-export type Outage = 'too many voters cannot start' | 'a loss of unknown extent' | 'no voter has the lost entries';
+export type Outage =
+  | 'too many voters cannot start'
+  | 'a loss of unknown extent'
+  | 'no voter has the lost entries'
+  | 'no voter has an intact copy';
 
-/** Returns why no node can be elected, or undefined if one can be, or if damage is not the reason. */
+/** Returns why the cluster cannot recover, or undefined if it can, or if damage is not the reason. */
 export function findOutage({ scheduler, serviceManager, nemesis }: RunState): Outage | undefined {
   const running = scheduler.nodes.flatMap(({ observation }) => observation ?? []);
   // A node is abandoned only after it has reported corruption on a disk that really was damaged.
   const { abandonedNodes } = serviceManager;
   if (running.length + abandonedNodes.size < scheduler.nodes.length) return undefined;
+  if (lacksIntactCopy(running, nemesis.diskFaults.damagedNodes)) return 'no voter has an intact copy';
   if (running.some((candidate) => canWin(candidate, running))) return undefined;
 
   const { config } = scheduler;
@@ -37,6 +43,22 @@ export function findOutage({ scheduler, serviceManager, nemesis }: RunState): Ou
     ({ raft, lostLog }) => lostLog?.index === Infinity && isVoter(config, raft.id),
   );
   return isExtentUnknown ? 'a loss of unknown extent' : 'no voter has the lost entries';
+}
+
+/**
+ * Whether a member needs a snapshot that no voter can send, because each voter needs one itself or has a damaged table.
+ * The damage counts only if it was injected, and the node tells its operator that it cannot be repaired.
+ */
+function lacksIntactCopy(running: readonly Observation[], damagedNodes: ReadonlySet<NodeId>): boolean {
+  const leader = running.find(({ raft }) => raft.role === 'leader');
+  if (leader === undefined) return false;
+
+  const { config } = leader.raft;
+  const members = running.filter(({ raft }) => listMembers(config).includes(raft.id));
+  const voters = members.filter(({ raft }) => isVoter(config, raft.id));
+  const needsSnapshot = ({ raft }: Observation): boolean => raft.last.index < leader.base.index;
+  const isDamaged = ({ raft, hasLastingDamage }: Observation): boolean => hasLastingDamage && damagedNodes.has(raft.id);
+  return members.some(needsSnapshot) && voters.every((voter) => needsSnapshot(voter) || isDamaged(voter));
 }
 
 /** Whether the node may campaign, and its log is as up to date as both the present and the lost logs of a majority. */

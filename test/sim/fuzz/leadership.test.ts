@@ -31,6 +31,7 @@ function createLeader(
     base,
     isAbstaining: false,
     isCaughtUp: true,
+    hasLastingDamage: false,
     truncatedAfter: undefined,
     appendedEntries: [],
     snapshotIndex: 0,

@@ -1,22 +1,24 @@
-/** Checks that the fuzzer accepts a run without a leader only if damage really prevents every election. */
+/** Checks that the fuzzer accepts an outage only if damage really prevents a recovery. */
 import { expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import type { LostLog } from '../../../src/raft/messages.ts';
 import { type Outage, findOutage } from '../../../src/sim/fuzz/outage.ts';
 import type { RunState } from '../../../src/sim/fuzz/run-state.ts';
 
-/** An intact node has the entries up to 5, of term 2. A node with a lost log has none. */
-type NodeState = 'intact' | 'down' | 'abandoned' | LostLog;
+/** An intact node has the entries up to 5, of term 2. A node with a lost log has none. A leader has compacted them. */
+type NodeState = 'intact' | 'damaged' | 'intact leader' | 'damaged leader' | 'down' | 'abandoned' | LostLog;
 
 function createRun(states: readonly NodeState[], areDisksDamaged = true): RunState {
   const ids = states.map((_, i) => i + 1);
   const config = bootstrapConfig(ids);
   const nodes = states.map((state, i) => {
     if (state === 'down' || state === 'abandoned') return { observation: undefined };
-    const lostLog = state === 'intact' ? undefined : state;
-    const last = state === 'intact' ? { index: 5, term: 2 } : { index: 0, term: 0 };
-    const raft = { id: i + 1, last, config, configIndex: 0, commit: 0 };
-    return { observation: { raft, lostLog, isAbstaining: lostLog !== undefined } };
+    const lostLog = typeof state === 'string' ? undefined : state;
+    const last = lostLog === undefined ? { index: 5, term: 2 } : { index: 0, term: 0 };
+    const role = state === 'intact leader' || state === 'damaged leader' ? 'leader' : 'follower';
+    const hasLastingDamage = state === 'damaged' || state === 'damaged leader';
+    const raft = { id: i + 1, role, last, config, configIndex: 0, commit: 0 };
+    return { observation: { raft, base: last, lostLog, isAbstaining: lostLog !== undefined, hasLastingDamage } };
   });
   const run: unknown = {
     scheduler: { nodes, config },
@@ -41,10 +43,17 @@ test.each<[readonly NodeState[], Outage | undefined]>([
   [[KNOWN, KNOWN], 'no voter has the lost entries'],
   [['intact', UNKNOWN], 'a loss of unknown extent'],
   [['intact', 'abandoned', 'abandoned'], 'too many voters cannot start'],
+  [['damaged leader', KNOWN, KNOWN], 'no voter has an intact copy'],
+  [['damaged leader', 'damaged', KNOWN], 'no voter has an intact copy'],
+  [['damaged leader', 'intact', KNOWN], undefined],
+  [['damaged leader', 'down', KNOWN], undefined],
+  [['damaged leader', 'damaged', 'damaged'], undefined],
+  [['intact leader', KNOWN, KNOWN], undefined],
 ])('explains %j as: %s', (states, outage) => {
   expect(findOutage(createRun(states))).toBe(outage);
 });
 
 test('does not accept a loss on a disk that was never damaged', () => {
   expect(findOutage(createRun(['intact', LONGER], false))).toBeUndefined();
+  expect(findOutage(createRun(['damaged leader', KNOWN, KNOWN], false))).toBeUndefined();
 });
