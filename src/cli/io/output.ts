@@ -63,6 +63,7 @@ export class CliOutput {
   #isClosed = false;
   #failure: Error | undefined;
   #resolveClosed: () => void = () => {};
+  #wakeWriter: () => void = () => {};
 
   /** @param isStartedByNpm whether npm has started the program, in which case the commands in messages need `npx` */
   constructor(sink: Sink, isStartedByNpm = false) {
@@ -80,6 +81,7 @@ export class CliOutput {
         // Writing continues, because the disk may have space again later.
         this.#failure ??= error;
       }
+      this.#wakeWriter();
     });
   }
 
@@ -109,13 +111,16 @@ export class CliOutput {
   }
 
   /**
-   * Writes `chunk` unchanged, and resolves when the stream can take more or the pipe is closed. Output as large as a
+   * Writes `chunk` unchanged, and resolves when the stream can take more or has failed. Output as large as a
    * store must be written this way, or it would pile up in memory in front of a slow reader.
    */
   async writeAndWait(chunk: string | Uint8Array): Promise<void> {
     const hasBufferSpace = this.write(chunk);
-    if (hasBufferSpace || this.#isClosed) return;
-    await Promise.race([this.closed, new Promise<void>((resolve) => this.once('drain', () => resolve()))]);
+    if (hasBufferSpace || this.#isClosed || this.#failure !== undefined) return;
+    await new Promise<void>((resolve) => {
+      this.#wakeWriter = resolve;
+      this.once('drain', resolve);
+    });
   }
 
   /** Writes one line of text, with the characters that are unsafe for a terminal replaced. */

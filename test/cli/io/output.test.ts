@@ -3,6 +3,7 @@
  * words.
  */
 import { closeSync, openSync } from 'node:fs';
+import { Writable } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { computeEditDistance, findNearestWord } from '../../../src/lib/nearest.ts';
@@ -21,6 +22,16 @@ describe('CliOutput', () => {
     await out.flush();
     expect(sink.text).toBe('before');
     expect(out.isClosed).toBe(true);
+  });
+
+  test.for(['EPIPE', 'ETIMEDOUT'])('writeAndWait() stops waiting for a stream that fails with %s', async (code) => {
+    const stalledPipe = new Writable({ highWaterMark: 1, write: () => undefined });
+    const out = new CliOutput(stalledPipe);
+    const waiting = out.writeAndWait('before');
+    stalledPipe.destroy(Object.assign(new Error(code), { code }));
+    await waiting;
+    await out.writeAndWait('after');
+    expect([out.isClosed, out.failure?.message]).toEqual(code === 'EPIPE' ? [true, undefined] : [false, code]);
   });
 
   // Only Linux has /dev/full.
