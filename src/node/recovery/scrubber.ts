@@ -113,8 +113,8 @@ export class Scrubber {
     if (!this.#canPeersConfirm) {
       return 'too few other voters are intact for a safe repair, so replace this node or restore a backup';
     }
-    if (this.#hasOnlyCopy) {
-      return `no other voter has the data, so restore a backup or read the intact keys with "oxide-kv inspect DIR --keys ''"`;
+    if (this.#lacksIntactVoter) {
+      return `no voter has an intact copy, so restore a backup (a learner may still save one), or read the intact keys with "oxide-kv inspect DIR --keys ''"`;
     }
     return this.#node.diskQuota.hasRoomForCopy
       ? 'its peers will repair it once a majority of the voters is healthy and has verified its own data'
@@ -124,7 +124,7 @@ export class Scrubber {
   /** Whether a table is damaged, and will stay so until an operator acts. */
   get hasLastingDamage(): boolean {
     if (this.#ownRequest === undefined) return false;
-    return !this.#canPeersConfirm || this.#hasOnlyCopy || !this.#node.diskQuota.hasRoomForCopy;
+    return !this.#canPeersConfirm || this.#lacksIntactVoter || !this.#node.diskQuota.hasRoomForCopy;
   }
 
   get #canPeersConfirm(): boolean {
@@ -133,7 +133,7 @@ export class Scrubber {
   }
 
   /** Whether this node leads, and each other voter is damaged too or waits for the snapshot that it cannot send. */
-  get #hasOnlyCopy(): boolean {
+  get #lacksIntactVoter(): boolean {
     const { role, peers, first, config } = this.#node.raft.status;
     const otherVoters = peers.filter(({ id }) => isVoter(config, id));
     return role === 'leader' && otherVoters.every(({ id, next }) => next < first || this.#isDamaged(id));

@@ -185,7 +185,7 @@ test.for([
   for (let i = 0; i < 20; i++) {
     cluster.wait(7);
     const { problems, hasLastingDamage } = cluster.status(leaderId);
-    expect([problems[0], hasLastingDamage]).toEqual([expect.stringMatching(/no other voter has the data/), true]);
+    expect([problems[0], hasLastingDamage]).toEqual([expect.stringMatching(/no voter has an intact copy/), true]);
   }
 });
 
