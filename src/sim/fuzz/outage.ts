@@ -1,7 +1,7 @@
 /**
  * Explains why a damaged cluster does not recover although all other faults have ended. A reason counts only if the
- * observed logs prove that no node can be elected, or that no voter has intact data to send. The proof uses no code of
- * the Raft core.
+ * observed logs prove that no node can be elected, or if a member needs a snapshot and the tables of all possible
+ * senders were damaged. The comparison of the logs uses no code of the Raft core.
  */
 import type { NodeId } from '../../raft/entry.ts';
 import { isVoter, listMembers } from '../../raft/membership.ts';
@@ -56,9 +56,15 @@ function lacksIntactCopy(running: readonly Observation[], damagedNodes: Readonly
   const { config } = leader.raft;
   const members = running.filter(({ raft }) => listMembers(config).includes(raft.id));
   const voters = members.filter(({ raft }) => isVoter(config, raft.id));
-  const needsSnapshot = ({ raft }: Observation): boolean => raft.last.index < leader.base.index;
+  const { base } = leader;
+  const needsSnapshot = ({ raft: { last } }: Observation): boolean => last.index < base.index || last.term < base.term;
   const isDamaged = ({ raft, hasLastingDamage }: Observation): boolean => hasLastingDamage && damagedNodes.has(raft.id);
-  return members.some(needsSnapshot) && voters.every((voter) => needsSnapshot(voter) || isDamaged(voter));
+  const votersWithData = voters.filter((voter) => !needsSnapshot(voter));
+  if (!members.some(needsSnapshot) || !votersWithData.every(isDamaged)) return false;
+
+  // Damaged voters go on serving, so a majority of them has no excuse for leaving entries unapplied.
+  const canCommit = isQuorum(config, (id) => votersWithData.some(({ raft }) => raft.id === id));
+  return !canCommit || votersWithData.every(({ raft }) => raft.applied === leader.raft.last.index);
 }
 
 /** Whether the node may campaign, and its log is as up to date as both the present and the lost logs of a majority. */

@@ -6,7 +6,16 @@ import { type Outage, findOutage } from '../../../src/sim/fuzz/outage.ts';
 import type { RunState } from '../../../src/sim/fuzz/run-state.ts';
 
 /** An intact node has the entries up to 5, of term 2. A node with a lost log has none. A leader has compacted them. */
-type NodeState = 'intact' | 'damaged' | 'intact leader' | 'damaged leader' | 'down' | 'abandoned' | LostLog;
+type NodeState =
+  | 'intact'
+  | 'damaged'
+  | 'damaged and behind'
+  | 'diverged'
+  | 'intact leader'
+  | 'damaged leader'
+  | 'down'
+  | 'abandoned'
+  | LostLog;
 
 function createRun(states: readonly NodeState[], areDisksDamaged = true): RunState {
   const ids = states.map((_, i) => i + 1);
@@ -14,10 +23,12 @@ function createRun(states: readonly NodeState[], areDisksDamaged = true): RunSta
   const nodes = states.map((state, i) => {
     if (state === 'down' || state === 'abandoned') return { observation: undefined };
     const lostLog = typeof state === 'string' ? undefined : state;
-    const last = lostLog === undefined ? { index: 5, term: 2 } : { index: 0, term: 0 };
+    const ownLast = state === 'diverged' ? { index: 7, term: 1 } : { index: 5, term: 2 };
+    const last = lostLog === undefined ? ownLast : { index: 0, term: 0 };
+    const applied = state === 'damaged and behind' ? 4 : last.index;
     const role = state === 'intact leader' || state === 'damaged leader' ? 'leader' : 'follower';
-    const hasLastingDamage = state === 'damaged' || state === 'damaged leader';
-    const raft = { id: i + 1, role, last, config, configIndex: 0, commit: 0 };
+    const hasLastingDamage = typeof state === 'string' && state.startsWith('damaged');
+    const raft = { id: i + 1, role, last, config, configIndex: 0, commit: 0, applied };
     return { observation: { raft, base: last, lostLog, isAbstaining: lostLog !== undefined, hasLastingDamage } };
   });
   const run: unknown = {
@@ -45,6 +56,8 @@ test.each<[readonly NodeState[], Outage | undefined]>([
   [['intact', 'abandoned', 'abandoned'], 'too many voters cannot start'],
   [['damaged leader', KNOWN, KNOWN], 'no voter has an intact copy'],
   [['damaged leader', 'damaged', KNOWN], 'no voter has an intact copy'],
+  [['damaged leader', 'diverged', KNOWN], 'no voter has an intact copy'],
+  [['damaged leader', 'damaged and behind', KNOWN], undefined],
   [['damaged leader', 'intact', KNOWN], undefined],
   [['damaged leader', 'down', KNOWN], undefined],
   [['damaged leader', 'damaged', 'damaged'], undefined],
