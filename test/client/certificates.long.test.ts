@@ -48,14 +48,17 @@ test('requests and watches name an expired certificate, and continue with a rene
   const { endpoint, service, restart } = await startNode();
   let files = EXPIRED_CERT;
   // The second node is down, and its error must not hide that of the first.
-  const endpoints = [endpoint, await findUnusedEndpoint()];
+  const downEndpoint = await findUnusedEndpoint();
+  const endpoints = [endpoint, downEndpoint];
   const client = await connect(endpoints, { ...LONG_TIMEOUT, ca: CA_CERT, readCertificates: () => files });
   closeLater(client);
   await restart();
 
-  // The attempts alternate between the nodes, so one of these requests ends at each node.
-  for (let i = 0; i < 2; i++) {
-    await expect(timeouts.expireAfterFailures(3, client.get('color'))).rejects.toThrow(EXPIRY_MESSAGE);
+  // One of these requests ends at each node, and both have been at the first.
+  for (const lastReason of [EXPIRY_MESSAGE, `ECONNREFUSED ${downEndpoint}`]) {
+    const isDue = (reasons: readonly string[]): boolean =>
+      reasons.includes(EXPIRY_MESSAGE) && reasons.at(-1)?.endsWith(lastReason) === true;
+    await expect(timeouts.expireWhen(isDue, client.get('color'))).rejects.toThrow(EXPIRY_MESSAGE);
   }
   void client.watch('', { after: 1 })[Symbol.asyncIterator]().next();
   await expect

@@ -79,14 +79,21 @@ export class ClientTimeouts {
    * Lets a call that has just begun time out as soon as `count` attempts have failed. No attempt is in flight then,
    * which would make the outcome of a write unknown.
    */
-  async expireAfterFailures<T>(count: number, call: Promise<T>): Promise<T> {
+  expireAfterFailures<T>(count: number, call: Promise<T>): Promise<T> {
+    return this.expireWhen((reasons) => reasons.length === count, call);
+  }
+
+  /** Is like {@link expireAfterFailures}, but waits until the reasons of the failed attempts meet a condition. */
+  async expireWhen<T>(isDue: (reasons: readonly string[]) => boolean, call: Promise<T>): Promise<T> {
     // oxlint-disable-next-line typescript/unbound-method -- it is applied to its instance below
     const { onAttemptEnded } = Dispatcher.prototype;
     const spy = vi.spyOn(Dispatcher.prototype, 'onAttemptEnded');
+    const reasons: string[] = [];
     const failures = new Promise<void>((resolve) => {
-      spy.mockImplementation(function (this: Dispatcher, ...args) {
-        onAttemptEnded.apply(this, args);
-        if (spy.mock.calls.length === count) resolve();
+      spy.mockImplementation(function (this: Dispatcher, id, outcome) {
+        onAttemptEnded.call(this, id, outcome);
+        reasons.push(outcome.kind === 'responded' ? outcome.response.kind : outcome.cause.message);
+        if (isDue(reasons)) resolve();
       });
     });
 
