@@ -1,5 +1,6 @@
-/** The messages that a node of the demo has received from its peers, as plain data for the dashboard. */
+/** The messages between the nodes of the demo, as plain data for the dashboard. */
 import type { EnvelopeOf } from '../net/protocol.ts';
+import type { ClusterEvent } from './view.ts';
 
 /** A message without its bulk: an AppendEntries has no entries, and a part of a snapshot has only their length. */
 export type EnvelopeOutline =
@@ -13,8 +14,13 @@ export interface EntryOutline {
   readonly key: string | undefined;
 }
 
-export interface ReceivedMessage {
+export interface RecordedMessage {
   readonly from: number;
+  readonly to: number;
+  /** Whether an injected fault of its link has dropped the message. */
+  readonly isLost?: true;
+  /** Whether the message waits for a step, or has done so. */
+  readonly hasWaited?: true;
   readonly envelope: EnvelopeOutline;
   /** The number of entries in an AppendEntries, and 0 in other messages. */
   readonly entryCount: number;
@@ -22,17 +28,33 @@ export interface ReceivedMessage {
   readonly entries: readonly EntryOutline[];
 }
 
-/** The messages that have arrived together at one node. */
+/** The messages that one node has seen at the same moment: those that arrive, and those that a fault drops. */
 export interface Arrivals {
-  /** The time of the arrival. A thread gives it as an epoch time, and the cluster as it does for a `ClusterEvent`. */
+  /** The time on the cluster's clock, as in a `ClusterEvent`. */
   readonly atMs: number;
-  /** The receiver. */
   readonly node: number;
-  /** The term of the receiver before it handles the messages. */
+  /** The term of the node before it handles the messages. */
   readonly term: number;
-  readonly messages: readonly ReceivedMessage[];
+  readonly messages: readonly RecordedMessage[];
+  /** All messages that now wait in front of the node. It is present only if they have changed. */
+  readonly waitingMessages?: readonly RecordedMessage[];
   /** The number of ordinary heartbeats, and replies to them, since the node's previous arrivals. */
   readonly heartbeatCount: number;
   /** The number of other messages since then that were not recorded, because there were too many. */
   readonly skippedCount: number;
 }
+
+/** Arrivals as a thread posts them. Their epoch time orders them among the events of a pause. */
+export interface PostedArrivals extends Arrivals {
+  readonly epochMs: number;
+}
+
+/** A request that the user has typed, or what came of it. The text is not sanitized. */
+export interface RequestNote {
+  readonly atMs: number;
+  readonly stage: 'sent' | 'answered' | 'failed';
+  readonly text: string;
+}
+
+/** Everything from which the diagram of messages is drawn. */
+export type TrafficItem = ClusterEvent | Arrivals | RequestNote;

@@ -6,7 +6,7 @@ import { join, resolve as absolute } from 'node:path';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
 import { MessageChannel } from 'node:worker_threads';
-import { SYSTEM_CLOCK } from '../client/clock.ts';
+import { type Clock, SYSTEM_CLOCK } from '../client/clock.ts';
 import { PortTransport } from '../client/port-transport.ts';
 import { StoreClient } from '../client/store-client.ts';
 import { assert, defined } from '../lib/assert.ts';
@@ -50,11 +50,13 @@ import {
   createUnknownNodeError,
   createNodeSettings,
   NODES_DEFAULT,
+  resolveTimeouts,
 } from './options.ts';
+import { Pause } from './pause.ts';
 import { SupervisedNode } from './supervised-node.ts';
 import type { ActionDetail, ClusterEvent, ClusterView, EventDetail, EventLevel, LinkFaults } from './view.ts';
 import { toStartError } from './start-error.ts';
-import type { Arrivals } from './arrivals.ts';
+import type { RequestNote, TrafficItem } from './arrivals.ts';
 import type { BaseWorkerConfig } from './worker-handle.ts';
 
 const VIEW_INTERVAL_MS = 100;
@@ -78,6 +80,10 @@ const DENO_UNSUPPORTED_MESSAGE =
  */
 export class Cluster implements ClusterHandle {
   readonly dataDir: string;
+  /** @internal Only the demo's cluster can be paused. It is not part of the public API. */
+  readonly pause: Pause | undefined;
+  /** The clock of the cluster's clients and of its view. In the demo, it stands still during a pause. */
+  readonly #clock: Clock;
   readonly #startedMs: number = performance.now();
   readonly #options: ClusterOptions;
   readonly #entryPoint: EntryPoint;
@@ -100,7 +106,7 @@ export class Cluster implements ClusterHandle {
   readonly #clients: Map<StoreClient, PortTransport> = new Map();
   /** {@link reset} and {@link compactHistory} share this client, so that they open only one session. */
   #maintenanceClient: StoreClient | undefined;
-  readonly #events: EventStream = new EventStream(performance.timeOrigin + this.#startedMs);
+  readonly #events: EventStream;
   readonly #viewListeners: Listeners<ClusterView> = new Listeners();
   #leaderId = 0;
   #areWatchesHeld = false;
@@ -118,13 +124,23 @@ export class Cluster implements ClusterHandle {
     this.#options = options;
     this.#entryPoint = entryPoint;
     this.#random = new Random(options.seed ?? crypto.getRandomValues(new Uint32Array(1))[0] ?? 1);
+    if (entryPoint === 'demo') {
+      this.pause = new Pause({
+        electionMs: resolveTimeouts(options).electionMs,
+        listNodes: () => this.#nodes,
+        createClient: (clientOptions, clock) => this.#createStoreClient(clientOptions, clock),
+        onChange: () => this.#refresh(),
+      });
+    }
+    this.#clock = this.pause?.clock ?? SYSTEM_CLOCK;
+    this.#events = new EventStream(performance.timeOrigin + this.#startedMs, this.pause?.clock);
     this.#membership = new MembershipManager({
       startNode: () => this.#startNode(),
       discardNode: (id, keepData) => this.#discardNode(id, keepData),
       createClient: (timeoutMs) => this.#createStoreClient({ timeoutMs }),
       getViewCommitIndex: () => findMostCommittedStatus(this.#nodes)?.raft.commit ?? 0,
       getBaseDelayMs: () => this.baseDelayMs,
-      clock: SYSTEM_CLOCK,
+      clock: this.#clock,
       logAction: (node, detail, text) => this.#logAction(node, detail, text),
     });
   }
@@ -296,7 +312,7 @@ export class Cluster implements ClusterHandle {
     return this.#createStoreClient(options);
   }
 
-  #createStoreClient(rawOptions: ClientOptions = {}): StoreClient {
+  #createStoreClient(rawOptions: ClientOptions = {}, clock: Clock = this.#clock): StoreClient {
     this.#checkRunning();
     const options = checkOptions('client()', rawOptions, CLIENT_VALIDATORS);
     if (options.node !== undefined) this.node(options.node);
@@ -307,6 +323,7 @@ export class Cluster implements ClusterHandle {
       // A watch need not keep the process alive. Without client ports, only this process can write, so no more events
       // could arrive. With client ports, the open ports keep the process alive anyway.
       watchesKeepProcessAlive: false,
+      clock,
       onClose: () => this.#clients.delete(client),
     });
 
@@ -325,12 +342,12 @@ export class Cluster implements ClusterHandle {
 
   view(): ClusterView {
     const nodes = this.#nodes.map((node) => ({
-      ...node.getView(performance.now()),
+      ...node.getView(),
       isIsolated: this.#network.isIsolated(node.id),
       group: this.#network.getGroupName(node.id),
     }));
     const view = buildClusterView(nodes, {
-      atMs: performance.now() - this.#startedMs,
+      atMs: this.pause?.clock.nowMs() ?? performance.now() - this.#startedMs,
       links: this.#network.faultyLinks,
     });
     return { ...view, transport: this.#options.transport ?? 'channel' };
@@ -346,8 +363,13 @@ export class Cluster implements ClusterHandle {
   }
 
   /** @internal See `InteractiveCluster.onTraffic`. It is not part of the public API. */
-  onTraffic(listener: (item: ClusterEvent | Arrivals) => void): () => void {
+  onTraffic(listener: (item: TrafficItem) => void): () => void {
     return this.#events.listenToTraffic(listener);
+  }
+
+  /** @internal See `InteractiveCluster.noteRequest`. It is not part of the public API. */
+  noteRequest(stage: RequestNote['stage'], text: string): void {
+    this.#events.addTraffic(performance.timeOrigin + performance.now(), { atMs: this.view().atMs, stage, text });
   }
 
   onView(listener: (view: ClusterView) => void): () => void {
@@ -433,7 +455,7 @@ export class Cluster implements ClusterHandle {
       directory: join(this.dataDir, `node-${id}`),
       seed: `${this.#random.uint32()}/${id}`,
       ...createNodeSettings(this.#options, this.#entryPoint),
-      recordsMessages: this.#entryPoint === 'demo',
+      sharedClock: this.pause?.sharedClock.buffer,
       server: this.#clientPorts?.get(id),
       network:
         this.#options.transport === 'tcp'
@@ -450,10 +472,11 @@ export class Cluster implements ClusterHandle {
       workerConfig,
       autoRestart: this.#options.autoRestart ?? false,
       keepsProcessAlive: this.#clientPorts !== undefined,
+      clock: this.#clock,
       onChange: () => this.#refresh(),
       onEvent: (event) => this.#events.add(id, event),
       onReport: () => this.#emitEvents(),
-      onArrivals: (arrivals) => this.#events.addArrivals(arrivals),
+      onArrivals: (arrivals) => this.#events.addTraffic(arrivals.epochMs, arrivals),
       onPortOpening: () => this.#clientPorts?.release(id),
       onUp: () => this.#connect(node),
       onDown: () => {
@@ -461,6 +484,7 @@ export class Cluster implements ClusterHandle {
         if (this.#entryPoint === 'server' && this.#stopPromise === undefined) {
           for (const other of this.#nodes) other.reportCrash(id);
         }
+        if (this.pause !== undefined) for (const other of this.#nodes) other.dropWaitingMessages(id);
         if (this.#options.transport === 'tcp') this.#announcePeers();
         for (const transport of this.#clients.values()) transport.detach(id);
       },
@@ -575,6 +599,7 @@ export class Cluster implements ClusterHandle {
 
   async #stop(): Promise<void> {
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
+    if (this.pause?.isPaused === true) this.pause.resume();
 
     const leaderId = findLeader(this.#nodes);
     const others = this.#nodes.filter(({ id }) => id !== leaderId);

@@ -48,8 +48,11 @@ export interface WorkerConfig {
    * only when there is something to log.
    */
   readonly logLevel?: EventLevelName;
-  /** Whether the thread posts the messages that it receives from its peers. Only the demo shows them. */
-  readonly recordsMessages?: boolean;
+  /**
+   * The buffer of the demo's `SharedClock`. A thread that has it can be paused, and posts the messages that it receives
+   * from its peers.
+   */
+  readonly sharedClock?: SharedArrayBuffer | undefined;
   readonly server: ClientPortSettings | undefined;
   /**
    * How the node reaches its peers. Nodes in one process use `channels` (MessageChannel) or `loopback` (TCP on
@@ -97,6 +100,13 @@ export type StartMessage =
   | ({ readonly kind: 'started' } & NodeAddresses)
   | { readonly kind: 'failed'; readonly message: string; readonly code: string };
 
+/** What a step needs to know about a thread. */
+export interface ThreadActivity {
+  readonly turnCount: number;
+  /** The number of messages that wait in front of the node. */
+  readonly waitingCount: number;
+}
+
 export interface WorkerControl {
   /** Connects this node to a peer. The port is transferred. */
   connect(peer: number, port: MessagePort): void;
@@ -118,8 +128,14 @@ export interface WorkerControl {
   injectWatchFault(fault: WatchFault, compactedRevision: number): void;
   /** Replaces the certificates of the client port. */
   setCertificates(certificates: Certificates): void;
-  /** Wakes the thread, so that it sees the freeze flag and the rate of its clock. */
+  /** Wakes the thread, so that it sees the freeze flag, the rate of its clock, and the state of the shared clock. */
   applySharedState(): void;
+  /** Delivers the messages that have waited since before the latest step. */
+  deliverWaitingMessages(): void;
+  /** Drops the waiting messages of a peer whose thread has ended. */
+  dropWaitingMessages(peer: number): void;
+  /** Handles the input that has arrived, sends a report, and then says how far the thread is. */
+  readActivity(): Promise<ThreadActivity>;
   /** Stops the node cleanly, which ends pending requests and closes ports and files. */
   stop(): Promise<void>;
 }

@@ -1,7 +1,8 @@
 /** Merges the events of all threads in time order. An event is held back until no thread can report an earlier one. */
 import { NOTICE } from '../node/events.ts';
-import type { Arrivals } from './arrivals.ts';
+import type { PostedArrivals, RequestNote, TrafficItem } from './arrivals.ts';
 import { Listeners } from './listeners.ts';
+import type { SharedClock } from './shared-clock.ts';
 import type { ClusterEvent, EventDetail } from './view.ts';
 
 /**
@@ -22,6 +23,8 @@ const COUNTED_TEXTS_MAX = 1000;
 /** An event as it is added to the stream. `epochMs` is the time at which it happened. */
 export interface PendingEvent extends Pick<ClusterEvent, 'level' | 'kind' | 'text'> {
   readonly epochMs: number;
+  /** The time on the demo's shared clock, if the event has not happened just now. */
+  readonly sharedClockMs?: number | undefined;
   /** The default is `NOTICE`, which carries no structured data. */
   readonly detail?: EventDetail;
 }
@@ -35,6 +38,7 @@ export interface EventReporter {
 export class EventStream {
   /** The epoch time at which the clock of the stream reads 0. */
   readonly #startedMs: number;
+  readonly #sharedClock: Pick<SharedClock, 'nowMs'> | undefined;
   readonly #listeners: Listeners<ClusterEvent> = new Listeners();
   /**
    * How often each event has occurred, keyed by node and text. An event of the whole cluster is keyed by node 0, so
@@ -44,24 +48,29 @@ export class EventStream {
   /** The number of checks since the last report of each reporter. */
   readonly #stallChecks: WeakMap<EventReporter, { readonly lastWatermarkMs: number; readonly checkCount: number }> =
     new WeakMap();
-  readonly #trafficListeners: Listeners<ClusterEvent | Arrivals> = new Listeners();
-  #pendingEvents: (ClusterEvent | Arrivals)[] = [];
+  readonly #trafficListeners: Listeners<TrafficItem> = new Listeners();
+  #pendingItems: { readonly epochMs: number; readonly item: TrafficItem }[] = [];
   #history: ClusterEvent[] = [];
   /** The first events and arrivals, which tell of the first election. The dashboard subscribes only after that. */
-  readonly #firstTraffic: (ClusterEvent | Arrivals)[] = [];
+  readonly #firstTraffic: TrafficItem[] = [];
 
-  constructor(startedMs: number) {
+  /** @param sharedClock if given, events show the time on this clock, which does not count pauses */
+  constructor(startedMs: number, sharedClock?: Pick<SharedClock, 'nowMs'>) {
     this.#startedMs = startedMs;
+    this.#sharedClock = sharedClock;
   }
 
   /** Adds an event of a node. Node 0 stands for the user or the whole cluster. */
-  add(node: number, { epochMs, level, kind, text, detail = NOTICE }: PendingEvent): void {
-    this.#pendingEvents.push({ atMs: epochMs - this.#startedMs, node, level, kind, text, detail });
+  add(node: number, { epochMs, sharedClockMs, level, kind, text, detail = NOTICE }: PendingEvent): void {
+    // The shared clock counts whole microseconds. Rounding to them gives all events of a pause exactly the same time.
+    const sharedMs = sharedClockMs === undefined ? this.#sharedClock?.nowMs() : Math.round(sharedClockMs * 1000) / 1000;
+    const atMs = sharedMs ?? epochMs - this.#startedMs;
+    this.#pendingItems.push({ epochMs, item: { atMs, node, level, kind, text, detail } });
   }
 
-  /** Adds messages that a node has received. Their `atMs` is an epoch time. */
-  addArrivals(arrivals: Arrivals): void {
-    this.#pendingEvents.push({ ...arrivals, atMs: arrivals.atMs - this.#startedMs });
+  /** Adds an item that only the diagram of messages shows. */
+  addTraffic(epochMs: number, item: PostedArrivals | RequestNote): void {
+    this.#pendingItems.push({ epochMs, item });
   }
 
   /** Detects stalled threads. It must be called at regular intervals if there is more than one thread. */
@@ -79,7 +88,7 @@ export class EventStream {
     const reportedTimesMs = reporters
       .filter((reporter) => !this.#isStalled(reporter))
       .map(({ eventWatermarkMs }) => eventWatermarkMs);
-    this.#emitUntil(Math.min(nowMs, ...reportedTimesMs) - this.#startedMs);
+    this.#emitUntil(Math.min(nowMs, ...reportedTimesMs));
   }
 
   /** Emits all remaining events, once no thread can report any more. */
@@ -99,7 +108,7 @@ export class EventStream {
   }
 
   /** Works like {@link listen}, but also passes on the arrivals, each in its place among the events. */
-  listenToTraffic(listener: (item: ClusterEvent | Arrivals) => void): () => void {
+  listenToTraffic(listener: (item: TrafficItem) => void): () => void {
     return this.#trafficListeners.add('onTraffic()', listener, this.#firstTraffic);
   }
 
@@ -109,13 +118,15 @@ export class EventStream {
   }
 
   #emitUntil(untilMs: number): void {
-    const events = this.#pendingEvents.filter(({ atMs }) => atMs <= untilMs).toSorted((a, b) => a.atMs - b.atMs);
-    if (events.length === 0) return;
-    this.#pendingEvents = this.#pendingEvents.filter(({ atMs }) => atMs > untilMs);
-    for (const item of events.map((each) => ('messages' in each ? each : this.#countRepetition(each)))) {
+    const dueItems = this.#pendingItems.filter(({ epochMs }) => epochMs <= untilMs);
+    if (dueItems.length === 0) return;
+    this.#pendingItems = this.#pendingItems.filter(({ epochMs }) => epochMs > untilMs);
+
+    const items = dueItems.toSorted((a, b) => a.epochMs - b.epochMs).map(({ item }) => item);
+    for (const item of items.map((each) => ('detail' in each ? this.#countRepetition(each) : each))) {
       if (this.#firstTraffic.length < FIRST_TRAFFIC_MAX) this.#firstTraffic.push(item);
       this.#trafficListeners.notify(item);
-      if ('messages' in item) continue;
+      if (!('detail' in item)) continue;
 
       this.#history.push(item);
       this.#listeners.notify(item);

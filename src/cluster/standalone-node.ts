@@ -3,6 +3,7 @@
  * TCP.
  */
 import { performance } from 'node:perf_hooks';
+import { SYSTEM_CLOCK } from '../client/clock.ts';
 import { OxideError } from '../lib/errors.ts';
 import { omitUndefined } from '../lib/options.ts';
 import { VERSION } from '../lib/version.ts';
@@ -85,6 +86,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
   const reportReachability = createReachabilityReporter(options.id, events);
 
   const node = new SupervisedNode({
+    clock: SYSTEM_CLOCK,
     workerConfig: createWorkerConfig(options),
     autoRestart: false,
     keepsProcessAlive: true,
@@ -97,7 +99,7 @@ export async function startStandaloneNode(options: StandaloneNodeOptions): Promi
     },
     onEvent: (event) => events.add(options.id, event),
     onDown: (willRestart) => {
-      if (!willRestart) resolveExited?.(node.getView(performance.now()).reason);
+      if (!willRestart) resolveExited?.(node.getView().reason);
     },
     compact: () =>
       Promise.reject(new OxideError('unavailable', 'Send the compaction request to the client port of the node')),

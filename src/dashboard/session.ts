@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { at } from '../lib/assert.ts';
 import { LOAD_RATES } from './input/actions.ts';
-import type { UiState, DashboardState } from './state/dashboard-state.ts';
+import { type UiState, type DashboardState, hasVisibleTimers } from './state/dashboard-state.ts';
 import type { Tone } from './state/event-text.ts';
 import { handleKey } from './input/keys.ts';
 import type { DashboardSource } from './source.ts';
@@ -70,10 +70,10 @@ export class DashboardSession {
     let hasWaited = false;
     const outcome = await this.#source.run(command, (reason) => {
       hasWaited = true;
-      if (reason === undefined) return this.#showNotice(`${command} …`, 'muted');
+      if (reason === undefined) return this.#showNotice(`${command} …`, 'muted', true);
       const text = `${command} ${reason}`;
       this.#addEvent(text, 'warning');
-      this.#showNotice(text, 'warning');
+      this.#showNotice(text, 'warning', true);
     });
     if (this.#uiState.notice?.text === makePrintable(`${command} …`)) {
       this.#uiState = { ...this.#uiState, notice: undefined };
@@ -83,6 +83,8 @@ export class DashboardSession {
       // The notice does not last, but what became of a request must remain readable.
       if (hasWaited) this.#addEvent(outcome.failure, 'bad');
       this.#showNotice(outcome.failure, 'bad');
+    } else if (outcome.action.kind === 'step') {
+      if (outcome.response !== '') this.#showNotice(`${command} → ${outcome.response}`, 'plain');
     } else if (needsOwnEvent(outcome.action.kind, outcome.response)) {
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#addEvent(text, 'action');
@@ -104,8 +106,8 @@ export class DashboardSession {
     await this.#source.close();
   }
 
-  #showNotice(text: string, tone: Tone): void {
-    this.#uiState = { ...this.#uiState, notice: { text: makePrintable(text), tone } };
+  #showNotice(text: string, tone: Tone, isWaiting = false): void {
+    this.#uiState = { ...this.#uiState, notice: { text: makePrintable(text), tone, ...(isWaiting && { isWaiting }) } };
     const { summary, nodes } = this.#source.read();
     this.#noticeSituation = { leader: summary.leader, faults: formatFaults(nodes) };
   }
@@ -131,8 +133,8 @@ export class DashboardSession {
   #isCalm(): boolean {
     const { atMs, summary } = this.#source.read();
     const lastEvent = this.#source.timeline.listEvents(atMs).findLast(({ isRoutine }) => isRoutine !== true);
-    const isSlow = (summary.baseDelayMs ?? 0) > 0;
-    const isWatched = isSlow || this.#uiState.showsMessages === true || summary.loadRate > LOAD_RATES[0];
+    const isWatched =
+      hasVisibleTimers(summary) || this.#uiState.showsMessages === true || summary.loadRate > LOAD_RATES[0];
     const isHealthy = summary.health === 'HEALTHY' && this.#dashboard.summary.health === 'HEALTHY';
     return (
       isHealthy && !isWatched && this.#dashboard.tour === undefined && atMs - (lastEvent?.atMs ?? 0) > CALM_AFTER_MS
@@ -188,7 +190,7 @@ export class DashboardSession {
       events: timeline.listEvents(atMs),
       throughput: timeline.listThroughput(atMs),
       tour: tour?.observe(),
-      messages: uiState.showsMessages === true ? this.#source.messageLog?.read() : undefined,
+      messages: uiState.showsMessages === true ? this.#source.messageLog?.read(nodes) : undefined,
       inspectedNode: uiState.page === 'details' ? this.#source.inspect?.(selectedNodeId) : undefined,
     };
   }

@@ -2,11 +2,17 @@
 import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { STORE_CONTROLS } from './input/actions.ts';
 import { CommandRunner } from './input/command-runner.ts';
-import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './state/dashboard-state.ts';
+import {
+  type DashboardState,
+  type InspectedNode,
+  PAUSED_HINT,
+  summarizeCluster,
+  summarizeNodes,
+} from './state/dashboard-state.ts';
 import { describeEvent } from './state/event-text.ts';
 import { type KeyspaceWindow, KeyspaceWindowReader } from './state/keyspace.ts';
 import { MessageLog } from './state/message-log.ts';
-import { Outcomes } from './outcome/outcomes.ts';
+import { type Outcome, Outcomes } from './outcome/outcomes.ts';
 import { findDirectory, findNode } from './queries.ts';
 import { Recovery } from './state/recovery.ts';
 import { Timeline } from './state/timeline.ts';
@@ -52,10 +58,11 @@ export function createStoreSource(cluster: InteractiveCluster): DashboardSource 
     messageLog,
     read() {
       const view = cluster.view();
-      const nodes = summarizeNodes(view, (cluster.baseDelayMs ?? 0) > 0);
+      const isPaused = cluster.pause?.isPaused === true;
+      const nodes = summarizeNodes(view, isPaused || (cluster.baseDelayMs ?? 0) > 0);
       const summary = {
         ...summarizeCluster(view, nodes, runner.executor),
-        outcome: outcomes.current,
+        outcome: isPaused ? addPausedHint(outcomes.current) : outcomes.current,
         recovery: recovery.describe(),
       };
       return { atMs: view.atMs, summary, nodes, keyspace: keyspaceReader.current };
@@ -71,4 +78,9 @@ export function createStoreSource(cluster: InteractiveCluster): DashboardSource 
       await runner.executor.close();
     },
   };
+}
+
+function addPausedHint(outcome: Outcome | undefined): Outcome | undefined {
+  const isWaiting = outcome?.stage === 'waiting' || outcome?.stage === 'provisional';
+  return isWaiting ? { ...outcome, text: `${outcome.text} ${PAUSED_HINT}` } : outcome;
 }

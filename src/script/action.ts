@@ -4,6 +4,7 @@
  */
 import type { ReadResult } from '../client/api.ts';
 import { formatPartition } from '../cluster/network-faults.ts';
+import type { Pause } from '../cluster/pause.ts';
 import type { MessageAction, InteractiveCluster, TimeControl } from '../sim/virtual/api.ts';
 import type { Hardware, LinkFaults } from '../cluster/view.ts';
 import { OxideError } from '../lib/errors.ts';
@@ -27,6 +28,9 @@ export const RUN_UNTIL_TIMEOUT_MS = 10_000;
  */
 export const NEEDS_SIMULATION_MESSAGE =
   'This needs a simulated cluster: use "oxide-kv learn" or "oxide-kv demo --script"';
+
+/** The error message with which all other clusters reject `pause`, `resume` and `step`. */
+export const NEEDS_DEMO_MESSAGE = 'Only the real cluster of the interactive "oxide-kv demo" can be paused';
 
 /** `node` may be {@link LEADER}, which stands for the current leader. */
 interface NodeTarget {
@@ -69,6 +73,10 @@ interface ActionFields {
   readonly reset: object;
   readonly expect: { readonly condition: Condition };
   readonly message: { readonly action: MessageAction; readonly selector: Selector };
+  /** These control the pause of a real cluster (see `Pause`). */
+  readonly pause: object;
+  readonly resume: object;
+  readonly step: object;
   /** Opens the tour of the dashboard. */
   readonly tour: object;
 }
@@ -114,6 +122,8 @@ interface ActionDefinition<K extends ActionKind> {
   readonly perform: (action: Action<K>, executor: ActionContext) => Promise<ActionResult | void> | ActionResult | void;
   /** Set if the action is not recorded as a command of the run. `undo` ignores such actions. */
   readonly isOmittedFromCommandLog?: true;
+  /** Set if the action waits for the nodes' timers, and is therefore refused in a pause. */
+  readonly needsTime?: true;
 }
 
 const NODE_LIFECYCLE_ACTION: ActionDefinition<'crash' | 'restart' | 'freeze' | 'thaw' | 'wipe'> = {
@@ -192,6 +202,7 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   change: {
     format: ({ change }) => formatChange(change),
     perform: ({ change }, executor) => executor.changeCluster(change),
+    needsTime: true,
   },
   workload: {
     format: ({ isOn, rate }) => `load ${isOn ? (rate ?? 'on') : 'off'}`,
@@ -212,8 +223,9 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
   expire: {
     format: ({ keyOrLeaseId }) => `expire ${keyOrLeaseId}`,
     perform: ({ keyOrLeaseId }, executor) => executor.expire(keyOrLeaseId),
+    needsTime: true,
   },
-  reset: { format: () => 'reset', perform: (_, executor) => executor.reset() },
+  reset: { format: () => 'reset', perform: (_, executor) => executor.reset(), needsTime: true },
   expect: {
     format: ({ condition }) => `expect ${condition.text}`,
     perform: ({ condition }, executor) => executor.expect(condition),
@@ -228,6 +240,23 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
       return action === 'duplicate' ? { text: 'One copy arrives now, the other at its usual time' } : undefined;
     },
   },
+  pause: {
+    format: () => 'pause',
+    perform(_, { cluster }) {
+      const pause = requirePause(cluster);
+      if (pause.isPaused && !pause.isStepping) throw new OxideError('bad_request', 'the cluster is already paused');
+      pause.pause();
+    },
+  },
+  resume: {
+    format: () => 'resume',
+    perform(_, { cluster }) {
+      const pause = requirePause(cluster);
+      if (!pause.isPaused) throw new OxideError('bad_request', 'the cluster is not paused');
+      pause.resume();
+    },
+  },
+  step: { format: () => 'step', perform: (_, { cluster }) => makeStep(cluster) },
   tour: {
     format: () => 'tour',
     perform() {
@@ -236,6 +265,29 @@ const ACTIONS: { readonly [K in ActionKind]: ActionDefinition<K> } = {
     isOmittedFromCommandLog: true,
   },
 };
+
+function requirePause({ pause }: InteractiveCluster): Pause {
+  if (pause === undefined) throw new OxideError('bad_request', NEEDS_DEMO_MESSAGE);
+  return pause;
+}
+
+/** The messages show what a step has done, so its result has a text only if there were none. */
+async function makeStep(cluster: InteractiveCluster): Promise<ActionResult> {
+  const pause = requirePause(cluster);
+  const listRoles = (): string =>
+    cluster
+      .view()
+      .nodes.map(({ status }) => status?.raft.role)
+      .join();
+  const oldRoles = listRoles();
+  const result = await pause.step();
+  if (result !== 'idle') return { text: '' };
+
+  // A leader steps down without sending a message, and a single node needs none to be elected.
+  const duration = formatDuration(pause.seekMsMax);
+  if (listRoles() !== oldRoles) return { text: `a role has changed, but no message needed a step for ${duration}` };
+  return { text: `nothing happened in ${duration}, apart from heartbeats and retries` };
+}
 
 /** Starts or stops the workload, or changes its rate. */
 export function applyWorkloadAction({ isOn, rate }: Action<'workload'>, workload: ActionContext['workload']): void {
@@ -280,6 +332,7 @@ export async function performAction<K extends ActionKind>(
   action: Action<K>,
   executor: ActionContext,
 ): Promise<ActionResult> {
+  if (ACTIONS[action.kind].needsTime === true) executor.cluster.pause?.checkRunning();
   return (await ACTIONS[action.kind].perform(action, executor)) ?? { text: '' };
 }
 

@@ -31,8 +31,8 @@ type ParsedCommand =
 export const COMMANDS: readonly CommandDefinition[] = [
   defineNodeCommand('crash', 'crash it; its disk survives'),
   defineNodeCommand('restart', 'restart a node from its disk'),
-  defineNodeCommand('freeze', 'freeze (pause) a node'),
-  defineNodeCommand('thaw', 'resume a frozen node'),
+  defineNodeCommand('freeze', 'freeze a node'),
+  defineNodeCommand('thaw', 'thaw a frozen node'),
   defineNodeCommand('wipe', 'crash a node, erase its disk'),
   markSimulatedOnly(defineNodeCommand('timeout', 'force an election timeout')),
   defineNodeCommand('isolate', 'isolate a node from all others'),
@@ -104,6 +104,9 @@ export const COMMANDS: readonly CommandDefinition[] = [
   defineMessageCommand('release', '', 'release the held messages'),
   defineMessageCommand('deliver', 'next', 'deliver a message at once'),
   defineMessageCommand('duplicate', 'append n1>n2', 'deliver a message twice'),
+  defineCommand('pause', 'stop time, and hold the messages', { kind: 'pause' }),
+  defineCommand('step', 'deliver the waiting messages', { kind: 'step' }),
+  defineCommand('resume', 'end the pause', { kind: 'resume' }),
   defineCommand('tour', 'open the tour', { kind: 'tour' }),
   ...CONDITIONS.map(({ syntax, description }): CommandDefinition => ({
     syntax: `expect ${syntax}`,

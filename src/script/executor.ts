@@ -83,14 +83,15 @@ export class Executor implements ActionContext {
 
   constructor(cluster: InteractiveCluster) {
     this.cluster = cluster;
-    this.clock = cluster.time ?? SYSTEM_CLOCK;
-    this.#workloadClient = cluster.client({ timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) });
+    this.clock = cluster.time ?? cluster.pause?.clock ?? SYSTEM_CLOCK;
+    const clientOptions = { timeoutMs: scaleTimeout(REQUEST_TIMEOUT_MS, cluster) };
+    this.#workloadClient = cluster.pause?.createLoadClient(clientOptions) ?? cluster.client(clientOptions);
     this.#fullHistory = cluster.time && new ClientHistory(this.clock);
     this.history = this.#fullHistory ?? new RevisionHistory(this.clock);
     this.#unsubscribe = cluster.onView((view) => this.#trackWrites(view));
     this.workload = new DemoWorkload({
       getClient: () => (isTraced(cluster) ? this.#getClient(0, { kind: 'set' }) : this.#workloadClient),
-      clock: this.clock,
+      clock: cluster.pause?.loadClock ?? this.clock,
       history: this.history,
       onAcknowledged: (write) => this.#addAcknowledgedWrite(write),
     });
@@ -262,10 +263,11 @@ export class Executor implements ActionContext {
    *
    * Retrying a write safely needs a session. But traced runs (lessons) should show logs like those in the Raft paper,
    * which have no session entries. A traced run therefore opens no session for a `set`, and retries the `set` only if
-   * it certainly had no effect.
+   * it certainly had no effect. A write in a pause is treated alike, so that the next step shows its own entry.
    */
   #getClient(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
-    const atMostOnce = node !== 0 || (kind === 'set' && isTraced(this.cluster));
+    const isPaused = this.cluster.pause?.isPaused === true;
+    const atMostOnce = node !== 0 || isPaused || (kind === 'set' && isTraced(this.cluster));
     const key = `${node} ${atMostOnce}`;
     const client =
       this.#clients.get(key) ??

@@ -28,7 +28,7 @@ class Traffic {
     this.#recorders.set(to, recorder);
     this.nowMs += 1;
     const clock = vi.spyOn(performance, 'now').mockReturnValue(this.nowMs);
-    recorder.record(from, [{ kind: 'raft', message: withHeader(body, from, to, term) }], 1);
+    recorder.record({ from, to }, [{ kind: 'raft', message: withHeader(body, from, to, term) }], 1);
     clock.mockRestore();
   }
 
@@ -146,7 +146,7 @@ test('a heartbeat of a deposed leader is drawn with its rejection', () => {
   const traffic = new Traffic();
   traffic.deliver(1, 2, { kind: 'heartbeat', commit: 4, round: 9 }, 0);
   traffic.deliver(2, 1, { kind: 'heartbeatReply', round: 0 }, 2);
-  expect(traffic.listRows()).toEqual(['1>2 term=0 leaderCommit=4', '1<2 term=2 success=false: stale term']);
+  expect(traffic.listRows()).toEqual(['1>2 term=0', '1<2 term=2 success=false: stale term']);
 });
 
 test('a flood is skipped with a note, and the number of rows is bounded', () => {

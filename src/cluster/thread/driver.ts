@@ -4,6 +4,7 @@
  */
 import { performance } from 'node:perf_hooks';
 import { clearImmediate, clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } from 'node:timers';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { MessagePort } from 'node:worker_threads';
 import type { NodeClock } from '../../lib/node-clock.ts';
 import { CLIENT_FRAME_CODEC, NODE_FRAME_CODEC } from '../../net/codec.ts';
@@ -15,13 +16,14 @@ import type { Node } from '../../node/node.ts';
 import { EVENT_LEVELS, FIRST_CLIENT_EVENT, NOTICE, type EventLevelName, type NodeEvent } from '../../node/events.ts';
 import { NativeHandler } from '../../server/native/handler.ts';
 import { CLOCK_RATES, type SharedHardwareFaults } from '../hardware.ts';
+import type { SharedClock } from '../shared-clock.ts';
 
 /** The report that a thread sends to its supervisor, ten times a second if there is a dashboard to show it. */
 export interface WorkerReport {
   readonly kind: 'report';
   /**
    * The epoch time in milliseconds to which the timestamps of `events` are relative. The timestamps are in real time,
-   * even if the node's clock runs fast or slow.
+   * even if the node's clock runs fast or slow. In the demo, they are times on the shared clock.
    */
   readonly clockOriginMs: number;
   /** The time of the report, on the same clock as `events`. All earlier events have been reported. */
@@ -49,6 +51,8 @@ interface DriverOptions {
   readonly watchdogSeconds: Int32Array;
   /** The node's clock. The driver sets its rate according to `hardware.clock`. */
   readonly clock: NodeClock;
+  /** In the demo, the node's clock follows this clock instead of real time. */
+  readonly sharedClock?: SharedClock | undefined;
   readonly hardware: SharedHardwareFaults;
   readonly reportPort: MessagePort;
   /** See `WorkerConfig.logLevel`. */
@@ -73,10 +77,14 @@ export class Driver {
   #isStopped = false;
   #reportedLeader = 0;
   #hasReportedUnreachablePeer = false;
+  /** See `WorkerReport.clockOriginMs`. It holds for the events that have not been reported yet. */
+  #clockOriginMs: number;
+  #turnCount = 0;
 
   constructor(options: DriverOptions) {
     this.#options = options;
     this.#node = options.node;
+    this.#clockOriginMs = options.sharedClock?.originMs ?? performance.timeOrigin;
     this.#reportTimer = setInterval(() => this.#reportIfNeeded(), REPORT_INTERVAL_MS);
     this.wake();
   }
@@ -87,17 +95,26 @@ export class Driver {
     this.#nextTurn = setImmediate(() => this.#runTurn());
   }
 
-  /** Called when the supervisor has frozen the thread, or changed the rate of its clock. */
+  /** Called when the supervisor has frozen the thread, changed the rate of its clock, or paused or resumed it. */
   applySharedState(): void {
-    this.#pauseIfFrozen();
+    this.#blockIfFrozen();
     this.wake();
   }
 
+  /** Waits for the turn that handles the input which has arrived, and reports. Returns the number of turns so far. */
+  async finishTurns(): Promise<number> {
+    // Node.js polls for input between two iterations of its event loop, and the turn follows in the same iteration.
+    await nextIteration();
+    await nextIteration();
+    this.sendReport();
+    return this.#turnCount;
+  }
+
   /** Blocks the thread while the supervisor has it frozen, as a garbage collection would. */
-  #pauseIfFrozen(): void {
+  #blockIfFrozen(): void {
     const { freezeFlag } = this.#options;
     if (Atomics.load(freezeFlag, 0) === 0) return;
-    // Past events are reported now, so that the pause does not delay them.
+    // Past events are reported now, so that the freeze does not delay them.
     this.sendReport();
     while (Atomics.load(freezeFlag, 0) !== 0) {
       this.#adjustClock();
@@ -113,14 +130,29 @@ export class Driver {
     // Events carry timestamps of the node's clock. Converting them to real time needs the old rate, so they are
     // reported before the rate changes.
     this.sendReport();
-    clock.setRate(rate, performance.now());
+    clock.setRate(rate, this.#readTrueMs());
     clearTimeout(this.#timer);
     this.#timerDeadlineMs = Infinity;
   }
 
+  /** A pause moves the origin of the shared clock, so the events that belong to the old origin are reported first. */
+  #adjustOrigin(): void {
+    const originMs = this.#options.sharedClock?.originMs;
+    if (originMs === undefined || originMs === this.#clockOriginMs) return;
+
+    const events = this.#takeEvents();
+    if (events.length > 0) this.sendReport(events);
+    this.#clockOriginMs = originMs;
+  }
+
+  /** Returns the time that a clock without a fault would show. */
+  #readTrueMs(): number {
+    return this.#options.sharedClock?.nowMs() ?? performance.now();
+  }
+
   /** Returns the time on the node's clock. */
   #nowMs(): number {
-    return this.#options.clock.read(performance.now());
+    return this.#options.clock.read(this.#readTrueMs());
   }
 
   attachClient(port: MessagePort, service: NodeService): void {
@@ -155,8 +187,10 @@ export class Driver {
   #runTurn(): void {
     this.#nextTurn = undefined;
     if (this.#isStopped) return;
-    this.#pauseIfFrozen();
+    this.#blockIfFrozen();
     this.#adjustClock();
+    this.#adjustOrigin();
+    this.#turnCount += 1;
 
     const nowMs = this.#nowMs();
     const isRaftTimerExpired = nowMs >= this.#node.raftDeadlineMs;
@@ -199,11 +233,13 @@ export class Driver {
     // A timer that fires before the new deadline is kept. Its turn will find nothing to do, and will set the next
     // timer.
     if (deadlineMs >= this.#timerDeadlineMs || deadlineMs === Infinity) return;
+    // No deadline comes nearer in a pause. The supervisor wakes the thread when the clock runs again.
+    if (this.#options.sharedClock?.state === 'paused' && deadlineMs > this.#nowMs()) return;
 
     clearTimeout(this.#timer);
     this.#timerDeadlineMs = deadlineMs;
-    const realDeadlineMs = this.#options.clock.toTrueTime(deadlineMs);
-    const delayMs = Math.min(Math.max(0, Math.ceil(realDeadlineMs - performance.now())), TIMER_MS_MAX);
+    const trueDeadlineMs = this.#options.clock.toTrueTime(deadlineMs);
+    const delayMs = Math.min(Math.max(0, Math.ceil(trueDeadlineMs - this.#readTrueMs())), TIMER_MS_MAX);
     this.#timer = setTimeout(() => {
       this.#timerDeadlineMs = Infinity;
       this.wake();
@@ -250,11 +286,11 @@ export class Driver {
     this.#reportedLeader = this.#node.leader;
     this.#hasReportedUnreachablePeer = this.#hasUnreachablePeer;
     const status = this.#node.localStatus();
-    const untilMs = performance.now();
+    const untilMs = performance.timeOrigin - this.#clockOriginMs + performance.now();
 
     const report: WorkerReport = {
       kind: 'report',
-      clockOriginMs: performance.timeOrigin,
+      clockOriginMs: this.#clockOriginMs,
       untilMs,
       status,
       events: events.map((event) => ({ ...event, atMs: this.#options.clock.toTrueTime(event.atMs) })),

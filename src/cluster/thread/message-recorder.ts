@@ -1,13 +1,13 @@
 /**
- * Records the messages that arrive at a node of the demo, so that the dashboard can draw them. It sees what the
- * transport delivers, and so it never sees a message that a fault has dropped.
+ * Records the messages that arrive at a node of the demo, so that the dashboard can draw them. It also records those
+ * that an injected fault drops on their way to or from the node.
  */
 import { performance } from 'node:perf_hooks';
 import { decodeCommand } from '../../kv/command-codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import { summarizeEntry } from '../../node/status.ts';
 import type { Entry } from '../../raft/entry.ts';
-import type { Arrivals, EntryOutline, ReceivedMessage } from '../arrivals.ts';
+import type { Arrivals, EntryOutline, RecordedMessage } from '../arrivals.ts';
 
 /** In each window, a node records at most this many messages and entries together. It skips the rest. */
 export const ITEMS_PER_WINDOW_MAX = 300;
@@ -17,16 +17,20 @@ const ENTRIES_MAX = 64;
 /** Counts alone are posted at most this often, because each post wakes the supervisor. */
 const COUNTS_INTERVAL_MS = 500;
 
+/** The times are added by the caller, who knows the clock. */
+type UntimedArrivals = Omit<Arrivals, 'atMs'>;
+type Route = Pick<RecordedMessage, 'from' | 'to' | 'isLost' | 'hasWaited'>;
+
 export class MessageRecorder {
   readonly #node: number;
-  readonly #post: (arrivals: Arrivals) => void;
+  readonly #post: (arrivals: UntimedArrivals) => void;
   #windowEndMs = 0;
   #itemsLeft = 0;
   #heartbeatCount = 0;
   #skippedCount = 0;
   #postedAtMs = 0;
 
-  constructor(node: number, post: (arrivals: Arrivals) => void) {
+  constructor(node: number, post: (arrivals: UntimedArrivals) => void) {
     this.#node = node;
     this.#post = post;
   }
@@ -37,33 +41,49 @@ export class MessageRecorder {
    *
    * @param term the present term of the node
    */
-  record(from: number, envelopes: readonly Envelope[], term: number): void {
+  record(route: Route, envelopes: readonly Envelope[], term: number): void {
     const nowMs = performance.now();
     if (nowMs >= this.#windowEndMs) {
       this.#windowEndMs = nowMs + WINDOW_MS;
       this.#itemsLeft = ITEMS_PER_WINDOW_MAX;
     }
 
-    const messages: ReceivedMessage[] = [];
+    const messages: RecordedMessage[] = [];
     for (const envelope of envelopes) {
       if (isOrdinaryHeartbeat(envelope, term)) {
-        this.#heartbeatCount += 1;
+        if (route.isLost !== true) this.#heartbeatCount += 1;
       } else if (isShown(envelope) && this.#itemsLeft <= 0) {
         this.#skippedCount += 1;
       } else if (isShown(envelope)) {
-        const message = outlineMessage(from, envelope);
+        const message = outlineMessage(route, envelope);
         this.#itemsLeft -= 1 + message.entries.length;
         messages.push(message);
       }
     }
-    if (messages.length === 0 && nowMs < this.#postedAtMs + COUNTS_INTERVAL_MS) return;
+    if (messages.length > 0 || nowMs >= this.#postedAtMs + COUNTS_INTERVAL_MS) this.#postWithCounts({ term, messages });
+  }
 
+  /** Records which messages wait now, and which have just ceased to. None of these is skipped. */
+  recordWaiting(waitingMessages: readonly RecordedMessage[], messages: readonly RecordedMessage[], term: number): void {
+    this.#postWithCounts({ term, messages, waitingMessages });
+  }
+
+  countSkipped(count: number): void {
+    this.#skippedCount += count;
+  }
+
+  #postWithCounts(content: Pick<Arrivals, 'term' | 'messages' | 'waitingMessages'>): void {
     const counts = { heartbeatCount: this.#heartbeatCount, skippedCount: this.#skippedCount };
-    this.#post({ atMs: performance.timeOrigin + nowMs, node: this.#node, term, messages, ...counts });
-    this.#postedAtMs = nowMs;
+    this.#post({ node: this.#node, ...content, ...counts });
+    this.#postedAtMs = performance.now();
     this.#heartbeatCount = 0;
     this.#skippedCount = 0;
   }
+}
+
+/** Whether the dashboard draws a message that arrives at a node in this term. Exactly these messages wait in a pause. */
+export function hasRow(envelope: Envelope, receiverTerm: number): envelope is ShownEnvelope {
+  return isShown(envelope) && !isOrdinaryHeartbeat(envelope, receiverTerm);
 }
 
 /** A heartbeat of another term is not ordinary, because it or its rejection makes a node change its term (§5.1). */
@@ -73,25 +93,37 @@ function isOrdinaryHeartbeat(envelope: Envelope, receiverTerm: number): boolean 
   return (kind === 'heartbeat' && term === receiverTerm) || (kind === 'heartbeatReply' && term <= receiverTerm);
 }
 
-type ShownEnvelope = Extract<Envelope, { readonly kind: ReceivedMessage['envelope']['kind'] }>;
+type ShownEnvelope = Extract<Envelope, { readonly kind: RecordedMessage['envelope']['kind'] }>;
 
-/** Handshakes, forwarded requests and the reads of followers belong neither to elections nor to replication. */
+/**
+ * Handshakes, forwarded requests and the reads of followers belong neither to elections nor to replication. Of a
+ * snapshot's transfer, only what Figure 13 has is shown: the chunks, and one reply to each.
+ */
 function isShown(envelope: Envelope): envelope is ShownEnvelope {
-  if (envelope.kind === 'raft') return envelope.message.kind !== 'readRequest' && envelope.message.kind !== 'readReply';
-  return envelope.kind === 'snapshotPart' || envelope.kind === 'snapshotAck' || envelope.kind === 'snapshotEnd';
+  // An empty chunk only asks how much of the snapshot the follower has, and at first the answer is nothing.
+  if (envelope.kind === 'snapshotPart') return envelope.bytes.length > 0;
+  if (envelope.kind === 'snapshotAck') return envelope.offset > 0;
+  if (envelope.kind === 'snapshotEnd') return envelope.outcome !== 'installed';
+  if (envelope.kind !== 'raft') return false;
+
+  // A follower acknowledges an installed snapshot like an AppendEntries, but outside of any heartbeat round.
+  const { message } = envelope;
+  if (message.kind === 'appendReply') return message.round > 0;
+  return message.kind !== 'readRequest' && message.kind !== 'readReply';
 }
 
-function outlineMessage(from: number, envelope: ShownEnvelope): ReceivedMessage {
+export function outlineMessage(route: Route, envelope: ShownEnvelope): RecordedMessage {
   if (envelope.kind === 'snapshotPart') {
-    return { from, envelope: { ...envelope, bytes: { length: envelope.bytes.length } }, entryCount: 0, entries: [] };
+    const bytes = { length: envelope.bytes.length };
+    return { ...route, envelope: { ...envelope, bytes }, entryCount: 0, entries: [] };
   }
   if (envelope.kind !== 'raft' || envelope.message.kind !== 'append') {
-    return { from, envelope, entryCount: 0, entries: [] };
+    return { ...route, envelope, entryCount: 0, entries: [] };
   }
 
   const { entries } = envelope.message;
   return {
-    from,
+    ...route,
     envelope: { kind: 'raft', message: { ...envelope.message, entries: [] } },
     entryCount: entries.length,
     entries: entries.slice(0, ENTRIES_MAX).map(outlineEntry),

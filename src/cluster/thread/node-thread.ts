@@ -24,6 +24,7 @@ import type { FileSystem } from '../../storage/fs.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../storage/lsm/table-format.ts';
 import { openStore } from '../../storage/open-store.ts';
 import type { WorkerControl, StartMessage, WorkerConfig } from '../control.ts';
+import { SharedClock } from '../shared-clock.ts';
 import { Driver } from './driver.ts';
 import { FaultyFileSystem } from './faulty-disk.ts';
 import { SharedHardwareFaults } from '../hardware.ts';
@@ -113,7 +114,9 @@ async function openNode(config: WorkerConfig): Promise<void> {
 
 async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerConfig): Promise<void> {
   const clock = new NodeClock();
-  const network = new PeerNetwork(config);
+  const sharedClock = config.sharedClock && new SharedClock(config.sharedClock);
+  const nowMs = (): number => clock.read(sharedClock?.nowMs() ?? performance.now());
+  const network = new PeerNetwork(config, sharedClock);
   const compactor = new ThreadCompactor(
     () => driverRef.driver?.wake(),
     (cause) => node.warnAboutCompactionThread(cause),
@@ -140,14 +143,14 @@ async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerC
       random: new Random(config.seed),
       ids: new Random(crypto.randomUUID()),
       secureRandom: { uint32: () => randomInt(2 ** 32) },
-      nowMs: () => clock.read(performance.now()),
+      nowMs,
       wake: () => driverRef.driver?.wake(),
       flushReplies: () => driverRef.driver?.sendReplies(),
       onPeerEndpointsChanged: (contacts) => network.dialContacts(contacts),
       listProblems: () => [...describeMissingPeers(), ...listCertWarnings()],
     },
     createNodeOptions(config, identity, threadCount),
-    performance.now(),
+    nowMs(),
   );
 
   // The node has recovered its state from the disk, so peers and clients may now connect.
@@ -167,7 +170,7 @@ async function startNode(identity: NodeIdentity, fs: FileSystem, config: WorkerC
     hardware: new SharedHardwareFaults(config.hardware),
   };
   const { reportPort, logLevel } = config;
-  const driver = new Driver({ node, network, clock, ...sharedState, reportPort, logLevel });
+  const driver = new Driver({ node, network, clock, sharedClock, ...sharedState, reportPort, logLevel });
   driverRef.driver = driver;
 
   const stop = async (): Promise<void> => {
@@ -278,6 +281,7 @@ function exposeControl(
   port: MessagePort,
 ): void {
   const { node, network, driver, watchFaults, setCertificates, stop } = parts;
+  const waitingMessages = network.demoLinks?.waitingMessages;
   const control: WorkerControl = {
     connect: (peer, peerPort) => network.connect(peer, peerPort),
     setPeers: (peers) => network.setPeers(peers),
@@ -286,7 +290,16 @@ function exposeControl(
     injectWatchFault: (fault, compactedRevision) =>
       watchFaults.inject(fault, Math.max(compactedRevision, node.summary.compactedRevision)),
     readKeyspace: (query) => node.inspector.readKeyspace(query),
-    applySharedState: () => driver.applySharedState(),
+    applySharedState() {
+      driver.applySharedState();
+      network.demoLinks?.applyPauseState();
+    },
+    deliverWaitingMessages: () => waitingMessages?.release(),
+    dropWaitingMessages: (peer) => waitingMessages?.dropFrom(peer),
+    async readActivity() {
+      const turnCount = await driver.finishTurns();
+      return { turnCount, waitingCount: waitingMessages?.count ?? 0 };
+    },
     setCertificates,
     stop,
   };

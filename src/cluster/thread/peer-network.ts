@@ -14,30 +14,45 @@ import type { PeerReachability, SocketPeer, SocketTransport } from '../../net/pe
 import type { PeerEndpoint } from '../../node/env.ts';
 import type { Node } from '../../node/node.ts';
 import type { WorkerConfig } from '../control.ts';
-import { MessageRecorder } from './message-recorder.ts';
+import type { SharedClock } from '../shared-clock.ts';
+import { DemoLinks } from './demo-links.ts';
 
 const LOOPBACK = '127.0.0.1';
 
 export class PeerNetwork {
   /** The node's transport, which drops all messages until {@link open} has resolved. */
   readonly transport: Transport;
+  /** Only the nodes of the demo have this. */
+  readonly demoLinks: DemoLinks | undefined;
   readonly #config: WorkerConfig;
   readonly #faultyTransport: FaultyTransport | undefined;
   #node: Node | undefined;
   #channels: ChannelTransport | undefined;
   #sockets: SocketTransport | undefined;
 
-  constructor(config: WorkerConfig) {
+  constructor(config: WorkerConfig, sharedClock: SharedClock | undefined) {
     const getOpenTransport = (): Transport | undefined => this.#channels ?? this.#sockets;
     const innerTransport: Transport = {
-      send: (to, envelopes) => getOpenTransport()?.send(to, envelopes),
+      send: (to, envelopes) => {
+        this.demoLinks?.observeSent(envelopes);
+        getOpenTransport()?.send(to, envelopes);
+      },
       get traffic() {
         return getOpenTransport()?.traffic;
       },
     };
 
     this.#config = config;
-    this.#faultyTransport = addLinkFaults(config, innerTransport);
+    if (sharedClock !== undefined && config.network.kind !== 'sockets') {
+      this.demoLinks = new DemoLinks({
+        config,
+        clock: sharedClock,
+        links: new LinkFaultTable(config.network.links),
+        getTerm: () => this.#node?.summary.term ?? 0,
+        deliver: (from, envelopes) => this.#node?.receive(from, envelopes),
+      });
+    }
+    this.#faultyTransport = addLinkFaults(config, innerTransport, this.demoLinks);
     this.transport = this.#faultyTransport ?? innerTransport;
   }
 
@@ -56,13 +71,12 @@ export class PeerNetwork {
    *   port.
    */
   async open(node: Node): Promise<Address | undefined> {
-    const { id, network, recordsMessages = false, reportPort } = this.#config;
+    const { id, network } = this.#config;
     this.#node = node;
-    const recorder = recordsMessages ? new MessageRecorder(id, (each) => reportPort.postMessage(each)) : undefined;
+    const receiver = this.demoLinks ?? node;
     const onReceive = (from: number, envelopes: readonly Envelope[]): void => {
-      if (this.#faultyTransport?.canReceive(from) === false) return;
-      recorder?.record(from, envelopes, node.summary.term);
-      node.receive(from, envelopes);
+      if (this.#faultyTransport?.canReceive(from) === false) this.demoLinks?.recordLost(from, id, envelopes);
+      else receiver.receive(from, envelopes);
     };
     const onDisconnected = (peer: number): void => node.onDisconnected(peer);
 
@@ -126,14 +140,22 @@ export class PeerNetwork {
  * Wraps the transport so that the supervisor can inject link faults. Returns undefined for a node that runs in its own
  * process.
  */
-function addLinkFaults({ id, seed, network }: WorkerConfig, inner: Transport): FaultyTransport | undefined {
+function addLinkFaults(
+  { id, seed, network }: WorkerConfig,
+  inner: Transport,
+  demoLinks: DemoLinks | undefined,
+): FaultyTransport | undefined {
   if (network.kind === 'sockets') return undefined;
   return new FaultyTransport({
     self: id,
     inner,
     links: new LinkFaultTable(network.links),
     random: new Random(`${seed}/links`),
-    setTimer: (delayMs, run) => void setTimeout(run, delayMs),
+    setTimer(delayMs, run) {
+      if (demoLinks === undefined) setTimeout(run, delayMs);
+      else demoLinks.delay(delayMs, run);
+    },
+    onLost: (to, envelopes) => demoLinks?.recordLost(id, to, envelopes),
   });
 }
 

@@ -5,15 +5,19 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, adviseRepairs, createContext, describeAction, HOTKEYS, MENU } from '../input/actions.ts';
-import type { DashboardState, UiState } from '../state/dashboard-state.ts';
+import { type DashboardState, type UiState, PAUSED_HINT } from '../state/dashboard-state.ts';
 import { makePrintable, measureWidth, wrap } from '../terminal/text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
 type Hint = Pick<KeyAction, 'key' | 'label'>;
 
+const NARROW_GAP = '  ';
+const WIDE_GAP = '    ';
 const NAVIGATION_KEYS: readonly Hint[] = [
   { key: '←→', label: 'node' },
   { key: 'i', label: 'messages' },
+  { key: 'Space', label: 'pause' },
+  { key: '.', label: 'step' },
   { key: 'Enter', label: 'details' },
   { key: ':', label: 'command' },
   { key: '/', label: 'filter' },
@@ -22,6 +26,10 @@ const NAVIGATION_KEYS: readonly Hint[] = [
   { key: '?', label: 'help' },
   { key: 'q', label: 'quit' },
 ];
+/** If the row is too narrow for all navigation keys, these are left out in this order. The help still lists them. */
+const OPTIONAL_KEYS: readonly string[] = ['/', '.', 'Enter', '←→'];
+const OPTIONAL_KEYS_IN_PAUSE: readonly string[] = ['/', '←→', 'Enter', 'm'];
+const SPACE_LABELS = { paused: 'resume', stepping: 'stop' } as const;
 
 export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
   return (
@@ -36,16 +44,14 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
   const { uiState, selectedNodeId, summary, controls } = dashboard;
   const { input, notice } = uiState;
   const isWide = width >= 100;
-  const gap = isWide ? '    ' : '  ';
+  const gap = isWide ? WIDE_GAP : NARROW_GAP;
 
   // While the menu is open, its items take the keys that they share with other actions.
   const isTakenByMenu = (key: string): boolean => uiState.page === 'menu' && MENU.some((item) => item.key === key);
   const isAvailable = ({ key }: Hint): boolean => !controls.unavailableKeys.includes(key) && !isTakenByMenu(key);
 
-  // If the row is too narrow for all navigation keys, only the help lists the filter.
-  const availableKeys = NAVIGATION_KEYS.filter(isAvailable);
-  const hasRoom = measureWidth(formatHints(availableKeys, gap)) <= width - 2;
-  const navigationKeys = availableKeys.filter(({ key }) => hasRoom || key !== '/');
+  const navigationKeys = fitNavigationKeys(NAVIGATION_KEYS.filter(isAvailable), summary.pause, width - 2);
+  const navigationGap = measureWidth(formatHints(navigationKeys, gap)) <= width - 2 ? gap : NARROW_GAP;
 
   const context = createContext(dashboard);
   const hotkeys = HOTKEYS.filter(isAvailable).map((each) => ({ ...each, label: describeAction(each, context) }));
@@ -58,9 +64,21 @@ export function Footer({ dashboard, width }: FixedWidthProps): ReactNode {
       <Lines lines={wrapAlert(dashboard, width)} tone="bad" bold />
       <Lines lines={wrapNotice(dashboard, width)} tone={notice?.tone ?? 'bad'} bold />
       {summary.isRemote !== true && drawHotkeyRow(drawHints(hotkeys, hotkeyGap), selectedNodeId, isWide)}
-      {input === undefined ? drawHints(navigationKeys, gap) : drawPrompt(input, dashboard, width - 2)}
+      {input === undefined ? drawHints(navigationKeys, navigationGap) : drawPrompt(input, dashboard, width - 2)}
     </Box>
   );
+}
+
+function fitNavigationKeys(
+  keys: readonly Hint[],
+  pause: DashboardState['summary']['pause'],
+  width: number,
+): readonly Hint[] {
+  let hints = keys.map((hint) => (hint.key === 'Space' && pause ? { ...hint, label: SPACE_LABELS[pause] } : hint));
+  for (const optionalKey of pause === undefined ? OPTIONAL_KEYS : OPTIONAL_KEYS_IN_PAUSE) {
+    if (measureWidth(formatHints(hints, NARROW_GAP)) > width) hints = hints.filter(({ key }) => key !== optionalKey);
+  }
+  return hints;
 }
 
 /** In a narrow row the selected node comes first, because at the end it would read as a part of the last label. */
@@ -133,6 +151,14 @@ function wrapAlert({ uiState, summary: { alert, verdict } }: DashboardState, wid
 /** A failure is followed by advice, which is derived anew for each frame. */
 function wrapNotice(dashboard: DashboardState, width: number): readonly string[] {
   const { notice } = dashboard.uiState;
-  const advice = notice?.tone === 'bad' ? adviseRepairs(createContext(dashboard)) : '';
-  return notice === undefined ? [] : wrap(notice.text + advice, width - 2, 3);
+  if (notice === undefined) return [];
+
+  // A majority that has no leader in a pause needs no repair, but time.
+  const { pause, leader, upCount, quorum } = dashboard.summary;
+  const awaitsElection = notice.tone === 'bad' && leader === 0 && upCount >= quorum;
+  const isHeldByPause = pause !== undefined && (notice.isWaiting === true || awaitsElection);
+  if (isHeldByPause) return wrap(`${notice.text} (${PAUSED_HINT})`, width - 2, 3);
+
+  const advice = notice.tone === 'bad' ? adviseRepairs(createContext(dashboard)) : '';
+  return wrap(notice.text + advice, width - 2, 3);
 }

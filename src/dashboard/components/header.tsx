@@ -63,7 +63,7 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
           <Metric name={summary.isRemote === true ? 'answering' : countName} value={`${upCount}/${voters.length}`} />
           <Metric name="quorum" value={quorum} />
         </Span>
-        <Muted>{summary.title[variant]}</Muted>
+        {summary.pause === undefined ? <Muted>{summary.title[variant]}</Muted> : drawPause(summary.pause, isWide)}
       </SpaceBetween>
       <SpaceBetween>
         <Box columnGap={1}>
@@ -85,6 +85,19 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
         />
       )}
     </Box>
+  );
+}
+
+/** The pause takes the place of the title, and names its keys if there is room. */
+function drawPause(pause: 'paused' | 'stepping', isWide: boolean): ReactNode {
+  const keysText = pause === 'paused' ? '. step · Space resume ' : 'stepping · Space stop ';
+  return (
+    <Span>
+      {isWide && <Muted>{keysText}</Muted>}
+      <Span tone="action" inverse bold>
+        {' PAUSED '}
+      </Span>
+    </Span>
   );
 }
 

@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { MessageDiagram } from '../state/message-log.ts';
-import { type ArrowRow, type MessageRow, formatFields } from '../state/message-rows.ts';
+import { type ArrowRow, type MessageRow, formatFields, isAllLost } from '../state/message-rows.ts';
 import type { NodeSummary } from '../state/dashboard-state.ts';
 import { PANEL_CHROME_ROWS } from '../terminal/layout.ts';
 import { alignLeft, alignRight, wrap } from '../terminal/text.ts';
@@ -58,7 +58,9 @@ export function Messages({ dashboard, diagram, ...size }: FixedSizeProps & { dia
       </SpaceBetween>
       {lines.slice(firstLine).map(({ time, arrows, text, row }, i) => (
         <Box key={i}>
-          <Muted>{alignRight(time, timeWidth)}</Muted>
+          <Span tone={row.atMs === Infinity ? 'action' : 'muted'} bold={row.atMs === Infinity}>
+            {alignRight(time, timeWidth)}
+          </Span>
           <Span tone={row.kind === 'arrows' && time !== '' ? row.tone : 'muted'}>{arrows}</Span>
           <Span tone={row.tone} bold={row.kind === 'note'}>
             {text}
@@ -81,7 +83,10 @@ function drawLaneName(id: number, nodes: readonly NodeSummary[], width: number):
   );
 }
 
-/** Draws one line of the lanes. Each sender has a dot on its lane, and each receiver an arrowhead beside its lane. */
+/**
+ * Draws one line of the lanes. Each sender has a dot on its lane, and each receiver an arrowhead beside its lane, or a
+ * cross if the message was lost.
+ */
 function drawLanes({ ids, width }: Lanes, row: ArrowRow | undefined): string {
   const findColumn = (id: number): number => 1 + ids.indexOf(id) * width;
   const cells: string[] = Array.from({ length: ids.length * width + 1 }, (_, i) => (i % width === 1 ? '│' : ' '));
@@ -90,11 +95,15 @@ function drawLanes({ ids, width }: Lanes, row: ArrowRow | undefined): string {
   const callerColumn = findColumn(row.caller);
   const peerColumns = [...row.countByPeer.keys()].map(findColumn);
   cells.fill('─', Math.min(callerColumn, ...peerColumns), Math.max(callerColumn, ...peerColumns));
-  for (const peerColumn of peerColumns) {
+  for (const peer of row.countByPeer.keys()) {
+    const peerColumn = findColumn(peer);
     const [from, to] = row.isReply ? [peerColumn, callerColumn] : [callerColumn, peerColumn];
     cells[from] = '●';
     cells[to] = '│';
-    cells[to + Math.sign(from - to)] = from < to ? '►' : '◄';
+    const direction = Math.sign(to - from);
+    if (!row.lostPeers.includes(peer)) cells[to - direction] = direction > 0 ? '►' : '◄';
+    // Replies share their arrowhead, so the cross of a lost reply stands beside its sender.
+    else cells[row.isReply ? from + direction : to - direction] = '×';
   }
   return cells.join('');
 }
@@ -102,8 +111,8 @@ function drawLanes({ ids, width }: Lanes, row: ArrowRow | undefined): string {
 /** A reply leaves out the name of its request if that makes it fit one line. */
 function formatRow(row: MessageRow, width: number): string {
   if (row.kind === 'arrows') {
-    const fullText = `${row.name} ${formatFields(row)}`;
-    const shortText = row.isReply ? `reply ${formatFields(row)}` : fullText;
+    const fullText = formatArrows(row, row.name);
+    const shortText = row.isReply ? formatArrows(row, 'reply') : fullText;
     return fullText.length > width && shortText.length <= width ? shortText : fullText;
   }
 
@@ -111,6 +120,13 @@ function formatRow(row: MessageRow, width: number): string {
   return `${row.tone === 'action' ? '› ' : ''}${subject}${row.text}`;
 }
 
+function formatArrows(row: ArrowRow, name: string): string {
+  const text = `${name} ${formatFields(row)}`;
+  if (isAllLost(row)) return `lost: ${text}`;
+  return row.lostPeers.length === 0 ? text : `${text}, ${row.lostPeers.length} lost`;
+}
+
+/** Messages that wait have no time yet. */
 function formatSeconds(ms: number): string {
-  return (ms / 1000).toFixed(2);
+  return ms === Infinity ? 'next' : (ms / 1000).toFixed(2);
 }

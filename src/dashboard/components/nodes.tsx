@@ -4,7 +4,7 @@ import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
 import type { Tone } from '../state/event-text.ts';
 import { CARD_ROWS, type Layout } from '../terminal/layout.ts';
-import type { NodeSummary } from '../state/dashboard-state.ts';
+import { type NodeSummary, hasVisibleTimers } from '../state/dashboard-state.ts';
 import { alignLeft, alignRight, clip, drawBar, formatNode, measureWidth, shortenNames } from '../terminal/text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';
@@ -15,7 +15,7 @@ const THREAD_HEADING = ' thr';
 const QUOTA_HEADING = ' quota';
 const HOST_HEADING = 'host';
 const HOST_WIDTH_MAX = 10;
-const TIMER_HEADING = 'timer      ';
+const TIMER_HEADING = 'timer       ';
 
 /** A row of cards, one for each node. */
 export function NodeCards({ dashboard, width }: FixedWidthProps): ReactNode {
@@ -83,7 +83,9 @@ function NodeCard({ node, address, dashboard, width }: NodeCardProps): ReactNode
 function formatTimer({ electionTimer }: NodeSummary, width: number): string {
   if (electionTimer === undefined) return ' '.repeat(width);
   const { remainingMs, longestMs } = electionTimer;
-  return drawBar(remainingMs / longestMs, width - 5) + alignRight(`${(remainingMs / 1000).toFixed(1)}s`, 5);
+  // Timers of under a second often differ by less than a tenth.
+  const seconds = (remainingMs / 1000).toFixed(longestMs <= 1000 && remainingMs < 9990 ? 2 : 1);
+  return drawBar(remainingMs / longestMs, width - 6) + alignRight(`${seconds}s`, 6);
 }
 
 /** A `?` follows a value from the last answer of a node that no longer answers, and stands alone if it never did. */
@@ -141,7 +143,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
   const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
-  const hasTimers = !layout.hasCards && (dashboard.summary.baseDelayMs ?? 0) > 0;
+  const hasTimers = !layout.hasCards && hasVisibleTimers(dashboard.summary);
 
   const threadHeading = dashboard.summary.isRemote === true ? QUOTA_HEADING : THREAD_HEADING;
   const timerHeading = hasTimers ? TIMER_HEADING : '';

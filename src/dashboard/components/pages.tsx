@@ -25,8 +25,9 @@ export function Menu({ dashboard, ...size }: FixedSizeProps): ReactNode {
 
 const KEY_HELP: readonly HelpRow[] = [
   ...HOTKEYS.map(({ key, help }): HelpRow => [key, help]),
-  ['1-9 ←→', 'select a node'],
-  ['l', 'follow the leader'],
+  ['1-9 ←→', 'select a node; l: the leader'],
+  ['Space', 'pause, or resume'],
+  ['.', 'step through the messages'],
   ['i', 'show the messages'],
   ['Enter', 'show the state of the node'],
   ['/', 'filter the keyspace'],

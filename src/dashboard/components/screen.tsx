@@ -27,6 +27,8 @@ import { countTourRows, TourPanel } from './tour-panel.tsx';
 const PAGE_ROWS_PREFERRED = 18;
 /** The logs stay on the screen if this many rows remain for the messages, which is enough for an election. */
 const MESSAGE_ROWS_PREFERRED = 14;
+/** In a pause, the logs and the timers matter more than old messages, and only the latest step has to fit. */
+const MESSAGE_ROWS_IN_PAUSE = 6;
 const PAGES = { details: Details, menu: Menu, help: Help, events: Events };
 const EVENTS_WIDTH_MIN = 24;
 
@@ -78,7 +80,7 @@ function Body(props: BodyProps): ReactNode {
   if (dashboard.uiState.page === undefined && dashboard.messages !== undefined) {
     const rowsBelowCards = height - (layout.hasCards ? CARD_ROWS : 0);
     const rowsBelowLogs = rowsBelowCards - PANEL_CHROME_ROWS - dashboard.nodes.length;
-    const hasLogs = rowsBelowLogs >= MESSAGE_ROWS_PREFERRED;
+    const hasLogs = rowsBelowLogs >= (dashboard.summary.pause ? MESSAGE_ROWS_IN_PAUSE : MESSAGE_ROWS_PREFERRED);
     const panelHeight = hasLogs ? rowsBelowLogs : rowsBelowCards;
     return (
       <>

@@ -47,7 +47,6 @@ export class CommandRunner {
     const parsed = parseCommand(command);
     if (parsed.kind === 'error') return { failure: parsed.message };
     const { action: parsedAction } = parsed;
-    const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
 
     if (parsedAction.kind === 'tour') {
       return { action: parsedAction, response: this.tour.open() ? '' : 'The tour is already open' };
@@ -58,23 +57,34 @@ export class CommandRunner {
       }
       onWait();
     }
+    if (parsedAction.kind !== 'request') return await this.#perform(command, parsedAction, onWait);
 
+    // A request and its answer get rows among the messages that they cause.
+    const { cluster } = this.executor;
+    cluster.noteRequest?.('sent', command);
+    const outcome = await this.#perform(command, parsedAction, onWait);
+    if ('failure' in outcome) cluster.noteRequest?.('failed', outcome.failure);
+    else cluster.noteRequest?.('answered', `${command} → ${outcome.response}`);
+    return outcome;
+  }
+
+  async #perform(command: string, action: Action, onWait: (reason: string) => void): Promise<CommandOutcome> {
+    const refuse = (reason: string): CommandOutcome => ({ failure: `${command} changes nothing: ${reason}.` });
     this.#pendingCount += 1;
-    const stopWatching = this.#watchRead(parsedAction, onWait);
+    const stopWatching = this.#watchRead(action, onWait);
     try {
       const { cluster, workload } = this.executor;
       const view = cluster.view();
-      const reason = explainNoEffect(resolveLeader(parsedAction, view.leader), view, workload.rate);
+      const reason = explainNoEffect(resolveLeader(action, view.leader), view, workload.rate);
       if (reason !== undefined) return refuse(reason);
 
-      const result = this.executor.perform(parsedAction);
+      const result = this.executor.perform(action);
       const { text, confirmedBy = 'none' } = await result;
 
-      if (parsedAction.kind === 'reset' && isPristine(view)) return refuse('there are no keys and no faults');
-      return { action: parsedAction, response: text + CONFIRMATION_TEXTS[confirmedBy] };
+      if (action.kind === 'reset' && isPristine(view)) return refuse('there are no keys and no faults');
+      return { action, response: text + CONFIRMATION_TEXTS[confirmedBy] };
     } catch (error) {
-      const isOutcomeUnknown =
-        parsedAction.kind === 'request' && parsedAction.request.kind !== 'get' && !hadNoEffect(error);
+      const isOutcomeUnknown = action.kind === 'request' && action.request.kind !== 'get' && !hadNoEffect(error);
       const verb = isOutcomeUnknown ? 'has an unknown outcome' : 'failed';
       return { failure: `${command} ${verb}: ${getErrorMessage(error)}` };
     } finally {

@@ -4,6 +4,7 @@
  */
 import type { Key as InkKey } from 'ink';
 import { type KeyAction, HOTKEYS, MENU, type ActionContext, createContext } from './actions.ts';
+import { NEEDS_DEMO_MESSAGE } from '../../script/action.ts';
 import type { UiState, DashboardState } from '../state/dashboard-state.ts';
 import { makePrintable } from '../terminal/text.ts';
 import { countEventsToBottom } from '../state/timeline.ts';
@@ -14,6 +15,8 @@ const PAGE_KEYS: Readonly<Record<string, UiState['page']>> = { return: 'details'
 const PAGE_EVENTS = 6;
 /** This many rows of messages fit into the smallest panel, even if some take two lines. */
 const PAGE_MESSAGES = 5;
+/** The names that keys have on the screen, and in `Controls.unavailableKeys`. */
+const KEY_NAMES: Readonly<Record<string, string>> = { return: 'Enter', ' ': 'Space' };
 const SCROLL_STEPS: Readonly<Record<string, number>> = { pageUp: -1, pageDown: 1, home: -Infinity, end: Infinity };
 
 /** The effect of a key press: changes to the controls, and requests for the session to carry out. */
@@ -100,7 +103,8 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   if (key.startsWith(PASTED)) {
     return createWarningResult('Pasted text is ignored here. Press : first to paste a command.');
   }
-  if (dashboard.controls.unavailableKeys.includes(key === 'return' ? 'Enter' : key)) {
+  if (dashboard.controls.unavailableKeys.includes(KEY_NAMES[key] ?? key)) {
+    if (key === ' ' || key === '.') return createWarningResult(`${NEEDS_DEMO_MESSAGE}.`);
     return createWarningResult('This key does nothing here. Press ? for the list of keys.');
   }
 
@@ -110,7 +114,12 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   const step = SCROLL_STEPS[key];
   if (step !== undefined && uiState.page === 'events') return scrollEvents(step, dashboard);
   if (step !== undefined && areMessagesInSight(uiState)) return scrollMessages(step, dashboard);
-  return handleHotkey(key, context) ?? handleNavigationKey(key, context) ?? reportUnknownKey(key);
+  return (
+    handlePauseKey(key, dashboard) ??
+    handleHotkey(key, context) ??
+    handleNavigationKey(key, context) ??
+    reportUnknownKey(key)
+  );
 }
 
 /** Returns the effect of a key on the line that is being typed. */
@@ -140,6 +149,13 @@ function submitCommand(command: string): KeyResult {
   if (command === 'q' || command === 'quit') return { shouldQuit: true };
   if (command === '?' || command === 'help') return { page: 'help' };
   return command === '' ? {} : { commands: [command] };
+}
+
+/** Space interrupts a step without ending the pause. A step brings the newest messages into sight. */
+function handlePauseKey(key: string, { summary }: DashboardState): KeyResult | undefined {
+  if (key === ' ') return { commands: [summary.pause === 'paused' ? 'resume' : 'pause'] };
+  if (key === '.') return { commands: ['step'], showsMessages: true, heldMessages: undefined, page: undefined };
+  return undefined;
 }
 
 function handleHotkey(key: string, context: ActionContext): KeyResult | undefined {

@@ -11,7 +11,7 @@ import type { Executor } from '../../script/executor.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { describeEvent } from '../state/event-text.ts';
 import { CommandRunner } from '../input/command-runner.ts';
-import { MessageLog } from '../state/message-log.ts';
+import { type MessageDiagram, MessageLog } from '../state/message-log.ts';
 import { type MessageRow, formatFields } from '../state/message-rows.ts';
 import { Outcomes } from '../outcome/outcomes.ts';
 import { findDirectory, findNode } from '../queries.ts';
@@ -21,6 +21,7 @@ import type { TourPage } from '../tour/tour.ts';
 const LINE_BYTES_MAX = 8192;
 /** The command `messages` reads this many rows, which is enough for an election. */
 const MESSAGE_ROWS_MAX = 20;
+const PAUSED_TEXT = 'The cluster is paused. Type step or resume';
 const VERDICT_TEXTS = {
   linearizable: 'linearizable',
   violated: 'not linearizable',
@@ -44,6 +45,8 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   const { executor, tour } = commandRunner;
   let lastPage: string | undefined;
   let isClosed = false;
+  const messageLog = new MessageLog();
+  const readMessages = (): MessageDiagram => messageLog.read(cluster.view().nodes);
 
   /** Prints a text with a final period, which makes a screen reader pause. */
   const printSentence = (text: string): void => {
@@ -58,9 +61,12 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   const runCommand = async (command: string): Promise<void> => {
     const outcome = await commandRunner.run(command, (reason) => {
       if (reason !== undefined) printSentence(`${command} ${reason}`);
+      else if (cluster.pause?.isPaused === true) printSentence(`${command}: ${PAUSED_TEXT}`);
     });
     if ('failure' in outcome) {
       printSentence(outcome.failure);
+    } else if (outcome.action.kind === 'step' && outcome.response === '') {
+      describeWaitingMessages(readMessages()).forEach(printSentence);
     } else if (outcome.action.kind !== 'tour') {
       printSentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
     }
@@ -69,7 +75,6 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   const size = cluster.nodes.length === 1 ? 'one node' : `${cluster.nodes.length} nodes`;
   printLine(`A real cluster of ${size} is ready. Type tour, status, messages, help or quit.`);
 
-  const messageLog = new MessageLog();
   const unsubscribeFromTraffic = cluster.onTraffic?.((item) => messageLog.add(item));
   const unsubscribeFromViews = cluster.onView(printPageIfChanged);
   const outcomes = new Outcomes(executor, ({ text }) => {
@@ -89,7 +94,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     if (line === '') tour.turnPage();
     else if (line === 'end tour') tour.leave();
     else if (line === 'status') describeStatus(executor).forEach(printSentence);
-    else if (line === 'messages') describeMessages(messageLog).forEach(printSentence);
+    else if (line === 'messages') describeMessages(readMessages()).forEach(printSentence);
     else if (line === 'help' || line === '?') listCommands().forEach(printSentence);
     else void runCommand(line);
     printPageIfChanged();
@@ -136,9 +141,11 @@ function describeStatus(executor: Executor): readonly string[] {
   const { cluster, summary } = executor;
   const view = cluster.view();
   const { leader } = view;
-  const summaries = summarizeNodes(view);
-  const nodes = summaries.map(({ id, state, role, term, lastIndex, commitIndex, faults }) => {
+  const isPaused = cluster.pause?.isPaused === true;
+  const summaries = summarizeNodes(view, isPaused);
+  const nodes = summaries.map(({ id, state, role, term, lastIndex, commitIndex, faults, electionTimer }) => {
     const volatileState = isUp({ state }) ? [`commit index ${commitIndex}`] : [];
+    if (electionTimer) volatileState.push(`election timeout in ${Math.round(electionTimer.remainingMs)} ms`);
     const roleName = role === 'preCandidate' ? 'pre-candidate' : role;
     const details = [`${roleName} in term ${term}`, `last index ${lastIndex}`, ...volatileState, ...faults];
     const client = findNode(view, id)?.client ?? '';
@@ -148,6 +155,7 @@ function describeStatus(executor: Executor): readonly string[] {
   });
 
   return [
+    ...(isPaused ? [PAUSED_TEXT] : []),
     leader === 0 ? 'There is no leader' : `n${leader} is the leader of term ${view.term}`,
     ...nodes,
     ...[describeTakenPort(cluster.takenPort, view) ?? []].flat(),
@@ -157,20 +165,30 @@ function describeStatus(executor: Executor): readonly string[] {
   ];
 }
 
-function describeMessages(messageLog: MessageLog): readonly string[] {
-  const { rows, heartbeatCount, loadCount } = messageLog.read();
+function describeWaitingMessages({ rows }: MessageDiagram): readonly string[] {
+  const waitingRows = rows.filter(({ atMs }) => atMs === Infinity).slice(0, MESSAGE_ROWS_MAX);
+  return waitingRows.length === 0 ? ['No message waits'] : waitingRows.map(describeMessageRow);
+}
+
+function describeMessages({ rows, heartbeatCount, loadCount }: MessageDiagram): readonly string[] {
   const countsText = `Only counted: ${heartbeatCount} heartbeats, and ${loadCount} messages of the load`;
   return [...rows.slice(-MESSAGE_ROWS_MAX).map(describeMessageRow), countsText];
 }
 
 function describeMessageRow(row: MessageRow): string {
   if (row.kind === 'note') return row.node === 0 ? row.text : `n${row.node} ${row.text}`;
-  const peers = [...row.countByPeer.keys()]
+  const peers = formatNodes([...row.countByPeer.keys()]);
+  const route = row.isReply ? `${peers} to n${row.caller}` : `n${row.caller} to ${peers}`;
+  const lossText =
+    row.lostPeers.length === 0 ? '' : `, lost ${row.isReply ? 'from' : 'to'} ${formatNodes(row.lostPeers)}`;
+  return `${row.atMs === Infinity ? 'Next, ' : ''}${route}: ${row.name} ${formatFields(row)}${lossText}`;
+}
+
+function formatNodes(ids: readonly number[]): string {
+  return ids
     .toSorted((a, b) => a - b)
     .map((id) => `n${id}`)
     .join(' ');
-  const route = row.isReply ? `${peers} to n${row.caller}` : `n${row.caller} to ${peers}`;
-  return `${route}: ${row.name} ${formatFields(row)}`;
 }
 
 function listCommands(): readonly string[] {

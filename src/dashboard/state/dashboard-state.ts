@@ -1,5 +1,7 @@
 /** Everything that the dashboard shows, as plain data. Components draw this state, and never access the cluster. */
 import { findMostCommittedStatus, isUp } from '../../cluster/cluster-view.ts';
+import { CLOCK_RATES } from '../../cluster/hardware.ts';
+import type { Pause } from '../../cluster/pause.ts';
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { type ElectionTimer, isLearner, type NodeStatus } from '../../net/protocol.ts';
 import type { LogPosition, Role } from '../../raft/messages.ts';
@@ -16,6 +18,9 @@ const VERDICTS: Readonly<Record<HistorySummary['verdict'], EventText>> = {
   unchecked: { text: '? partly checked', tone: 'warning' },
   violated: { text: '× NOT linearizable', tone: 'bad' },
 };
+
+/** This follows a line that waits for the cluster, while the cluster is paused. */
+export const PAUSED_HINT = 'The cluster is paused: . steps, Space resumes.';
 
 /** A text of the header, for a wide and for a narrow terminal. */
 type HeaderText = Readonly<Record<'wide' | 'narrow', string>>;
@@ -91,7 +96,12 @@ export interface UiState {
    * A message that is shown until the next key press. A warning or a failure also ends when the cluster's situation
    * changes.
    */
-  readonly notice?: EventText | undefined;
+  readonly notice?: Notice | undefined;
+}
+
+export interface Notice extends EventText {
+  /** Whether the notice names a command that waits for the cluster. */
+  readonly isWaiting?: boolean;
 }
 
 /** The state of the cluster as a whole. */
@@ -133,6 +143,8 @@ export interface ClusterSummary extends Pick<ClusterView, 'leader' | 'term' | 'q
   readonly loadRate: number;
   /** The delay of every link under `--slow`. */
   readonly baseDelayMs?: number | undefined;
+  /** This is absent while the cluster runs. It is `stepping` while Space would interrupt a step. */
+  readonly pause?: 'paused' | 'stepping' | undefined;
 }
 
 /** What is wrong with a node. The outcome line and the hotkeys depend on these values. */
@@ -193,8 +205,8 @@ export interface NodeSummary {
    */
   readonly progress?: { readonly matchIndex: number; readonly nextIndex: number } | undefined;
   /**
-   * The running election timer. It is present only under `--slow`, since at full speed it restarts several times in
-   * each frame.
+   * The running election timer. It is present only under `--slow` and in a pause, since at full speed it restarts
+   * several times in each frame.
    */
   readonly electionTimer?: ElectionTimer | undefined;
 }
@@ -235,7 +247,18 @@ export function summarizeCluster(view: ClusterView, nodes: readonly NodeSummary[
     portWarning: describeTakenPort(executor.cluster.takenPort, view),
     loadRate: executor.workload.rate,
     baseDelayMs: executor.cluster.baseDelayMs,
+    pause: summarizePause(executor.cluster.pause),
   };
+}
+
+function summarizePause(pause: Pause | undefined): ClusterSummary['pause'] {
+  if (pause?.isPaused !== true) return undefined;
+  return pause.isStepping ? 'stepping' : 'paused';
+}
+
+/** Whether the nodes' election timers can be followed, and are therefore drawn. */
+export function hasVisibleTimers({ baseDelayMs = 0, pause }: ClusterSummary): boolean {
+  return baseDelayMs > 0 || pause !== undefined;
 }
 
 function findClientAddress(view: ClusterView): string {
@@ -313,9 +336,15 @@ export function summarizeNodes(view: ClusterView, hasTimers = false): readonly N
       lastIndex: Math.min(raft?.last.index ?? 0, sameTermLeader?.last.index ?? Infinity),
       terms: status?.local.terms ?? [],
       progress: peer && id !== view.leader ? { matchIndex: peer.match, nextIndex: peer.next } : undefined,
-      electionTimer: hasTimers && state === 'running' ? status?.local.electionTimer : undefined,
+      electionTimer: hasTimers && state === 'running' ? convertElectionTimer(node) : undefined,
     };
   });
+}
+
+/** Converts a timer from the node's own clock to true time, so that the shortest timer is the first to run out. */
+function convertElectionTimer({ status, hardware }: NodeView): ElectionTimer | undefined {
+  const timer = status?.local.electionTimer;
+  return timer && { ...timer, remainingMs: timer.remainingMs / CLOCK_RATES[hardware.clock] };
 }
 
 /** Whether no restart can help a node, because its peers refuse it or it has stopped at a conflict. */

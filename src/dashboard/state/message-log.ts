@@ -3,11 +3,11 @@
  * them heartbeats and writes of the background load. A diagram of them all would show nothing, so these are only
  * counted. Everything else gets a row, and so do the events that follow from it.
  */
-import type { Arrivals, ReceivedMessage } from '../../cluster/arrivals.ts';
-import type { ClusterEvent } from '../../cluster/view.ts';
+import type { Arrivals, RecordedMessage, RequestNote, TrafficItem } from '../../cluster/arrivals.ts';
+import type { ClusterEvent, ClusterView } from '../../cluster/view.ts';
 import type { MessageOf } from '../../raft/core.ts';
 import type { VoteRejection } from '../../raft/messages.ts';
-import { describeEvent, describeVoteRejection } from './event-text.ts';
+import { type Tone, describeEvent, describeVoteRejection } from './event-text.ts';
 import { makePrintable } from '../terminal/text.ts';
 import { type ArrowRow, type MessageRow, MessageRows } from './message-rows.ts';
 import { describeMessage, isBackgroundLoad } from './message-text.ts';
@@ -18,10 +18,11 @@ const UNANSWERED_MAX = 64;
 const LOAD_ARROW_MS = 1200;
 /** Besides the user's actions and some commits, events of these kinds get a row. */
 const NOTED_KINDS: ReadonlySet<string> = new Set(['role', 'truncate', 'snapshotInstalled', 'storageFailed', 'down']);
+const REQUEST_TONES: Readonly<Record<RequestNote['stage'], Tone>> = { sent: 'action', answered: 'good', failed: 'bad' };
 
 /** What the diagram shows. */
 export interface MessageDiagram {
-  /** The recent rows, oldest first. */
+  /** The recent rows, oldest first, and then those of the messages that wait for a step. */
   readonly rows: readonly MessageRow[];
   /** The messages that have no row of their own. Both counts include the replies. */
   readonly heartbeatCount: number;
@@ -29,8 +30,8 @@ export interface MessageDiagram {
 }
 
 /** A message with the circumstances of its arrival. */
-interface Arrival extends ReceivedMessage, Pick<Arrivals, 'atMs'> {
-  readonly to: number;
+interface Arrival extends RecordedMessage, Pick<Arrivals, 'atMs'> {
+  /** For a message that was lost as it was sent, this is the term of the sender. */
   readonly receiverTerm: number;
 }
 
@@ -58,30 +59,48 @@ export class MessageLog {
   readonly #acknowledgedIndexes = new Map<number, number>();
   /** The newest AppendEntries of the load that each follower has received. */
   readonly #newestLoad = new Map<number, UnansweredAppend>();
+  /** The messages that wait in front of each node. */
+  readonly #waitingMessages = new Map<number, readonly Arrival[]>();
   #heartbeatCount = 0;
   #loadCount = 0;
 
   /** Events and arrivals must be added in the order of their times. */
-  add(item: ClusterEvent | Arrivals): void {
-    if (!('messages' in item)) return this.#addEvent(item);
+  add(item: TrafficItem): void {
+    if ('detail' in item) return this.#addEvent(item);
+    if ('stage' in item) {
+      return this.#rows.addNote(item.atMs, 0, { text: makePrintable(item.text), tone: REQUEST_TONES[item.stage] });
+    }
 
-    const { atMs, node, term, messages, heartbeatCount, skippedCount } = item;
+    const { atMs, node, term, messages, waitingMessages, heartbeatCount, skippedCount } = item;
     this.#heartbeatCount += heartbeatCount;
     if (skippedCount > 0) {
       const text = `received too many messages to show: ${skippedCount} were skipped`;
       this.#rows.addNote(atMs, node, { text, tone: 'muted' });
     }
-    for (const message of messages) this.#addArrival({ ...message, atMs, to: node, receiverTerm: term });
+    for (const message of messages) this.#addArrival({ ...message, atMs, receiverTerm: term });
+    const waiting = waitingMessages?.map((message) => ({ ...message, atMs: Infinity, receiverTerm: term }));
+    if (waiting !== undefined) this.#waitingMessages.set(node, waiting);
   }
 
-  read(): MessageDiagram {
-    const rows = [...this.#rows.list(), ...this.#summarizeLoad()].toSorted((a, b) => a.atMs - b.atMs);
+  /** @param nodes the present state of the nodes. A step delivers nothing to a node that does not run. */
+  read(nodes: readonly Pick<ClusterView['nodes'][number], 'id' | 'state'>[] = []): MessageDiagram {
+    const pastRows = [...this.#rows.list(), ...this.#summarizeLoad()].toSorted((a, b) => a.atMs - b.atMs);
+
+    const nextRows = new MessageRows();
+    for (const { id } of nodes.filter(({ state }) => state === 'running')) {
+      for (const arrival of this.#waitingMessages.get(id) ?? []) {
+        nextRows.addMessage(arrival.atMs, arrival, describeMessage(arrival, this.#explainRejection(arrival)));
+      }
+    }
+
+    const rows = [...pastRows, ...nextRows.list()];
     return { rows, heartbeatCount: this.#heartbeatCount, loadCount: this.#loadCount };
   }
 
   #addEvent(event: ClusterEvent): void {
     const { atMs, node, detail } = event;
     if (detail.kind === 'commit') return this.#addCommit(event, detail.index);
+    if (detail.kind === 'down' || detail.kind === 'recover') this.#waitingMessages.delete(node);
     if (detail.kind === 'vote') this.#getLink(detail.candidate, node).voteRejection = detail.rejection;
 
     // The arrows already show that a node asks for votes, or has heard from a leader.
@@ -101,30 +120,47 @@ export class MessageLog {
   }
 
   #addArrival(arrival: Arrival): void {
-    const { from, to, envelope, receiverTerm } = arrival;
+    const { from, to, envelope, isLost } = arrival;
     const message = envelope.kind === 'raft' ? envelope.message : undefined;
     if (message?.kind === 'append') return this.#addAppend(arrival, message);
     if (message?.kind === 'appendReply') return this.#addAppendReply(arrival, message);
     if (message?.kind === 'appendReject') return this.#addAppendRejection(arrival, message);
-    if (message?.kind === 'vote') this.#getLink(from, to).voteRejection = undefined;
+    if (message?.kind === 'vote' && isLost !== true) this.#getLink(from, to).voteRejection = undefined;
+    this.#addRow(arrival);
+  }
 
-    // A voter emits no event if it rejects a request only because of its term.
-    const fallback = message !== undefined && message.term > receiverTerm ? 'staleTerm' : undefined;
-    const rejection = (message?.kind === 'voteReply' ? this.#getLink(to, from).voteRejection : undefined) ?? fallback;
-    this.#addRow(arrival, rejection && describeVoteRejection(rejection, to));
+  /** Says why the sender would have rejected the request that this message answers. */
+  #explainRejection({ from, to, envelope, receiverTerm }: Arrival): string | undefined {
+    if (envelope.kind !== 'raft') return undefined;
+    const { message } = envelope;
+    const link = this.#getLink(to, from);
+
+    if (message.kind === 'appendReject') {
+      const request = findRejectedRequest(link, message);
+      const termText = request === undefined ? "the leader's term" : `term ${request.append.prev.term}`;
+      return `it has no entry ${message.rejectedIndex} of ${termText}`;
+    }
+    if (message.kind !== 'voteReply') return message.term > receiverTerm ? 'stale term' : undefined;
+
+    // A voter emits no event if it rejects a request only because of its term. A PreVote names the term that its
+    // sender would like to begin, so even the voter's own term is too old for it.
+    const rejection = link.voteRejection ?? 'staleTerm';
+    const isLatePreVote = rejection === 'staleTerm' && message.isPreVote;
+    return isLatePreVote ? `it is already in term ${message.term}` : describeVoteRejection(rejection, to);
   }
 
   #addAppend(arrival: Arrival, append: MessageOf<'append'>): void {
     const link = this.#getLink(arrival.from, arrival.to);
     // A follower that lacks committed entries is catching up, which is worth seeing even if they are from the load.
     const isCatchUp = link.isRepairing || append.prev.index < append.commit;
-    const hasRow = isCatchUp || append.term !== arrival.receiverTerm || !isBackgroundLoad(arrival);
-    const request = { arrival, append, hasRow };
-    link.unanswered = [...link.unanswered, request].slice(-UNANSWERED_MAX);
-    if (hasRow) return this.#addRow(arrival);
+    const isRoutine = !isCatchUp && append.term === arrival.receiverTerm && isBackgroundLoad(arrival);
+    const request = { arrival, append, hasRow: !isRoutine || arrival.hasWaited === true };
+    if (request.hasRow) this.#addRow(arrival);
+    else this.#loadCount += 1;
+    if (arrival.isLost === true) return;
 
-    this.#loadCount += 1;
-    this.#newestLoad.set(arrival.to, request);
+    link.unanswered = [...link.unanswered, request].slice(-UNANSWERED_MAX);
+    if (!request.hasRow) this.#newestLoad.set(arrival.to, request);
   }
 
   /** A success is treated like the requests that it acknowledges. */
@@ -134,7 +170,8 @@ export class MessageLog {
     link.unanswered = link.unanswered.filter((each) => !answered.includes(each));
     link.isRepairing = false;
 
-    if (answered.length > 0 && answered.every(({ hasRow }) => !hasRow)) {
+    const isRoutine = answered.length > 0 && answered.every(({ hasRow }) => !hasRow);
+    if (isRoutine && arrival.hasWaited !== true) {
       this.#loadCount += 1;
       return;
     }
@@ -142,19 +179,19 @@ export class MessageLog {
     // One reply can acknowledge several requests. Its matchIndex comes from the last, which must therefore be in sight.
     this.#revealIfCounted(answered.at(-1));
     this.#addRow(arrival);
+    if (arrival.isLost === true) return;
     this.#acknowledgedIndexes.set(arrival.to, Math.max(match, this.#acknowledgedIndexes.get(arrival.to) ?? 0));
   }
 
   /** Only the rejection reveals that a message of the load was worth a row, so that message gets its row now. */
-  #addAppendRejection(arrival: Arrival, { term, rejectedIndex }: MessageOf<'appendReject'>): void {
+  #addAppendRejection(arrival: Arrival, rejection: MessageOf<'appendReject'>): void {
     const link = this.#getLink(arrival.to, arrival.from);
-    const request = link.unanswered.find(({ append }) => append.term === term && append.prev.index === rejectedIndex);
+    const request = findRejectedRequest(link, rejection);
+    this.#revealIfCounted(request);
+    this.#addRow(arrival);
+
     link.unanswered = link.unanswered.filter((each) => each !== request);
     link.isRepairing = true;
-
-    this.#revealIfCounted(request);
-    const termText = request === undefined ? "the leader's term" : `term ${request.append.prev.term}`;
-    this.#addRow(arrival, `it has no entry ${rejectedIndex} of ${termText}`);
   }
 
   /** Gives a row to a message of the load that has only been counted so far. */
@@ -164,8 +201,8 @@ export class MessageLog {
     this.#addRow(request.arrival);
   }
 
-  #addRow(arrival: Arrival, reason?: string): void {
-    this.#rows.addMessage(arrival.atMs, arrival.from, arrival.to, describeMessage(arrival, reason));
+  #addRow(arrival: Arrival): void {
+    this.#rows.addMessage(arrival.atMs, arrival, describeMessage(arrival, this.#explainRejection(arrival)));
   }
 
   /** Returns the one row that stands for the whole load, at the time of its newest message. */
@@ -178,7 +215,8 @@ export class MessageLog {
     const recent = requests.filter(({ arrival }) => arrival.from === caller && atMs - arrival.atMs < LOAD_ARROW_MS);
     const countByPeer = new Map(recent.map(({ arrival }) => [arrival.to, 1]));
     const text = `of the load, up to entry ${Math.max(...recent.map(getLastIndex))}`;
-    return [{ kind: 'arrows', atMs, caller, countByPeer, name: 'AppendEntries', isReply: false, text, tone: 'muted' }];
+    const message = { name: 'AppendEntries', isReply: false, text, tone: 'muted' } as const;
+    return [{ kind: 'arrows', atMs, caller, countByPeer, lostPeers: [], ...message }];
   }
 
   #getLink(caller: number, peer: number): Link {
@@ -187,6 +225,13 @@ export class MessageLog {
     this.#links.set(key, link);
     return link;
   }
+}
+
+function findRejectedRequest(
+  link: Link,
+  { term, rejectedIndex }: MessageOf<'appendReject'>,
+): UnansweredAppend | undefined {
+  return link.unanswered.find(({ append }) => append.term === term && append.prev.index === rejectedIndex);
 }
 
 function getLastIndex({ append, arrival }: UnansweredAppend): number {

@@ -2,6 +2,7 @@
  * The rows of the diagram of messages, in the order of their arrival. Messages that are alike share a row: a request to
  * four followers takes one row, and a candidate that asks again and again only raises a count.
  */
+import type { RecordedMessage } from '../../cluster/arrivals.ts';
 import type { EventText } from './event-text.ts';
 import type { MessageText } from './message-text.ts';
 
@@ -14,12 +15,14 @@ const BROADCAST_MS = 200;
 /** A message, or several that are alike. */
 export interface ArrowRow extends MessageText {
   readonly kind: 'arrows';
-  /** The time at which the first of the messages arrived. */
+  /** The time at which the first of the messages arrived or was lost. It is Infinity for messages that wait. */
   readonly atMs: number;
   /** The node that sends the request, or receives the reply. */
   readonly caller: number;
   /** The nodes at the other end, each with its number of messages. */
   readonly countByPeer: ReadonlyMap<number, number>;
+  /** The peers whose messages a fault has dropped. */
+  readonly lostPeers: readonly number[];
   /** The `leaderCommit` of the last of the messages. */
   readonly lastLeaderCommit?: number | undefined;
 }
@@ -32,6 +35,11 @@ export interface NoteRow extends EventText {
 }
 
 export type MessageRow = ArrowRow | NoteRow;
+
+/** Whether none of the row's messages has arrived. */
+export function isAllLost({ lostPeers, countByPeer }: ArrowRow): boolean {
+  return lostPeers.length === countByPeer.size;
+}
 
 /** Formats what follows the name in a row, such as `term=2 leaderCommit=7…9 ×3`. */
 export function formatFields({ text, leaderCommit, lastLeaderCommit = leaderCommit, countByPeer }: ArrowRow): string {
@@ -56,24 +64,36 @@ export class MessageRows {
     this.#insert({ kind: 'note', atMs, node, ...text });
   }
 
-  addMessage(atMs: number, from: number, to: number, text: MessageText): void {
+  addMessage(atMs: number, { from, to, isLost }: RecordedMessage, text: MessageText): void {
     const [caller, peer] = text.isReply ? [to, from] : [from, to];
-    const row: ArrowRow = { kind: 'arrows', atMs, caller, countByPeer: new Map([[peer, 1]]), ...text };
+    const lostPeers = isLost === true ? [peer] : [];
+    const row: ArrowRow = { kind: 'arrows', atMs, caller, countByPeer: new Map([[peer, 1]]), lostPeers, ...text };
     const sharedRow = this.#findRowToShare(row, peer);
     if (sharedRow === undefined) return this.#insert(row);
 
     const countByPeer = new Map(sharedRow.countByPeer).set(peer, (sharedRow.countByPeer.get(peer) ?? 0) + 1);
-    this.#rows[this.#rows.lastIndexOf(sharedRow)] = { ...sharedRow, countByPeer, lastLeaderCommit: text.leaderCommit };
+    this.#rows[this.#rows.lastIndexOf(sharedRow)] = {
+      ...sharedRow,
+      countByPeer,
+      lostPeers: [...new Set([...sharedRow.lostPeers, ...lostPeers])],
+      lastLeaderCommit: text.leaderCommit,
+    };
   }
 
   /** Sharing a row moves a message up the diagram. It must not pass its cause, nor seem to cause what preceded it. */
   #findRowToShare(message: ArrowRow, peer: number): ArrowRow | undefined {
+    const isLost = isAllLost(message);
     let hasPassedNote = false;
     for (const row of this.#rows.slice(-LOOKBACK_ROWS).toReversed()) {
       if (row.kind === 'note') {
         if (row.tone === 'action') return undefined;
         hasPassedNote = true;
       } else if (row.caller === message.caller && row.name === message.name && row.text === message.text) {
+        const hasOtherFate = row.countByPeer.has(peer) && row.lostPeers.includes(peer) !== isLost;
+        if (hasOtherFate) return undefined;
+        // A lost message causes nothing, so its retries fold however much has happened in between.
+        if (isLost) return row;
+
         // A leader may commit before its request has reached the last follower.
         const isLateCopy = !row.isReply && !row.countByPeer.has(peer) && message.atMs - row.atMs < BROADCAST_MS;
         return !hasPassedNote || isLateCopy ? row : undefined;

@@ -1,5 +1,5 @@
-/** Words a message that a node has received. The names and fields are those of the page, and so of Figure 2. */
-import type { ReceivedMessage } from '../../cluster/arrivals.ts';
+/** Words a message between two nodes. The names and fields are those of the page, and so of Figure 2. */
+import type { RecordedMessage } from '../../cluster/arrivals.ts';
 import { defined } from '../../lib/assert.ts';
 import { LOAD_KEYS } from '../../script/workload.ts';
 import { describeEnvelope } from '../../sim/trace/trace-messages.ts';
@@ -32,7 +32,7 @@ export interface MessageText {
  *
  * @param reason why the sender has rejected the request, if that is known
  */
-export function describeMessage(message: ReceivedMessage, reason?: string): MessageText {
+export function describeMessage(message: RecordedMessage, reason?: string): MessageText {
   const content = describeEnvelope(message.envelope, { id: message.from, term: 0, leader: 0 });
   const { name, kind, fields } = defined(content, 'description of a recorded message');
   const isReply = kind !== 'request';
@@ -41,7 +41,8 @@ export function describeMessage(message: ReceivedMessage, reason?: string): Mess
   const words = fields.filter((field) => !omittedFields.has(field.name)).map((field) => `${field.name}=${field.value}`);
   const rpc = message.envelope.kind === 'raft' ? message.envelope.message : undefined;
   if (rpc?.kind === 'append') words.push(`entries=[${formatEntries(message, rpc.prev.index + 1)}]`);
-  const leaderCommit = rpc?.kind === 'append' || rpc?.kind === 'heartbeat' ? rpc.commit : undefined;
+  // A heartbeat's commit index is capped at the follower's matchIndex, so it is not the leaderCommit of Figure 2.
+  const leaderCommit = rpc?.kind === 'append' ? rpc.commit : undefined;
 
   const text = words.join(' ');
   if (kind !== 'rejected') return { name, isReply, text, leaderCommit, tone: 'plain' };
@@ -49,7 +50,7 @@ export function describeMessage(message: ReceivedMessage, reason?: string): Mess
 }
 
 /** Whether an AppendEntries carries only writes of the demo's background load. */
-export function isBackgroundLoad({ entries, entryCount }: ReceivedMessage): boolean {
+export function isBackgroundLoad({ entries, entryCount }: RecordedMessage): boolean {
   return entryCount > 0 && entries.filter(({ key }) => isLoadKey(key)).length === entryCount;
 }
 
@@ -58,7 +59,7 @@ function isLoadKey(key: string | undefined): boolean {
 }
 
 /** Formats the entries as `17 x=1`, or as `14 to 17, with x=1 and no-op`. */
-function formatEntries({ entries, entryCount }: ReceivedMessage, firstIndex: number): string {
+function formatEntries({ entries, entryCount }: RecordedMessage, firstIndex: number): string {
   if (entryCount <= 1) return entries.map(({ text }) => `${firstIndex} ${makePrintable(text)}`).join();
 
   const range = `${firstIndex} to ${firstIndex + entryCount - 1}`;

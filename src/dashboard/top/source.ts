@@ -24,7 +24,7 @@ interface RemoteSourceOptions {
 
 export class RemoteSource implements DashboardSource {
   readonly controls: Controls = {
-    unavailableKeys: [':', 'i', 'm', 't', ...HOTKEYS.map(({ key }) => key)],
+    unavailableKeys: [':', 'Space', '.', 'i', 'm', 't', ...HOTKEYS.map(({ key }) => key)],
     commandHint: '',
     commandHelp: [],
   };

@@ -3,7 +3,7 @@ import { basename } from 'node:path';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { majority } from '../../raft/quorum.ts';
-import { type Action, resolveLeader } from '../../script/action.ts';
+import { type Action, NEEDS_DEMO_MESSAGE, resolveLeader } from '../../script/action.ts';
 import { parseCommand } from '../../script/commands.ts';
 import { LOAD_KEYS } from '../../script/workload.ts';
 import { STORE_CONTROLS } from '../../dashboard/input/actions.ts';
@@ -33,7 +33,7 @@ const IDLE_ALERT = 'No node has a running timer. Press q, and begin with stage 1
 
 export class LiveSource implements DashboardSource {
   readonly controls: Controls = {
-    unavailableKeys: ['Enter', 'i', 'm', 't'],
+    unavailableKeys: ['Enter', 'Space', '.', 'i', 'm', 't'],
     commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
     commandHelp: [
       ...STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|crash|partition|cut|slow|lossy) /.test(syntax)),
@@ -101,6 +101,7 @@ export class LiveSource implements DashboardSource {
       if (kind === 'thaw' && status !== 'frozen') throw new Error(`n${id} is not frozen`);
       return this.cluster.act(kind, id);
     }
+    if (kind === 'pause' || kind === 'resume' || kind === 'step') throw new Error(NEEDS_DEMO_MESSAGE);
     if (kind === 'crashAll') return this.#actOnAll('crash');
     if (kind === 'restartAll') return this.#actOnAll('restart');
 

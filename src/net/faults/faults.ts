@@ -1,6 +1,6 @@
 /**
  * The table of injected link faults, which decides whether each frame is delivered, dropped or delayed. The table is in
- * shared memory, so that cutting a link takes effect at once, even while the thread of a node is paused.
+ * shared memory, so that cutting a link takes effect at once, even while the thread of a node is frozen.
  */
 import { assert } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
@@ -46,12 +46,17 @@ export class LinkFaultTable {
     return Atomics.load(this.#cells, getCellIndex(from, to) + BLOCKED_OFFSET) === 1;
   }
 
+  /** Returns the share of the frames that the link loses at random, from 0 to 1. */
+  getLoss(from: NodeId, to: NodeId): number {
+    return Atomics.load(this.#cells, getCellIndex(from, to) + LOSS_PER_MILLION_OFFSET) / MILLION;
+  }
+
   /** Returns the delay of a frame that is sent now, or Infinity if the frame is lost. */
   sampleDelayMs(from: NodeId, to: NodeId, random: Random): number {
     const cell = getCellIndex(from, to);
     if (Atomics.load(this.#cells, cell + BLOCKED_OFFSET) === 1) return Infinity;
-    const loss = Atomics.load(this.#cells, cell + LOSS_PER_MILLION_OFFSET);
-    if (loss > 0 && random.chance(loss / MILLION)) return Infinity;
+    const loss = this.getLoss(from, to);
+    if (loss > 0 && random.chance(loss)) return Infinity;
     return Atomics.load(this.#cells, cell + DELAY_MS_OFFSET);
   }
 }

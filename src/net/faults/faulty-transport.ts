@@ -24,6 +24,8 @@ interface FaultyTransportOptions {
   readonly random: Random;
   /** Schedules a callback on the timer of the current thread. */
   readonly setTimer: (delayMs: number, run: () => void) => void;
+  /** Called with each frame of this node that a fault drops. */
+  readonly onLost?: (to: NodeId, envelopes: readonly Envelope[]) => void;
 }
 
 export class FaultyTransport implements Transport {
@@ -65,14 +67,14 @@ export class FaultyTransport implements Transport {
   }
 
   send(to: NodeId, envelopes: readonly Envelope[]): void {
-    const { self, inner, links, random, setTimer } = this.#options;
+    const { self, inner, links, random, setTimer, onLost } = this.#options;
     const peer = this.#peers.get(to);
     // A client can add a member with any id. Such a member never connects, and the table may have no link to it.
     const delayMs = peer === undefined ? 0 : links.sampleDelayMs(self, to, random);
     if (peer === undefined || delayMs === 0) return inner.send(to, envelopes);
     if (delayMs === Infinity || this.#delayedCount >= DELAYED_FRAMES_MAX) {
       peer.droppedCount += 1;
-      return;
+      return onLost?.(to, envelopes);
     }
 
     // Encoding copies the envelopes, which the caller may change after the call.
@@ -81,9 +83,9 @@ export class FaultyTransport implements Transport {
     this.#delayedCount += 1;
     setTimer(delayMs, () => {
       this.#delayedCount -= 1;
-      if (peer.connectionCount === connectionCount && !links.isBlocked(self, to)) {
-        inner.send(to, ENVELOPES_CODEC.decode(frame));
-      }
+      if (peer.connectionCount !== connectionCount) return;
+      if (links.isBlocked(self, to)) onLost?.(to, ENVELOPES_CODEC.decode(frame));
+      else inner.send(to, ENVELOPES_CODEC.decode(frame));
     });
   }
 }

@@ -1,0 +1,197 @@
+/**
+ * Pauses the demo's cluster, and steps through its messages. No thread is blocked in a pause. The shared clock stands
+ * still, so that no timer fires, and the messages that the dashboard draws wait in front of their receivers
+ * (thread/waiting-messages.ts).
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { ClientOptions, LogClient } from '../client/api.ts';
+import { type Clock, SYSTEM_CLOCK } from '../client/clock.ts';
+import { OxideError } from '../lib/errors.ts';
+import type { ThreadActivity } from './control.ts';
+import { type PauseState, SharedClock } from './shared-clock.ts';
+
+/** A step lets time run for at most this many of the longest election timeouts. */
+const SEEK_TIMEOUTS_MAX = 3;
+/** A key that is held down repeats faster than steps are made, so only this many steps are remembered. */
+const PENDING_STEPS_MAX = 12;
+const POLL_MS = 5;
+/** Another program can keep the nodes busy for ever, so a step asks them at most this often whether they are done. */
+const SETTLE_POLLS_MAX = 20;
+
+/**
+ * A step has `delivered` the waiting messages, or it has let time run until a node has `sent` a message. It is `idle`
+ * if no node did. It is `cancelled` by `pause()` and `resume()`, and if an earlier step was idle.
+ */
+export type StepResult = 'delivered' | 'sent' | 'idle' | 'cancelled';
+
+interface PausableNode {
+  notifySharedState(): void;
+  deliverWaitingMessages(): void;
+  readActivity(): Promise<ThreadActivity | undefined>;
+}
+
+interface PauseOptions {
+  /** The minimum election timeout. */
+  readonly electionMs: number;
+  readonly listNodes: () => readonly PausableNode[];
+  readonly createClient: (options: ClientOptions, clock: Clock) => LogClient;
+  /** Called when the nodes may have reported something that the view should show at once. */
+  readonly onChange: () => void;
+}
+
+export class Pause {
+  readonly sharedClock: SharedClock = new SharedClock();
+  /** The clock of the cluster's own clients. Their requests do not time out in a pause. */
+  readonly clock: Clock = this.#createClock(() => this.state !== 'paused');
+  /** The clock of the background load. Its timers do not even fire during a step, so that no step is spent on it. */
+  readonly loadClock: Clock = { ...this.#createClock(() => !this.isPaused), runSoon: (run) => this.#runOnResume(run) };
+  /** The longest time that one step lets pass. */
+  readonly seekMsMax: number;
+  readonly #options: PauseOptions;
+  readonly #deferredTasks: (() => void)[] = [];
+  #lastStep: Promise<unknown> = Promise.resolve();
+  #pendingStepCount = 0;
+  /** Cancels the steps that have been requested so far. */
+  #cancellation = new AbortController();
+
+  constructor(options: PauseOptions) {
+    this.#options = options;
+    this.seekMsMax = SEEK_TIMEOUTS_MAX * 2 * options.electionMs;
+  }
+
+  get state(): PauseState {
+    return this.sharedClock.state;
+  }
+
+  /** A cluster also counts as paused while a step lets time run. */
+  get isPaused(): boolean {
+    return this.state !== 'running';
+  }
+
+  /** Whether there is something to interrupt: a step lets time run, or further steps wait for their turn. */
+  get isStepping(): boolean {
+    return this.state === 'seeking' || this.#pendingStepCount > 1;
+  }
+
+  /** Creates a client that sends nothing during a pause, not even a retry. */
+  createLoadClient(options: ClientOptions): LogClient {
+    return this.#options.createClient(options, this.loadClock);
+  }
+
+  /** Stops the clock, and interrupts any step. */
+  pause(): void {
+    this.#cancelSteps();
+    this.#setState('paused');
+  }
+
+  resume(): void {
+    this.#cancelSteps();
+    this.#setState('running');
+    for (const run of this.#deferredTasks.splice(0)) SYSTEM_CLOCK.runSoon(run);
+  }
+
+  /**
+   * Pauses the cluster if it runs, and makes one step after those that were requested before. Resolves when the nodes
+   * have handled the step, so that their replies wait.
+   *
+   * @example
+   *   pause.pause();
+   *   await leader.crash();
+   *   await pause.step(); // 'sent': an election timer has run out, and the PreVote requests wait
+   *   await pause.step(); // 'delivered': now their replies wait
+   */
+  async step(): Promise<StepResult> {
+    if (!this.isPaused) this.pause();
+    if (this.#pendingStepCount >= PENDING_STEPS_MAX) return 'cancelled';
+
+    const { signal } = this.#cancellation;
+    const result = this.#lastStep.then(() => this.#makeStep(signal));
+    this.#lastStep = result;
+    this.#pendingStepCount += 1;
+    try {
+      return await result;
+    } finally {
+      this.#pendingStepCount -= 1;
+      this.#options.onChange();
+    }
+  }
+
+  /** @throws OxideError `unavailable` during a pause */
+  checkRunning(): void {
+    if (this.isPaused) throw new OxideError('unavailable', 'the cluster is paused. Resume it first.');
+  }
+
+  async #makeStep(signal: AbortSignal): Promise<StepResult> {
+    // A message that is still under way must not be mistaken for a reason to let time run.
+    const hasWaitingMessages = await this.#settle(signal);
+    if (signal.aborted) return 'cancelled';
+
+    const result = hasWaitingMessages ? this.#deliver() : await this.#seek(signal);
+    await this.#settle(signal);
+    return result;
+  }
+
+  #deliver(): StepResult {
+    this.sharedClock.countStep();
+    for (const node of this.#options.listNodes()) node.deliverWaitingMessages();
+    return 'delivered';
+  }
+
+  /** Lets the clock run until a thread stops it, because it has a message to show. */
+  async #seek(signal: AbortSignal): Promise<StepResult> {
+    const untilMs = this.clock.nowMs() + this.seekMsMax;
+    this.#setState('seeking');
+    while (this.state === 'seeking' && this.clock.nowMs() < untilMs) await sleep(POLL_MS);
+
+    if (signal.aborted) return 'cancelled';
+    if (this.state === 'paused') return 'sent';
+    this.pause();
+    return 'idle';
+  }
+
+  /**
+   * Waits until nothing is under way, and returns whether messages wait. Each message that arrives causes a turn, or
+   * waits. So the nodes are done if none of them has changed between two polls.
+   */
+  async #settle(signal: AbortSignal): Promise<boolean> {
+    let activities: readonly (ThreadActivity | undefined)[] = [];
+    for (let pollCount = 0; pollCount < SETTLE_POLLS_MAX && !signal.aborted; pollCount++) {
+      const previous = activities;
+      activities = await Promise.all(this.#options.listNodes().map((node) => node.readActivity()));
+      if (isDeepStrictEqual(activities, previous)) break;
+      await sleep(POLL_MS);
+    }
+    return activities.some((activity) => activity !== undefined && activity.waitingCount > 0);
+  }
+
+  #setState(state: PauseState): void {
+    this.sharedClock.setState(state);
+    for (const node of this.#options.listNodes()) node.notifySharedState();
+    this.#options.onChange();
+  }
+
+  #cancelSteps(): void {
+    this.#cancellation.abort();
+    this.#cancellation = new AbortController();
+  }
+
+  #runOnResume(run: () => void): void {
+    if (this.isPaused) this.#deferredTasks.push(run);
+    else SYSTEM_CLOCK.runSoon(run);
+  }
+
+  /** Creates a clock that shows the shared time, and whose timers fire only while `canFire` holds. */
+  #createClock(canFire: () => boolean): Clock {
+    return {
+      nowMs: () => this.sharedClock.nowMs(),
+      runSoon: (run) => SYSTEM_CLOCK.runSoon(run),
+      runEvery(ms, run, keepsProcessAlive) {
+        const fire = (): void => {
+          if (canFire()) run();
+        };
+        return SYSTEM_CLOCK.runEvery(ms, fire, keepsProcessAlive);
+      },
+    };
+  }
+}
