@@ -52,10 +52,8 @@ function tapChannels(): readonly Delivery[] {
 
 /** Returns how the row of a message must begin, or nothing for a message that the diagram need not draw. */
 function summarizeEnvelope(envelope: Envelope): readonly string[] {
-  if (envelope.kind === 'snapshotPart') return [`InstallSnapshot term=${envelope.term}`];
-  if (envelope.kind === 'snapshotAck' || envelope.kind === 'snapshotEnd') {
-    return [`InstallSnapshot reply term=${envelope.term}`];
-  }
+  if (envelope.kind === 'snapshotPart' && envelope.bytes.length > 0) return [`InstallSnapshot term=${envelope.term}`];
+  if (envelope.kind === 'snapshotAck' && envelope.offset > 0) return [`InstallSnapshot reply term=${envelope.term}`];
   if (envelope.kind !== 'raft') return [];
 
   const { message } = envelope;
@@ -106,8 +104,7 @@ function canAnswer(reply: ArrowRow, request: ArrowRow): boolean {
   if (request.isReply) return false;
   if (matchIndex !== undefined) {
     const lastIndexPattern = `\\[(?:\\d+ to )?${matchIndex}\\b|prevLogIndex=${matchIndex} \\S+ entries=\\[\\]`;
-    // A snapshot is acknowledged with the follower's commit index.
-    return request.name === 'InstallSnapshot' || new RegExp(lastIndexPattern).test(request.text);
+    return new RegExp(lastIndexPattern).test(request.text);
   }
   if (rejectedIndex !== undefined) return request.text.includes(`prevLogIndex=${rejectedIndex} `);
   if (grantedTerm !== undefined) return reply.name === `${request.name} reply` && request.text.startsWith(grantedTerm);

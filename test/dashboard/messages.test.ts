@@ -1,6 +1,7 @@
 /** Tests how the diagram of messages folds, counts, skips and scrolls. The messages pass the threads' own recorder. */
 import { performance } from 'node:perf_hooks';
 import { expect, onTestFinished, test, vi } from 'vitest';
+import type { RecordedMessage } from '../../src/cluster/arrivals.ts';
 import { ITEMS_PER_WINDOW_MAX, MessageRecorder } from '../../src/cluster/thread/message-recorder.ts';
 import type { EventDetail } from '../../src/cluster/view.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
@@ -23,12 +24,21 @@ class Traffic {
   readonly #recorders = new Map<number, MessageRecorder>();
 
   deliver(from: number, to: number, body: MessageBody, term = 1): void {
+    this.#record({ from, to }, body, term);
+  }
+
+  lose(from: number, to: number, body: MessageBody, term = 1): void {
+    this.#record({ from, to, isLost: true }, body, term);
+  }
+
+  #record(route: Pick<RecordedMessage, 'from' | 'to' | 'isLost'>, body: MessageBody, term: number): void {
+    const { from, to } = route;
     const recorder =
       this.#recorders.get(to) ?? new MessageRecorder(to, (each) => this.log.add({ ...each, atMs: this.nowMs }));
     this.#recorders.set(to, recorder);
     this.nowMs += 1;
     const clock = vi.spyOn(performance, 'now').mockReturnValue(this.nowMs);
-    recorder.record({ from, to }, [{ kind: 'raft', message: withHeader(body, from, to, term) }], 1);
+    recorder.record(route, [{ kind: 'raft', message: withHeader(body, from, to, term) }], 1);
     clock.mockRestore();
   }
 
@@ -49,7 +59,8 @@ class Traffic {
   listRows(): readonly string[] {
     return this.log.read().rows.map((row) => {
       if (row.kind === 'note') return `n${row.node} ${row.text}`;
-      return `${row.caller}${row.isReply ? '<' : '>'}${[...row.countByPeer.keys()].join('')} ${formatFields(row)}`;
+      const peers = [...row.countByPeer.keys()].map((id) => (row.lostPeers.includes(id) ? `(${id})` : id));
+      return `${row.caller}${row.isReply ? '<' : '>'}${peers.join('')} ${formatFields(row)}`;
     });
   }
 }
@@ -149,6 +160,59 @@ test('a heartbeat of a deposed leader is drawn with its rejection', () => {
   expect(traffic.listRows()).toEqual(['1>2 term=0', '1<2 term=2 success=false: stale term']);
 });
 
+test('a PreVote for the term of the voter is not called stale', () => {
+  const traffic = new Traffic();
+  traffic.deliver(3, 2, { kind: 'vote', isPreVote: true, last: { index: 4, term: 1 } }, 2);
+  traffic.emit(2, { kind: 'vote', candidate: 3, term: 2, isPreVote: true, rejection: 'staleTerm' });
+  traffic.deliver(2, 3, { kind: 'voteReply', isPreVote: true, granted: false }, 2);
+  expect(traffic.listRows().at(-1)).toBe('3<2 term=2 voteGranted=false: it is already in term 2');
+});
+
+test('a lost message is drawn only if it would have had a row, and shares it with the copies that arrive', () => {
+  const traffic = new Traffic();
+  traffic.lose(1, 3, { kind: 'heartbeat', commit: 0, round: 1 });
+  traffic.lose(1, 3, createAppend(1, ['load/a']));
+  traffic.deliver(1, 2, createAppend(1, ['load/a']));
+  traffic.lose(2, 1, { kind: 'appendReply', match: 1, round: 1 });
+  traffic.lose(1, 3, createAppend(2, ['x']));
+  traffic.deliver(1, 2, createAppend(2, ['x']));
+  traffic.lose(2, 1, { kind: 'appendReply', match: 2, round: 1 });
+
+  expect(traffic.listRows().filter((row) => !row.includes('of the load'))).toEqual([
+    '1>(3)2 term=1 prevLogIndex=1 prevLogTerm=1 entries=[2 x=1] leaderCommit=1',
+    '1<(2) term=1 success=true matchIndex=2',
+  ]);
+});
+
+test('retries into a partition fold past other events, but not into a copy that has arrived', () => {
+  const traffic = new Traffic();
+  const probe = createAppend(4, []);
+  traffic.deliver(1, 2, probe);
+  for (let index = 1; index <= 3; index++) {
+    traffic.lose(1, 2, probe);
+    traffic.emit(3, { kind: 'snapshotInstalled', index });
+  }
+
+  const fields = 'term=1 prevLogIndex=3 prevLogTerm=1 entries=[] leaderCommit=3';
+  expect(traffic.listRows().filter((row) => row.includes(fields))).toEqual([`1>2 ${fields}`, `1>(2) ${fields} ×3`]);
+});
+
+test('a candidate in a minority keeps its two rows while others hold an election', () => {
+  const traffic = new Traffic();
+  const request = { kind: 'vote', isPreVote: true, last: { index: 4, term: 1 } } as const;
+  for (let index = 1; index <= 3; index++) {
+    traffic.lose(1, 3, request, 2);
+    traffic.deliver(1, 2, request, 2);
+    traffic.deliver(2, 1, { kind: 'voteReply', isPreVote: true, granted: true }, 2);
+    traffic.emit(3, { kind: 'snapshotInstalled', index });
+  }
+
+  expect(traffic.listRows().filter((row) => !row.startsWith('n3'))).toEqual([
+    '1>(3)2 term=2 lastLogIndex=4 lastLogTerm=1 ×3',
+    '1<2 term=2 voteGranted=true ×3',
+  ]);
+});
+
 test('a flood is skipped with a note, and the number of rows is bounded', () => {
   const traffic = new Traffic();
   const floodCount = ITEMS_PER_WINDOW_MAX + 40;
@@ -204,6 +268,23 @@ test('the diagram opens with the past, holds still while scrolled back, and lets
 
   expect(press(['end', 'm', 'escape'])).toContain('late=1');
   expect(press(['escape'])).not.toContain('Messages');
+});
+
+test('a lost message has a cross instead of an arrowhead, and says so', async () => {
+  const traffic = new Traffic();
+  const request = { kind: 'vote', isPreVote: false, last: { index: 4, term: 1 } } as const;
+  traffic.lose(1, 3, request);
+  traffic.deliver(1, 2, request);
+  traffic.lose(2, 1, { kind: 'voteReply', isPreVote: false, granted: true });
+
+  const { press } = await openDiagram(traffic);
+  expect(press(['i'])).toMatch(/●──►│──×│ +RequestVote .*, 1 lost .*\n.*│──×● +│ +lost: RequestVote reply/);
+});
+
+test('a simulated cluster refuses a pause with a sentence', async () => {
+  const { press } = await openDiagram(new Traffic());
+  press([' ']);
+  await expect.poll(() => press([])).toContain('pause failed: Only the real cluster');
 });
 
 test.for([1, 3, 5, 9])('the diagram of %i nodes fits every terminal', LONG, async (nodes) => {

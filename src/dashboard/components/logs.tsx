@@ -77,7 +77,8 @@ export function LogLegend({ dashboard, width }: FixedWidthProps): ReactNode {
     ...(hasSnapshot ? ['░ snapshot'] : []),
     ...(hasSnapshot && width < 100 ? [] : ['cell = term']),
     `${COMMIT_BAR}commitIndex`,
-    '(n) uncommitted',
+    // An entry can be committed before any node knows it (§5.3).
+    '(n) commit not known',
   ];
   return <Muted>{legendItems.join('  ')}</Muted>;
 }

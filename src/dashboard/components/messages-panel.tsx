@@ -108,11 +108,12 @@ function drawLanes({ ids, width }: Lanes, row: ArrowRow | undefined): string {
   return cells.join('');
 }
 
-/** A reply leaves out the name of its request if that makes it fit one line. */
+/** If that makes a row fit one line, a reply leaves out the name of its request, and a lost request its leaderCommit. */
 function formatRow(row: MessageRow, width: number): string {
   if (row.kind === 'arrows') {
     const fullText = formatArrows(row, row.name);
-    const shortText = row.isReply ? formatArrows(row, 'reply') : fullText;
+    const shortRow = row.lostPeers.length > 0 ? { ...row, leaderCommit: undefined, lastLeaderCommit: undefined } : row;
+    const shortText = formatArrows(shortRow, row.isReply ? 'reply' : row.name);
     return fullText.length > width && shortText.length <= width ? shortText : fullText;
   }
 

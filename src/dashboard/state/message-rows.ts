@@ -91,8 +91,10 @@ export class MessageRows {
       } else if (row.caller === message.caller && row.name === message.name && row.text === message.text) {
         const hasOtherFate = row.countByPeer.has(peer) && row.lostPeers.includes(peer) !== isLost;
         if (hasOtherFate) return undefined;
-        // A lost message causes nothing, so its retries fold however much has happened in between.
-        if (isLost) return row;
+        // A lost message causes nothing, and neither does a retry into a partition, or a reply that is only repeated.
+        // They fold however much has happened in between, so that they do not push it out of sight.
+        const isRetry = row.countByPeer.has(peer) && (row.isReply || row.lostPeers.length > 0);
+        if (isLost || isRetry) return row;
 
         // A leader may commit before its request has reached the last follower.
         const isLateCopy = !row.isReply && !row.countByPeer.has(peer) && message.atMs - row.atMs < BROADCAST_MS;

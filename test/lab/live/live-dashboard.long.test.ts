@@ -30,6 +30,8 @@ test('the hotkeys act on the nodes, and each column shows only what its node has
   await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
   await pressAndExpect(':thaw n1\r', /n1 is not frozen/);
   await pressAndExpect(':del greeting\r', /the lab has no such command/);
+  await pressAndExpect('Space', /^ Only the real cluster/m);
+  await pressAndExpect(':step\r', /step failed: Only the real cluster/);
   await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
   expect(pty.flags()).toEqual(RESTORED);
 });
