@@ -74,9 +74,9 @@ export class Student {
     this.tour.turnPage();
   }
 
-  /** Follows the instructions until the tour asks for this command. */
-  async followUntilCommand(command: string): Promise<void> {
-    for (let iteration = 0; this.page.command !== command; iteration++) {
+  /** Follows the instructions until the text of a page matches. */
+  async followUntilText(pattern: RegExp): Promise<void> {
+    for (let iteration = 0; !pattern.test(this.page.text); iteration++) {
       expect(iteration, this.page.text).toBeLessThan(ITERATIONS_MAX);
       await this.followPage();
     }
@@ -137,28 +137,35 @@ export async function expectTrueExplanations({ nodes, seed }: { nodes: number; s
   expect(student.explanations[8]).toContain(`Running nodes: ${Math.floor(nodes / 2)} of ${nodes}`);
 }
 
-/** Takes the last step, and compares its explanation with the events. The step must leave a healthy cluster. */
+/**
+ * Takes the last step, and compares its explanation with the events. The step must leave a healthy
+ * cluster.
+ */
 export async function expectStaleNodeRefused(student: Student): Promise<void> {
   const { cluster } = student.executor;
-  await student.followUntilCommand('restart all');
+  await student.followUntilText(/so that it can answer/);
   const { nodes, atMs: startMs } = cluster.view();
-  const { id, last } = defined(nodes.find(({ state }) => state === 'running')?.status, 'a running node').raft;
+  const staleNode = nodes.find(({ state }) => state === 'running');
   const events: ClusterEvent[] = [];
   cluster.onEvent((event) => void (event.atMs > startMs && events.push(event)));
-  await student.followTour();
+  await student.followUntilText(/election restriction/);
 
-  const win = events.find(({ detail }) => detail.kind === 'role' && detail.to === 'leader');
+  const { id, last } = defined(staleNode?.status, 'a running node').raft;
   const refusals = events.filter(
     ({ detail }) => detail.kind === 'vote' && detail.candidate === id && detail.rejection === 'logBehind',
   );
+  const refusers = cluster.view().nodes.filter((node) => refusals.some((refusal) => refusal.node === node.id));
+  expect(student.page.text).toContain(
+    `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in term ${last.term},`,
+  );
+
+  await student.followTour();
+
+  const win = events.find(({ detail }) => detail.kind === 'role' && detail.to === 'leader');
   expect(refusals[0]?.atMs).toBeLessThan(defined(win, 'an election').atMs);
   expect(win?.node).not.toBe(id);
 
   const view = cluster.view();
-  const refusers = view.nodes.filter((node) => refusals.some((refusal) => refusal.node === node.id));
-  expect(student.explanations[9]).toContain(
-    `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in term ${last.term},`,
-  );
   expect(student.explanations[9]).toContain(`n${view.leader} became leader in term ${view.term}`);
   expect(summarizeNodes(view).flatMap(({ faults }) => faults)).toEqual([]);
 }

@@ -77,15 +77,15 @@ test('waits for the snapshot of a follower that stored entries after its last re
   expect(student.page.text).toContain('A log cannot grow forever');
 });
 
-test.each([3, 4, 5, 6, 7, 8, 9])(
-  'a stale node is refused with five commands after the outage of %i nodes',
+test.each([4, 5, 6, 7, 8, 9])(
+  'a stale node is refused with four commands after the outage of %i nodes',
   async (nodes) => {
     const student = await startStudent(nodes, nodes);
     while (student.stepIndex < 8) student.tour.turnPage();
     await student.followTour(9);
     student.typedCommands.length = 0;
     await expectStaleNodeRefused(student);
-    expect(student.typedCommands).toHaveLength(5);
+    expect(student.typedCommands).toHaveLength(4);
   },
 );
 
@@ -95,18 +95,33 @@ test.each([1, 2, 3])('a stale node is refused if the outage was skipped, and n%i
   await expectStaleNodeRefused(student);
 });
 
-test('claims no refusal if the stale node was down during the election', async () => {
+test.each([3, 5])('no other refusal buries the one that a slow reader looks for among %i nodes', async (nodes) => {
+  const student = await startStudent(nodes, 1);
+  const rejections: string[] = [];
+  student.executor.cluster.onEvent(({ detail }) => {
+    if (detail.kind === 'vote' && detail.rejection !== undefined) rejections.push(detail.rejection);
+  });
+  while (student.stepIndex < 9) student.tour.turnPage();
+  for (let pageCount = 0; !student.page.text.includes('See the replies'); pageCount++) {
+    expect(pageCount).toBeLessThan(30);
+    await student.followPage();
+    await student.wait(5000);
+  }
+  expect(rejections.at(-1)).toBe('logBehind');
+});
+
+test('claims no refusal, and begins again, if the stale node was down during the election', async () => {
   const student = await startStudent(3, 1);
   while (student.stepIndex < 9) student.tour.turnPage();
-  await student.followUntilCommand('restart all');
+  await student.followUntilText(/so that it can answer/);
   // The tour does not look at the cluster until the others have elected a leader.
   const { cluster, time } = student.executor;
   for (const { id, state } of cluster.view().nodes) {
     await student.executor.begin({ kind: state === 'running' ? 'crash' : 'restart', node: id });
   }
   await time.runFor(2000, () => false);
-  await student.followTour();
-  expect(student.explanations[9]).toMatch(/^This time no node refused/);
+  expect(student.page.text).toMatch(/^This time a leader was elected before/);
+  await expectStaleNodeRefused(student);
 });
 
 test.each([1, 2])('asks the user to add nodes to a cluster of size %i', async (nodes) => {

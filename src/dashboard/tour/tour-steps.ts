@@ -18,11 +18,18 @@ import {
   type TourInput,
 } from './tour-prompts.ts';
 
-/**
- * The state of a step. It is a prompt until the cluster shows the effect of the action, and then an explanation. Each
- * page of the explanation fits into five lines of 75 columns.
- */
-export type StepProgress = { readonly pages: readonly string[] } | Prompt;
+/** What a step says about the effect of an action. */
+export interface Explanation {
+  /** Each page fits into five lines of 75 columns. */
+  readonly pages: readonly string[];
+  /**
+   * Continues the step after the last page, in place of the next step. If it returns undefined, the step begins again.
+   */
+  readonly continueStep?: (input: TourInput) => StepProgress | undefined;
+}
+
+/** The state of a step. It is a prompt until the cluster shows the effect of the action, and then an explanation. */
+export type StepProgress = Explanation | Prompt;
 
 /** A step that starts from a healthy cluster. */
 interface ExperimentStep {
@@ -101,7 +108,7 @@ export const STEPS: readonly (ExperimentStep | RecoveryStep)[] = [
   {
     title: 'A stale node cannot be elected',
     checkPreconditions: promptToRunStaleNodeAlone,
-    introduce: promptToRestartVoters,
+    introduce: promptToRestartVoter,
     checkEffect: checkRefusal,
   },
 ];
@@ -229,7 +236,7 @@ function promptToPartition({ view, executor }: TourInput): Prompt {
   const timeoutMs = at(listFollowers(view), 0).status?.local.timerTotalMs ?? 0;
   if (executor.workload.rate < 20 && executor.workload.rate * timeoutMs < 3000) {
     const text = 'Next you will cut off the leader. Raise the load first, so that writes still reach it afterwards.';
-    return { text, command: 'load 20', hotkeys: 'w until the load is 20 writes a second' };
+    return createLoadPrompt(text);
   }
 
   const names = listFollowers(view).map(({ id }) => `n${id}`);
@@ -446,33 +453,43 @@ function checkOutage(_: ClusterView, input: TourInput): StepProgress | undefined
   };
 }
 
-/**
- * Prompts until a node that lacks a committed entry runs alone, with a fast clock. When the other nodes restart, it
- * then asks them for their votes several times before their own election timeouts.
- */
+/** Prompts until a node that lacks a committed entry runs alone, and so keeps asking for votes. */
 function promptToRunStaleNodeAlone(input: TourInput): Prompt | undefined {
   const { view } = input;
   const staleNode = findStaleNode(view);
   if (staleNode === undefined) return findUnhealthyClusterPromptAllowingCrashes(input) ?? promptToCrashMajority(input);
 
-  const { id, state, hardware } = staleNode;
+  const { id, state } = staleNode;
   if (!areOthersDown(view, id)) {
-    const text = `n${id} lacks committed entries. Could it win if it asked for votes first? Crash all nodes to find out.`;
+    const text = `n${id} lacks committed entries. Would a node that has them vote for it? Crash all nodes to find out.`;
     return findFaultPrompt(input, view.nodes) ?? { text, command: 'crash all', hotkeys: 'm, then k' };
   }
 
   if (state === 'crashed') return { text: `Give n${id} a head start: restart only it.`, command: `restart n${id}` };
-  if (state !== 'running') return findFaultPrompt(input, view.nodes) ?? { text: `Waiting for n${id} to start.` };
-  if (hardware.clock === 'fast') return undefined;
-  return {
-    text: `Speed up the clock of n${id}, so that it times out before the others.`,
-    command: `clock n${id} fast`,
-  };
+  if (state === 'running') return undefined;
+  return findFaultPrompt(input, view.nodes) ?? { text: `Waiting for n${id} to start.` };
 }
 
-function promptToRestartVoters({ view }: TourInput): Prompt {
-  const { id } = at(listRunningVoters(view), 0);
-  return { text: `Restart the others, so that they can answer n${id}.`, command: 'restart all' };
+/**
+ * Only one voter returns. Without a majority no election can follow, so the refusal stays among the newest messages
+ * however slowly the user reads.
+ */
+function promptToRestartVoter({ view, executor }: TourInput): Prompt {
+  const staleNode = at(listRunningVoters(view), 0);
+  const { id, hardware } = findUpToDateNode(view);
+
+  // If two nodes are a majority, the voter must not win before it is asked. Once it leads, its slow clock makes its
+  // heartbeats late, and only the load keeps the stale node from burying the refusal under further requests.
+  if (view.quorum === 2 && executor.workload.rate < 20) {
+    return createLoadPrompt('Raise the load, so that the next leader has writes to send.');
+  }
+  if (view.quorum === 2 && hardware.clock !== 'slow') {
+    const text = `Slow down the clock of n${id}, so that n${staleNode.id} times out first.`;
+    return { text, command: `clock n${id} slow` };
+  }
+
+  const text = `n${id} has the committed entries. Restart only it, so that it can answer n${staleNode.id}.`;
+  return createNodePrompt(text, `restart n${id}`, id, 'r');
 }
 
 function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress | undefined {
@@ -480,27 +497,52 @@ function checkRefusal(previousView: ClusterView, input: TourInput): StepProgress
   const { id, status } = at(listRunningVoters(previousView), 0);
   if (areOthersDown(view, id)) return undefined;
 
-  // The fast clock is part of the experiment, and counts as a fault only once the election is over.
-  const nodes = view.nodes.map((node) => (node.id === id && view.leader === 0 ? ignoreClockFault(node) : node));
-  const preconditionPrompt = findUnhealthyClusterPrompt({ ...input, view: { ...view, nodes } });
+  const { last } = defined(status, 'the status of a candidate').raft;
+  const newRefusals = refusals.filter(({ atMs, candidate }) => atMs >= previousView.atMs && candidate === id);
+  const refusers = view.nodes.filter((node) => newRefusals.some(({ voter }) => voter === node.id));
+  if (refusers.length > 0) {
+    return {
+      pages: [
+        `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in ` +
+          `term ${last.term}, was less up-to-date. This is the election restriction (§5.4.1). It already stopped ` +
+          `n${id} in the pre-vote, which compares logs as RequestVote does. ${pointToMessages('the replies')}`,
+      ],
+      continueStep: (laterInput) => checkLeaderCompleteness(previousView, laterInput),
+    };
+  }
+
+  // A leader that has come and gone between two views has left an entry of its term.
+  const lastTerm = findNode(view, id)?.status?.raft.last.term ?? last.term;
+  if (view.leader !== 0 || lastTerm > last.term) {
+    return {
+      pages: [
+        `This time a leader was elected before any node had refused n${id} for its log, so you did not see the ` +
+          'election restriction (§5.4.1) at work. Try it again.',
+      ],
+      continueStep: findUnhealthyClusterPrompt,
+    };
+  }
+
+  const voter = findUpToDateNode(previousView);
+  const bystanders = view.nodes.filter((node) => node.id !== id && node.id !== voter.id);
+  // The voter's slow clock is part of the experiment.
+  const nodes = view.nodes.map((node) => (node.id === voter.id ? ignoreClockFault(node) : node));
+  const faultPrompt = findFaultPrompt({ ...input, view: { ...view, nodes } }, bystanders);
+  return faultPrompt ?? { text: `Waiting for n${id} to ask n${voter.id} for its vote.` };
+}
+
+function checkLeaderCompleteness(previousView: ClusterView, input: TourInput): StepProgress {
+  const { view } = input;
+  if (listCrashed(view).length > 0) {
+    const prompt = { text: 'Restart the other nodes, and watch the logs.', command: 'restart all' };
+    return findFaultPrompt(input, view.nodes) ?? prompt;
+  }
+  const preconditionPrompt = findUnhealthyClusterPrompt(input);
   if (preconditionPrompt !== undefined) return preconditionPrompt;
 
-  const { last } = defined(status, 'the status of a candidate').raft;
   const leader = defined(findLeader(view), 'the leader of a healthy cluster').raft;
-  const newRefusals = refusals.filter(({ atMs, candidate }) => atMs > previousView.atMs && candidate === id);
-  const refusers = view.nodes.filter((node) => newRefusals.some(({ voter }) => voter === node.id));
-  const refusalText =
-    refusers.length > 0
-      ? `n${id} asked for votes, but ${formatNodes(refusers)} refused: its log, which ended at index ${last.index} in ` +
-        `term ${last.term}, was less up-to-date. This is the election restriction (§5.4.1). It already stopped ` +
-        `n${id} in the pre-vote, which compares logs as RequestVote does. ${pointToMessages('the replies')}`
-      : `This time no node refused n${id} for having a less up-to-date log, so you did not see the election ` +
-        'restriction (§5.4.1) at work. A voter checks other things first: the term, and with --lease-reads whether ' +
-        'it has only just restarted.';
-
   return {
     pages: [
-      refusalText,
       'Every majority has a node with each committed entry, so a node that lacks one cannot be elected. The log ' +
         `was committed up to index ${findCommitIndex(previousView)} before the outage. n${leader.id} became leader ` +
         `in term ${leader.term}, and its commitIndex has reached ${leader.commit}. A committed entry is in the log ` +
@@ -518,6 +560,18 @@ function areOthersDown(view: ClusterView, id: number): boolean {
 
 function ignoreClockFault(node: NodeView): NodeView {
   return { ...node, hardware: { ...node.hardware, clock: 'normal' } };
+}
+
+function createLoadPrompt(text: string): Prompt {
+  return { text, command: 'load 20', hotkeys: 'w until the load is 20 writes a second' };
+}
+
+/** Returns the crashed voter that has reported the highest commitIndex, and so has the entries up to it. */
+function findUpToDateNode(view: ClusterView): NodeView {
+  return at(
+    listCrashed(view).toSorted((a, b) => getCommitIndex(b) - getCommitIndex(a)),
+    0,
+  );
 }
 
 /**
@@ -539,6 +593,10 @@ function getLastIndex({ status }: NodeView): number {
   return status?.raft.last.index ?? Infinity;
 }
 
+function getCommitIndex({ status }: NodeView): number {
+  return status?.raft.commit ?? 0;
+}
+
 function hasMajority(view: ClusterView): boolean {
   return listRunningVoters(view).length >= view.quorum;
 }
@@ -553,7 +611,7 @@ function listFollowers(view: ClusterView): readonly NodeView[] {
 
 /** The highest commitIndex that any node has reported. */
 function findCommitIndex(view: ClusterView): number {
-  return Math.max(0, ...view.nodes.map(({ status }) => status?.raft.commit ?? 0));
+  return Math.max(0, ...view.nodes.map(getCommitIndex));
 }
 
 function describeRunningNodes(view: ClusterView): string {

@@ -5,7 +5,7 @@ import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../script/executor.ts';
 import type { ClusterView } from '../../cluster/view.ts';
 import { type Prompt, type Refusal, findUnhealthyClusterPrompt } from './tour-prompts.ts';
-import { type StepProgress, STEPS } from './tour-steps.ts';
+import { type Explanation, type StepProgress, STEPS } from './tour-steps.ts';
 
 const REFUSALS_MAX = 100;
 
@@ -29,6 +29,8 @@ export class Tour {
   #viewBeforeAction: ClusterView | undefined;
   /** The pages of the explanation that are still to be read. They do not change when the cluster does. */
   #pages: readonly string[] = [];
+  /** The rest of the current step, if it goes on after an explanation. */
+  #continueStep: Explanation['continueStep'];
   #refusals: readonly Refusal[] = [];
 
   /** The tour listens to the events of the cluster for as long as the cluster exists. */
@@ -58,7 +60,7 @@ export class Tour {
   turnPage(): void {
     if (this.#stepIndex === undefined) return;
     const nextIndex = this.#stepIndex + 1;
-    if (this.#pages.length > 1) this.#pages = this.#pages.slice(1);
+    if (this.#pages.length > 0 && !this.#isLastPageOfStep()) this.#pages = this.#pages.slice(1);
     else this.#goToStep(this.#pages.length === 0 && isRecoveryStep(nextIndex) ? nextIndex + 1 : nextIndex);
   }
 
@@ -71,20 +73,31 @@ export class Tour {
     const view = this.#executor.cluster.view();
 
     const title = `Tour ${this.#stepIndex + 1}/${STEPS.length}: ${at(STEPS, this.#stepIndex).title}`;
-    const progress = this.#pages.length > 0 ? { pages: this.#pages } : this.#advance(this.#stepIndex, view);
-    if ('pages' in progress) {
+    if (this.#pages.length === 0) {
+      const progress = this.#advance(this.#stepIndex, view);
+      if (!('pages' in progress)) return { ...progress, title, nextAction: 'skip' };
       this.#pages = progress.pages;
-      const isLast = this.#stepIndex === STEPS.length - 1 && this.#pages.length === 1;
-      return { title, text: at(this.#pages, 0), nextAction: isLast ? 'finish' : 'next' };
+      this.#continueStep = progress.continueStep;
     }
 
-    return { ...progress, title, nextAction: 'skip' };
+    const isLast = this.#stepIndex === STEPS.length - 1 && this.#isLastPageOfStep();
+    return { title, text: at(this.#pages, 0), nextAction: isLast ? 'finish' : 'next' };
+  }
+
+  #isLastPageOfStep(): boolean {
+    return this.#pages.length === 1 && this.#continueStep === undefined;
   }
 
   #advance(index: number, view: ClusterView): StepProgress {
     const step = at(STEPS, index);
     const input = { view, refusals: this.#refusals, executor: this.#executor };
     if ('checkRepair' in step) return step.checkRepair(this.#viewBeforeAction ?? view, input);
+
+    if (this.#continueStep !== undefined) {
+      const continuation = this.#continueStep(input);
+      if (continuation !== undefined) return continuation;
+      this.#goToStep(index);
+    }
 
     const progress = this.#viewBeforeAction && step.checkEffect(this.#viewBeforeAction, input);
     if (progress !== undefined) {
@@ -102,6 +115,7 @@ export class Tour {
   #goToStep(stepIndex: number): void {
     this.#stepIndex = stepIndex < STEPS.length ? stepIndex : undefined;
     this.#pages = [];
+    this.#continueStep = undefined;
     if (!isRecoveryStep(stepIndex)) this.#viewBeforeAction = undefined;
   }
 }
