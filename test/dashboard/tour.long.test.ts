@@ -6,7 +6,8 @@ import { BIN } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { openPty, PROMPT, pollScreen } from '../support/pty.ts';
 
-const PAGES_MAX = 60;
+const PAGES_MAX = 70;
+const STEP_HINT = 'for each step.';
 
 /** Returns the top border of the tour's panel, and the text of the panel as one line. */
 function readPage(screen: string): { readonly topBorder: string; readonly text: string } {
@@ -19,6 +20,10 @@ function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly 
   if (/t (next|finish)/.test(topBorder)) return ['t'];
   const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
   if (command !== undefined) return [':', command, 'Enter'];
+  // This test presses "." faster than a busy machine steps, and Space would then only interrupt the steps.
+  if (text.includes('Resume it')) return [':', 'resume', 'Enter'];
+  if (text.endsWith('Press Space.')) return ['Space'];
+  if (text.endsWith(STEP_HINT)) return ['.'];
   const keys = /Press (\w)(?: to select n\d)?, then (\w)\.$/.exec(text) ?? /Press (\w)(?: until .*)?\.$/.exec(text);
   return keys?.slice(1);
 }
@@ -43,17 +48,24 @@ test('plays the tour on a real cluster', async () => {
     await pollScreen(pty, `the page after "${previousText}"`, (currentScreen) => {
       screen = currentScreen;
       const nextPage = readPage(currentScreen);
+      // Several steps may pass before the election reaches its next phase.
+      if (nextPage.text === previousText && previousText.endsWith(STEP_HINT)) pty.sendKeys('.');
       // The next key has to wait until the command prompt has closed.
       return nextPage.text !== previousText && chooseKeys(nextPage) !== undefined && currentScreen.includes('q quit');
     });
     page = readPage(screen);
     expect(pages.push(page.text), pages.join('\n')).toBeLessThan(PAGES_MAX);
-    for (const id of [1, 2, 3, 4, 5]) expect(screen).toMatch(new RegExp(`^│ .n${id} `, 'm'));
+    // A step opens the messages, which take the place of the nodes in a small terminal.
+    if (!screen.includes('─ Messages')) {
+      for (const id of [1, 2, 3, 4, 5]) expect(screen).toMatch(new RegExp(`^│ .n${id} `, 'm'));
+    } else if (page.text.includes('if the messages hide it')) {
+      pty.sendKeys('i');
+    }
     expect(screen).toMatch(/c crash +r restart .* h heal/);
     pty.sendKeys(...(chooseKeys(page) ?? []));
   }
   expect(pages.join('\n')).toMatch(
-    /n\d is the leader.*entry at index \d+.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*asked for votes, but n\d.*election restriction.*Leader Completeness/s,
+    /n\d is the leader.*entry at index \d+.*pause the cluster.*for each step.*has won.*pre-vote.*RequestVote.*up-to-date.*persistent state.*check-quorum.*consistency check.*waits for a majority.*ReadIndex.*InstallSnapshot.*Running nodes: 2 of 5.*unavailable.*asked for votes, but n\d.*election restriction.*Leader Completeness/s,
   );
   await pollScreen(pty, 'the end of the tour', (currentScreen) => !currentScreen.includes('Tour 10/10'));
   pty.sendKeys('q');

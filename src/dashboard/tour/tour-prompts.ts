@@ -23,6 +23,8 @@ export interface Prompt {
   readonly command?: string;
   /** The hotkeys that do the same as the command, if there are any. */
   readonly hotkeys?: string;
+  /** Set if the prompt is meant for a paused cluster. In a pause, all other prompts ask the user to resume it. */
+  readonly isForPause?: true;
 }
 
 /** The voters of the committed configuration, running or not. */
@@ -60,6 +62,16 @@ export function formatNodes(nodes: readonly NodeView[]): string {
  */
 export function createNodePrompt(text: string, command: string, id: number, key: string): Prompt {
   return id > 9 ? { text, command } : { text, command, hotkeys: `${id} to select n${id}, then ${key}` };
+}
+
+/**
+ * Asks the user to resume a paused cluster, in place of a prompt that is not meant for a pause. Most commands are
+ * refused in a pause or show no effect, and no wait would end.
+ */
+export function adaptToPause(prompt: Prompt, { cluster }: Executor): Prompt {
+  if (cluster.pause?.isPaused !== true || prompt.isForPause === true) return prompt;
+  const waitText = prompt.command === undefined ? `${prompt.text} ` : '';
+  return { text: `${waitText}The cluster is paused. Resume it to go on.`, command: 'resume', hotkeys: 'Space' };
 }
 
 /** Returns a prompt to repair the first fault of a link or a voter, or undefined if there is no fault. */

@@ -5,6 +5,7 @@
  */
 import type { ClusterView, NodeView } from '../../cluster/view.ts';
 import { at, defined } from '../../lib/assert.ts';
+import type { RaftStatus } from '../../raft/messages.ts';
 import { findNode, findTerm, isInMinority, listWaitingReads } from '../queries.ts';
 import {
   createNodePrompt,
@@ -166,18 +167,52 @@ function checkWrite(previousView: ClusterView, { view }: TourInput): StepProgres
   };
 }
 
-function promptToCrashLeader({ view: { leader } }: TourInput): Prompt {
-  return createNodePrompt(
-    `Crash the leader, n${leader}, and watch the roles and terms.`,
-    `crash n${leader}`,
-    leader,
-    'c',
+function promptToCrashLeader({ view: { leader }, executor }: TourInput): Prompt {
+  if (executor.cluster.pause?.isPaused === false) {
+    const text = 'Next you will crash the leader. An election is over in a moment, so pause the cluster first.';
+    return { text, command: 'pause', hotkeys: 'Space' };
+  }
+  const text = `Crash the leader, n${leader}, and watch the roles and terms.`;
+  return { ...createNodePrompt(text, `crash n${leader}`, leader, 'c'), isForPause: true };
+}
+
+/** Says how far the election in a paused cluster has come, and asks for the next step until a node has won. */
+function promptToStepThroughElection({ view }: TourInput, oldLeader: NodeView): Prompt {
+  const listInRole = (role: RaftStatus['role']): readonly NodeView[] =>
+    listRunningVoters(view).filter(({ status }) => status?.raft.role === role);
+  const leaders = listInRole('leader');
+  const candidates = listInRole('candidate');
+  const preCandidates = listInRole('preCandidate');
+  if (leaders.length > 0) return { text: `${formatNodes(leaders)} has won the election.` };
+  if (candidates.length > 0) {
+    return createStepPrompt(
+      `${formatNodes(candidates)} began a new term, and asked for votes. A majority is ${view.quorum}.`,
+    );
+  }
+  if (preCandidates.length > 0) {
+    return createStepPrompt(
+      `${formatNodes(preCandidates)} timed out, and sent PreVote to find out whether an election can be won. A step ` +
+        'delivers the messages that wait, marked "next", and their replies wait in turn.',
+    );
+  }
+  return createStepPrompt(
+    `n${oldLeader.id} sends no more heartbeats. Each follower has an election timer: which one will run out first? ` +
+      'If no message waits, a step lets time run until a node sends one.',
   );
+}
+
+function createStepPrompt(text: string): Prompt {
+  const hotkeys = '. (the period) for each step';
+  return { text: `The cluster is paused. ${text}`, command: 'step', hotkeys, isForPause: true };
 }
 
 function checkElection(previousView: ClusterView, input: TourInput): StepProgress | undefined {
   const oldLeader = findNode(input.view, previousView.leader);
   if (oldLeader?.state !== 'crashed') return undefined;
+  if (input.executor.cluster.pause?.isPaused === true) {
+    return findFaultPrompt(input, [oldLeader]) ?? promptToStepThroughElection(input, oldLeader);
+  }
+
   const preconditionPrompt = findUnhealthyClusterPrompt(input, [oldLeader]);
   if (preconditionPrompt !== undefined) {
     return { ...preconditionPrompt, text: `n${oldLeader.id} sends no more heartbeats. ${preconditionPrompt.text}` };
@@ -207,7 +242,7 @@ function checkRestart(previousView: ClusterView, input: TourInput): StepProgress
   const node = findNode(input.view, id);
   if (node?.state === 'crashed') {
     return createNodePrompt(
-      `n${id} has lost its memory, but not its disk. Restart it, and watch its log.`,
+      `n${id} has lost its memory, but not its disk. Restart it, and watch its log (if the messages hide it, i closes them).`,
       `restart n${id}`,
       id,
       'r',

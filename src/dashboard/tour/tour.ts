@@ -4,7 +4,7 @@
 import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../script/executor.ts';
 import type { ClusterView } from '../../cluster/view.ts';
-import { type Prompt, type Refusal, findUnhealthyClusterPrompt } from './tour-prompts.ts';
+import { type Prompt, type Refusal, adaptToPause, findUnhealthyClusterPrompt } from './tour-prompts.ts';
 import { type Explanation, type StepProgress, STEPS } from './tour-steps.ts';
 
 const REFUSALS_MAX = 100;
@@ -75,7 +75,7 @@ export class Tour {
     const title = `Tour ${this.#stepIndex + 1}/${STEPS.length}: ${at(STEPS, this.#stepIndex).title}`;
     if (this.#pages.length === 0) {
       const progress = this.#advance(this.#stepIndex, view);
-      if (!('pages' in progress)) return { ...progress, title, nextAction: 'skip' };
+      if (!('pages' in progress)) return { ...adaptToPause(progress, this.#executor), title, nextAction: 'skip' };
       this.#pages = progress.pages;
       this.#continueStep = progress.continueStep;
     }
