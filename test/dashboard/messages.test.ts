@@ -190,7 +190,7 @@ test('retries into a partition fold past other events, but not into a copy that 
   traffic.deliver(1, 2, probe);
   for (let index = 1; index <= 3; index++) {
     traffic.lose(1, 2, probe);
-    traffic.emit(3, { kind: 'snapshotInstalled', index });
+    traffic.emit(3, { kind: 'snapshotInstalled', from: 2, index });
   }
 
   const fields = 'term=1 prevLogIndex=3 prevLogTerm=1 entries=[] leaderCommit=3';
@@ -204,7 +204,7 @@ test('a candidate in a minority keeps its two rows while others hold an election
     traffic.lose(1, 3, request, 2);
     traffic.deliver(1, 2, request, 2);
     traffic.deliver(2, 1, { kind: 'voteReply', isPreVote: true, granted: true }, 2);
-    traffic.emit(3, { kind: 'snapshotInstalled', index });
+    traffic.emit(3, { kind: 'snapshotInstalled', from: 2, index });
   }
 
   expect(traffic.listRows().filter((row) => !row.startsWith('n3'))).toEqual([

@@ -71,7 +71,9 @@ describe.for(['channel', 'tcp'] as const)('over %s', (transport) => {
     await demo.run(`clock n${slowId} slow`);
     await demo.run('crash leader');
     await demo.awaitViews(3);
-    const timers = summarizeNodes(demo.cluster.view(), true).map(({ electionTimer }) => electionTimer?.remainingMs);
+    const timers = summarizeNodes(demo.cluster.view(), true).map(
+      ({ electionTimer }) => electionTimer?.remainingMs ?? NaN,
+    );
     expect(at(timers, quickId - 1)).toBeLessThan(at(timers, slowId - 1));
 
     await demo.run('step');
