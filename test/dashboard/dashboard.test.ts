@@ -216,8 +216,8 @@ describe('a frame', LONG, () => {
       const state = session.getState();
       const frame = drawScreen({ ...state, nodes: timedNodes, summary: { ...state.summary, baseDelayMs: 500 } }, size);
       expectWellFormed(frame, size);
-      const bars = frame.match(/█[█▏▎▍▌▋▊▉░]+ \d\.\ds/g);
-      expect(bars).toEqual(size === LARGE_TERMINAL ? ['███████ 6.0s', '██▍░░░░ 2.0s'] : ['█████ 6.0s', '█▊░░░ 2.0s']);
+      const bars = frame.match(/█[█▏▎▍▌▋▊▉░]+ +\d\.\ds/g);
+      expect(bars).toEqual(size === LARGE_TERMINAL ? ['██████  6.0s', '██░░░░  2.0s'] : ['█████  6.0s', '█▊░░░  2.0s']);
     }
   });
 
