@@ -76,8 +76,9 @@ function estimateLectureMinutes(partNumber: number, firstSection: number, lastSe
 describe.each(PLANS.map((plan) => [at(plan.split('\n'), 0), plan]))('the plan "%s"', (_, plan) => {
   const rows = parseRows(plan);
 
-  test('begins with the demo', () => {
+  test('begins with the demo, and in a first workshop with a stepped election', () => {
     expect(at(rows, 0).text).toMatch(/^Run `npx oxide-kv demo/);
+    if (!plan.startsWith('A second')) expect(at(rows, 0).text).toContain('[step through an election]');
   });
 
   test('has no gap or overlap, and ends with ten minutes to spare', () => {

@@ -6,7 +6,8 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
+import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { REQUEST_TIMEOUT_MS } from '../../src/script/executor.ts';
 import { BIN } from '../cli/processes.ts';
@@ -16,13 +17,27 @@ import { openPty, pollScreen, PROMPT, type Pty } from '../support/pty.ts';
 import { readPage, ROOT } from '../support/readme.ts';
 import { requirePrograms } from '../support/requirements.ts';
 import { sampleRows } from '../support/tags.ts';
-import { type Action, type Experiment, EXPERIMENTS, PREPARATION, type Step } from './worksheet.ts';
+import {
+  type Action,
+  type Experiment,
+  EXPERIMENTS,
+  OPENING,
+  PREPARATION,
+  REQUIRED_SIZE,
+  type Step,
+} from './worksheet.ts';
 
 /** A slow student lets every request and every election timer run out before the next key. */
 const SLOW_PAUSE_MS = REQUEST_TIMEOUT_MS + 1000;
 /** The first leader differs between the experiments of a round, and five rounds give each experiment every leader. */
 const ROUNDS = sampleRows([0, 1, 2, 3, 4], 5);
 const SLOW_ROUND = 1;
+/** Every round is played in a terminal of each of these sizes. */
+const SIZES: readonly Size[] = [REQUIRED_SIZE];
+/** An election takes five steps, and each split vote adds about as many. */
+const PRESSES_MAX = 40;
+/** These keys change the rows of the messages: they make a step, scroll, or inject or repair a fault. */
+const KEYS_WITH_ROWS = /^(?:\.|PgUp|\d?[chrxz])$/;
 const BUILD_INPUTS = [
   'bin',
   'src',
@@ -60,30 +75,46 @@ test('every experiment is played, and every step but the undoing of the edit has
   expect(EXPERIMENTS.at(-1)?.edit).toBeDefined();
 });
 
-for (const round of ROUNDS) {
-  for (const [i, experiments] of SITTINGS.entries()) {
-    const { edit } = at(experiments, 0);
-    const titles = experiments.map(({ title }) => title).join(' and ');
+describe.each(SIZES)('at $width×$height', (size) => {
+  for (const round of ROUNDS) {
+    for (const [i, experiments] of SITTINGS.entries()) {
+      const { edit } = at(experiments, 0);
+      const titles = experiments.map(({ title }) => title).join(' and ');
 
-    test(`round ${round}: ${titles}`, edit === undefined ? {} : requirePrograms('git'), async () => {
-      const folder = temporaryDirectory();
-      if (edit !== undefined) createEditedClone(folder, edit);
-      const pty = openPty();
-      onTestFinished(() => pty.close());
-      const student = {
-        pty,
-        program: `node ${edit === undefined ? BIN : 'bin/oxide-kv.mjs'}`,
-        leaderPosition: round + i,
-        pauseMs: round === SLOW_ROUND ? SLOW_PAUSE_MS : 0,
-      };
+      test(`round ${round}: ${titles}`, edit === undefined ? {} : requirePrograms('git'), async () => {
+        const folder = temporaryDirectory();
+        if (edit !== undefined) createEditedClone(folder, edit);
+        const student = {
+          pty: await openTerminal(size, folder),
+          program: `node ${edit === undefined ? BIN : 'bin/oxide-kv.mjs'}`,
+          leaderPosition: round + i,
+          pauseMs: round === SLOW_ROUND ? SLOW_PAUSE_MS : 0,
+        };
 
-      await runInShell(student, `cd ${folder}; export TMPDIR=$PWD`);
-      for (const step of experiments.flatMap(({ steps }) => steps)) await playStep(student, step);
-      if (pty.flags().isAlternateScreen) await pressKey(student, 'q');
+        for (const step of experiments.flatMap(({ steps }) => steps)) await playStep(student, step);
+        if (student.pty.flags().isAlternateScreen) await pressKeys(student, 'q');
 
-      if (edit !== undefined) expect(readFileSync(join(folder, edit.path), 'utf8')).toBe(readPage(edit.path));
-    });
+        if (edit !== undefined) expect(readFileSync(join(folder, edit.path), 'utf8')).toBe(readPage(edit.path));
+      });
+    }
   }
+
+  test('the stepped election that opens a first workshop ends with a healthy cluster', async () => {
+    const pty = await openTerminal(size, temporaryDirectory());
+    const teacher = { pty, program: `node ${BIN}`, leaderPosition: 0, pauseMs: 0 };
+    await launchDemo(teacher, 'npx oxide-kv demo');
+    await playStep(teacher, { name: 'the opening', actions: OPENING, quotes: ['HEALTHY', 'up 5/5'] });
+    await pressKeys(teacher, 'q');
+  });
+});
+
+async function openTerminal({ width, height }: Size, folder: string): Promise<Pty> {
+  const pty = openPty();
+  onTestFinished(() => pty.close());
+  await pollScreen(pty, 'the shell', (screen) => screen.includes(PROMPT));
+  pty.resize(width, height);
+  await runInShell(pty, `cd ${folder}; export TMPDIR=$PWD`);
+  return pty;
 }
 
 /** The clone has no build, so its launcher builds the edited sources, as it does for a student. */
@@ -106,16 +137,16 @@ async function playStep(student: Student, { name, actions, quotes }: Step): Prom
   await waitForQuotes(student, `the answer to ${name}`, quotes);
 }
 
-async function perform(student: Student, { kind, text }: Action): Promise<void> {
+async function perform(student: Student, { kind, text, until }: Action): Promise<void> {
   switch (kind) {
     case 'start':
       return await startDemo(student, text);
     case 'shell':
-      return await runInShell(student, text);
+      return await runInShell(student.pty, text.replace('npx oxide-kv', student.program));
     case 'command':
       return await typeCommand(student, text);
-    case 'key':
-      return await pressKey(student, text);
+    case 'keys':
+      return await (until === undefined ? pressKeys(student, text) : pressUntil(student, text, until));
     case 'wait':
       return await waitForQuotes(student, 'the next action', [text]);
     default:
@@ -123,28 +154,53 @@ async function perform(student: Student, { kind, text }: Action): Promise<void> 
   }
 }
 
-async function startDemo(student: Student, command: string): Promise<void> {
-  const { pty, program, leaderPosition } = student;
+async function launchDemo(student: Student, command: string): Promise<void> {
+  const { pty, program } = student;
   pty.sendKeys(`${command.replace('npx oxide-kv', program)} --client-port ${await findFreePorts(5)}`, 'Enter');
   await waitForQuotes(student, 'the start', ['HEALTHY']);
+}
 
-  const leader = `n${(leaderPosition % readCards(pty.screen()).length) + 1}`;
+async function startDemo(student: Student, command: string): Promise<void> {
+  await launchDemo(student, command);
+  const leader = `n${(student.leaderPosition % readNodes(student.pty.screen()).length) + 1}`;
   await typeCommand(student, `transfer ${leader}`);
   await waitForQuotes(student, 'the first leader', [`HEALTHY leader ${leader}`]);
   await playStep(student, { name: 'the preparation', actions: PREPARATION, quotes: ['Messages'] });
+  // A pause would otherwise hold the last write of the load or the no-op of n1, which no student is fast enough for.
+  await pollScreen(student.pty, 'logs without uncommitted entries', (screen) => !/^│ .n\d .*\(\d+\)/m.test(screen));
 }
 
-async function runInShell({ pty, program }: Student, command: string): Promise<void> {
+async function runInShell(pty: Pty, command: string): Promise<void> {
   pty.sendKeys('clear', 'Enter');
   await pollScreen(pty, 'an empty screen', (screen) => screen.trim() === PROMPT);
-  pty.sendKeys(`${command.replace('npx oxide-kv', program)}; echo "exit code $?"`, 'Enter');
+  pty.sendKeys(`${command}; echo "exit code $?"`, 'Enter');
   await pollScreen(pty, `the end of ${command}`, (screen) => /^exit code \d+$/m.test(screen));
   expect(pty.screen()).toMatch(/^exit code 0$/m);
 }
 
-async function pressKey({ pty }: Student, key: string): Promise<void> {
-  pty.sendKeys(key);
-  if (key === 'q') await pollScreen(pty, 'the shell', (screen) => screen.trimEnd().endsWith(PROMPT));
+/** Presses hotkeys, and waits for the effect of the last one if the next action could otherwise overtake it. */
+async function pressKeys({ pty }: Student, keys: string): Promise<void> {
+  const before = pty.screen();
+  pty.sendKeys(keys);
+
+  if (keys === 'q') {
+    await pollScreen(pty, 'the shell', (screen) => screen.trimEnd().endsWith(PROMPT));
+  } else if (keys === 'Space') {
+    await pollScreen(pty, 'the effect of Space', (screen) => isPaused(screen) !== isPaused(before));
+  } else if (KEYS_WITH_ROWS.test(keys)) {
+    await pollScreen(
+      pty,
+      `the effect of ${keys}`,
+      (screen) => readRows(screen) !== readRows(before) && hasSettled(screen),
+    );
+  }
+}
+
+async function pressUntil(student: Student, key: string, quote: string): Promise<void> {
+  for (let count = 0; !showsQuotes(student.pty.screen(), [quote]); count++) {
+    expect(count, `the presses of ${key} until ${quote}\n${student.pty.screen()}`).toBeLessThan(PRESSES_MAX);
+    await pressKeys(student, key);
+  }
 }
 
 async function typeCommand({ pty }: Student, command: string): Promise<void> {
@@ -152,36 +208,59 @@ async function typeCommand({ pty }: Student, command: string): Promise<void> {
   await pollScreen(pty, `the prompt with ${command}`, (screen) => screen.includes(`: ${command}█`));
   pty.sendKeys('Enter');
 
-  const hasEnded = (screen: string): boolean => !screen.includes('Esc cancel') && !screen.includes(`${command} …`);
+  // In a pause, a write goes no further than the leader's log, and its AppendEntries wait for a step.
+  const hasEnded = (screen: string): boolean =>
+    !screen.includes('Esc cancel') &&
+    (isPaused(screen) ? showsQuotes(screen, ['next … entries=']) : !screen.includes(`${command} …`));
   await pollScreen(pty, `the effect of ${command}`, (screen) => hasEnded(screen) && hasSettled(screen));
   expect(pty.screen()).not.toMatch(/ failed: |There is no command|Type it like this|(?<!transfer n\d) changes nothing/);
 }
 
-/** Whether each follower knows all that is committed. The response to a write may appear before the cards show it. */
+/**
+ * Whether each follower knows all that is committed, or in a pause, whether the step has ended. The response to a write
+ * may appear before the nodes show it.
+ */
 function hasSettled(screen: string): boolean {
-  const cards = readCards(screen);
+  if (isPaused(screen)) return !screen.includes('stepping');
+  if (screen.includes('NO LEADER')) return true;
+  const nodes = readNodes(screen);
   const writtenIndex = Number(/^ set .* → at index (\d+)/m.exec(screen)?.[1] ?? 0);
-  const highestIndex = Math.max(writtenIndex, ...cards.map(({ commitIndex }) => commitIndex));
-  const followers = cards.filter(({ role }) => role === 'follower');
-  return screen.includes('NO LEADER') || followers.every(({ commitIndex }) => commitIndex === highestIndex);
+  const highestIndex = Math.max(writtenIndex, ...nodes.map(({ commitIndex }) => commitIndex));
+  return nodes.every(({ role, commitIndex }) => role !== 'follower' || commitIndex === highestIndex);
 }
 
-/** A node that is down has no commitIndex, which is returned as 0. */
-function readCards(screen: string): readonly { readonly role: string; readonly commitIndex: number }[] {
+function isPaused(screen: string): boolean {
+  return screen.includes('PAUSED');
+}
+
+/** Reads the cards, or else the table. A node that is down has no commitIndex, which is returned as 0. */
+function readNodes(screen: string): readonly { readonly role: string; readonly commitIndex: number }[] {
+  const tableRows = Array.from(screen.matchAll(/^│ [ ▸]n\d \S (\S+) +\d+ +(?:(\d+)|–) /gm));
+  if (screen.includes('Nodes and logs')) {
+    return tableRows.map(([, role = '', index]) => ({ role, commitIndex: Number(index ?? 0) }));
+  }
+
   const roles = Array.from(screen.matchAll(/[│┃] \S (\S+) +term \d+ +(?=[│┃])/g), ([, role = '']) => role);
   const indexes = Array.from(screen.matchAll(/[│┃] commitIndex +(?:(\d+)|–)/g), ([, index]) => Number(index ?? 0));
   return roles.map((role, i) => ({ role, commitIndex: indexes[i] ?? 0 }));
 }
 
-/** Waits until one screen has all the quotations. In them, … stands for any text within a line. */
+/** Returns the first line of each row of the messages, without the counts that rise while a node keeps asking. */
+function readRows(screen: string): string {
+  const lines = screen.match(/^│ +(?:\d+\.\d\d|next) .*/gm) ?? [];
+  return lines.join('\n').replaceAll(/×\d+| /g, '');
+}
+
 async function waitForQuotes({ pty }: Student, purpose: string, quotes: readonly string[]): Promise<void> {
-  const patterns = quotes.map((quote) => {
+  await pollScreen(pty, `${quotes.join(', ')}, for ${purpose}`, (screen) => showsQuotes(screen, quotes));
+}
+
+/** Whether the screen has all the quotations. In them, … stands for any text within a line. */
+function showsQuotes(screen: string, quotes: readonly string[]): boolean {
+  const text = removeEarlierMessages(screen);
+  return quotes.every((quote) => {
     const escaped = quote.replaceAll(/[$()*+.?[\\\]^{|}]/g, String.raw`\$&`);
-    return new RegExp(escaped.replaceAll(' ', ' +').replaceAll('…', '.+'));
-  });
-  await pollScreen(pty, `${quotes.join(', ')}, for ${purpose}`, (screen) => {
-    const text = removeEarlierMessages(screen);
-    return patterns.every((pattern) => pattern.test(text));
+    return new RegExp(escaped.replaceAll(' ', ' +').replaceAll('…', '.+')).test(text);
   });
 }
 

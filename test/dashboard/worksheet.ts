@@ -2,13 +2,19 @@
  * Reads src/guides/worksheet.md as a student does. In a numbered step, each code span is something to do. In the answer
  * with the same number, each code span is a quotation from the screen.
  */
+import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { at, defined } from '../../src/lib/assert.ts';
 import { readPage } from '../support/readme.ts';
 
 export interface Action {
-  /** `start` runs the demo, and `shell` a program that ends by itself. `command` is typed into the dashboard. */
-  readonly kind: 'start' | 'shell' | 'command' | 'key' | 'wait';
+  /**
+   * `start` runs the demo, and `shell` a program that ends by itself. `command` is typed into the dashboard, and `keys`
+   * are hotkeys, such as `5x`.
+   */
+  readonly kind: 'start' | 'shell' | 'command' | 'keys' | 'wait';
   readonly text: string;
+  /** If this is set, the key is pressed again and again, until the screen shows this quotation. */
+  readonly until?: string | undefined;
 }
 
 export interface Step {
@@ -25,6 +31,15 @@ export interface Experiment {
 }
 
 const [INTRODUCTION = '', ...SECTIONS] = readPage('src/guides/worksheet.md').split(/^## /m);
+
+const [, COLUMNS, ROWS] = /at least (\d+)×(\d+) cells/.exec(INTRODUCTION) ?? [];
+/** The smallest terminal in which the worksheet claims to be possible. */
+export const REQUIRED_SIZE: Size = { width: Number(COLUMNS), height: Number(ROWS) };
+
+/** What the teacher does at the beginning of a first workshop. */
+export const OPENING: readonly Action[] = parseActions(
+  defined(/\*\*A first workshop opens.*?\n\n/s.exec(readPage('src/guides/workshops.md'))?.[0], 'opening'),
+);
 
 /** What students do after each start of the demo. */
 export const PREPARATION: readonly Action[] = parseActions(
@@ -54,13 +69,14 @@ function listItems(text: string): readonly string[] {
 }
 
 function parseActions(step: string): readonly Action[] {
-  const [, experiment] = /^Repeat steps 1 and 2 of experiment (\d)/.exec(step) ?? [];
-  if (experiment !== undefined) return listSteps(Number(experiment)).slice(0, 2).flatMap(parseActions);
+  const [, experiment, rest = ''] = /^Repeat steps 1 and 2 of experiment (\d)(.*)/.exec(step) ?? [];
+  if (experiment !== undefined) return [...listSteps(Number(experiment)).slice(0, 2), rest].flatMap(parseActions);
 
-  return Array.from(step.matchAll(/(wait for )?`([^`]+)`/gi), ([, wait, text = '']): Action => {
+  const spans = step.matchAll(/(wait\sfor\s)?`([^`]+)`(?:\suntil\s`([^`]+)`)?/gi);
+  return Array.from(spans, ([, wait, text = '', until]): Action => {
     if (wait !== undefined) return { kind: 'wait', text };
     if (text.startsWith(':')) return { kind: 'command', text: text.slice(1) };
-    if (text.length === 1) return { kind: 'key', text };
+    if (!text.includes(' ')) return { kind: 'keys', text, until };
     return { kind: text.startsWith('npx oxide-kv demo') ? 'start' : 'shell', text };
   });
 }

@@ -24,7 +24,7 @@ export interface TerminalFlags {
 
 /** A terminal with a shell in it. */
 export interface Pty {
-  /** Types each argument. An argument is text or a tmux key name: Enter, Space, Escape, or C- and a letter. */
+  /** Types each argument. An argument is text or a tmux key name: Enter, Space, Escape, PgUp, or C- and a letter. */
   sendKeys(...names: readonly string[]): void;
   /** Pastes text as a terminal does: between marks, if the program has asked for them. */
   paste(text: string): void;
@@ -112,6 +112,7 @@ const KEY_SEQUENCES: ReadonlyMap<string, string> = new Map([
   ['Enter', '\r'],
   ['Space', ' '],
   ['Escape', '\u001b'],
+  ['PgUp', '\u001b[5~'],
 ]);
 
 class ScriptPty implements Pty {
