@@ -15,7 +15,7 @@ import { makeEntry } from '../../src/raft/entry.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { LONG } from '../support/tags.ts';
 import { SIZES, expectWellFormed } from './frames.ts';
-import { SMALL_TERMINAL, drawScreen } from './support.ts';
+import { LARGE_TERMINAL, SMALL_TERMINAL, drawScreen } from './support.ts';
 
 /** Nodes in term 1 whose messages arrive a millisecond apart, unless the test advances `nowMs`. */
 class Traffic {
@@ -278,7 +278,9 @@ test('a lost message has a cross instead of an arrowhead, and says so', async ()
   traffic.lose(2, 1, { kind: 'voteReply', isPreVote: false, granted: true });
 
   const { press } = await openDiagram(traffic);
-  expect(press(['i'])).toMatch(/●──►│──×│ +RequestVote .*, 1 lost .*\n.*│──×● +│ +lost: RequestVote reply/);
+  expect(press(['i'], LARGE_TERMINAL)).toMatch(
+    /●──►│──×│ +RequestVote .*, lost to n3 .*\n.*│──×● +│ +lost: RequestVote reply/,
+  );
 });
 
 test('a simulated cluster refuses a pause with a sentence', async () => {

@@ -2,7 +2,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import type { MessageDiagram } from '../state/message-log.ts';
-import { type ArrowRow, type MessageRow, formatFields, isAllLost } from '../state/message-rows.ts';
+import { type ArrowRow, type MessageRow, formatFields, formatLosses, isAllLost } from '../state/message-rows.ts';
 import type { NodeSummary } from '../state/dashboard-state.ts';
 import { PANEL_CHROME_ROWS } from '../terminal/layout.ts';
 import { alignLeft, alignRight, wrap } from '../terminal/text.ts';
@@ -123,8 +123,7 @@ function formatRow(row: MessageRow, width: number): string {
 
 function formatArrows(row: ArrowRow, name: string): string {
   const text = `${name} ${formatFields(row)}`;
-  if (isAllLost(row)) return `lost: ${text}`;
-  return row.lostPeers.length === 0 ? text : `${text}, ${row.lostPeers.length} lost`;
+  return isAllLost(row) ? `lost: ${text}` : text + formatLosses(row);
 }
 
 /** Messages that wait have no time yet. */

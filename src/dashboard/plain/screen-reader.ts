@@ -12,7 +12,7 @@ import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { describeEvent } from '../state/event-text.ts';
 import { CommandRunner } from '../input/command-runner.ts';
 import { type MessageDiagram, MessageLog } from '../state/message-log.ts';
-import { type MessageRow, formatFields } from '../state/message-rows.ts';
+import { type MessageRow, formatFields, formatLosses, formatPeers } from '../state/message-rows.ts';
 import { Outcomes } from '../outcome/outcomes.ts';
 import { findDirectory, findNode } from '../queries.ts';
 import { adviseReplacement, describeTakenPort, describeViolation, summarizeNodes } from '../state/dashboard-state.ts';
@@ -177,18 +177,9 @@ function describeMessages({ rows, heartbeatCount, loadCount }: MessageDiagram): 
 
 function describeMessageRow(row: MessageRow): string {
   if (row.kind === 'note') return row.node === 0 ? row.text : `n${row.node} ${row.text}`;
-  const peers = formatNodes([...row.countByPeer.keys()]);
+  const peers = formatPeers([...row.countByPeer.keys()]);
   const route = row.isReply ? `${peers} to n${row.caller}` : `n${row.caller} to ${peers}`;
-  const lossText =
-    row.lostPeers.length === 0 ? '' : `, lost ${row.isReply ? 'from' : 'to'} ${formatNodes(row.lostPeers)}`;
-  return `${row.atMs === Infinity ? 'Next, ' : ''}${route}: ${row.name} ${formatFields(row)}${lossText}`;
-}
-
-function formatNodes(ids: readonly number[]): string {
-  return ids
-    .toSorted((a, b) => a - b)
-    .map((id) => `n${id}`)
-    .join(' ');
+  return `${row.atMs === Infinity ? 'Next, ' : ''}${route}: ${row.name} ${formatFields(row)}${formatLosses(row)}`;
 }
 
 function listCommands(): readonly string[] {

@@ -41,6 +41,18 @@ export function isAllLost({ lostPeers, countByPeer }: ArrowRow): boolean {
   return lostPeers.length === countByPeer.size;
 }
 
+/** Names the peers whose messages were lost, as in `, lost to n4 n5`. It is empty if there are none. */
+export function formatLosses({ lostPeers, isReply }: ArrowRow): string {
+  return lostPeers.length === 0 ? '' : `, lost ${isReply ? 'from' : 'to'} ${formatPeers(lostPeers)}`;
+}
+
+export function formatPeers(ids: readonly number[]): string {
+  return ids
+    .toSorted((a, b) => a - b)
+    .map((id) => `n${id}`)
+    .join(' ');
+}
+
 /** Formats what follows the name in a row, such as `term=2 leaderCommit=7…9 ×3`. */
 export function formatFields({ text, leaderCommit, lastLeaderCommit = leaderCommit, countByPeer }: ArrowRow): string {
   const words = [text];
