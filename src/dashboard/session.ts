@@ -84,7 +84,9 @@ export class DashboardSession {
       if (hasWaited) this.#addEvent(outcome.failure, 'bad');
       this.#showNotice(outcome.failure, 'bad');
     } else if (outcome.action.kind === 'step') {
-      if (outcome.response !== '') this.#showNotice(`${command} → ${outcome.response}`, 'plain');
+      // What a request has come to during the step matters more than that the step has found no message.
+      const hasNews = this.#uiState.notice !== undefined && this.#uiState.notice.isWaiting !== true;
+      if (outcome.response !== '' && !hasNews) this.#showNotice(`${command} → ${outcome.response}`, 'plain');
     } else if (needsOwnEvent(outcome.action.kind, outcome.response)) {
       const text = outcome.response === '' ? command : `${command} → ${outcome.response}`;
       this.#addEvent(text, 'action');

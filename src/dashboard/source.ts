@@ -2,13 +2,7 @@
 import type { InteractiveCluster } from '../sim/virtual/api.ts';
 import { STORE_CONTROLS } from './input/actions.ts';
 import { CommandRunner } from './input/command-runner.ts';
-import {
-  type DashboardState,
-  type InspectedNode,
-  PAUSED_HINT,
-  summarizeCluster,
-  summarizeNodes,
-} from './state/dashboard-state.ts';
+import { type DashboardState, type InspectedNode, summarizeCluster, summarizeNodes } from './state/dashboard-state.ts';
 import { describeEvent } from './state/event-text.ts';
 import { type KeyspaceWindow, KeyspaceWindowReader } from './state/keyspace.ts';
 import { MessageLog } from './state/message-log.ts';
@@ -82,5 +76,5 @@ export function createStoreSource(cluster: InteractiveCluster): DashboardSource 
 
 function addPausedHint(outcome: Outcome | undefined): Outcome | undefined {
   const isWaiting = outcome?.stage === 'waiting' || outcome?.stage === 'provisional';
-  return isWaiting ? { ...outcome, text: `${outcome.text} ${PAUSED_HINT}` } : outcome;
+  return isWaiting ? { ...outcome, text: `${outcome.text} (paused)` } : outcome;
 }

@@ -286,7 +286,7 @@ async function makeStep(cluster: InteractiveCluster): Promise<ActionResult> {
   // A leader steps down without sending a message, and a single node needs none to be elected.
   const duration = formatDuration(pause.seekMsMax);
   if (listRoles() !== oldRoles) return { text: `a role has changed, but no message needed a step for ${duration}` };
-  return { text: `nothing happened in ${duration}, apart from heartbeats and retries` };
+  return { text: `nothing happened between the nodes in ${duration}, apart from heartbeats and retries` };
 }
 
 /** Starts or stops the workload, or changes its rate. */

@@ -264,10 +264,11 @@ export class Executor implements ActionContext {
    * Retrying a write safely needs a session. But traced runs (lessons) should show logs like those in the Raft paper,
    * which have no session entries. A traced run therefore opens no session for a `set`, and retries the `set` only if
    * it certainly had no effect. A write in a pause is treated alike, so that the next step shows its own entry.
+   * Without a leader it needs its retries, though, because a follower would forward it to the one that has crashed.
    */
   #getClient(node: number, { kind }: Pick<ClientRequest, 'kind'>): LogClient {
-    const isPaused = this.cluster.pause?.isPaused === true;
-    const atMostOnce = node !== 0 || isPaused || (kind === 'set' && isTraced(this.cluster));
+    const isStepped = this.cluster.pause?.isPaused === true && this.cluster.view().leader !== 0;
+    const atMostOnce = node !== 0 || isStepped || (kind === 'set' && isTraced(this.cluster));
     const key = `${node} ${atMostOnce}`;
     const client =
       this.#clients.get(key) ??

@@ -87,6 +87,12 @@ test('a fault of a leader that has only just taken over is timed by itself', asy
   expect((await play(`crash n${leader}`))?.text).toMatch(new RegExp(`^Leader n${leader} crashed\\. n\\d took over`));
 });
 
+test('an election is not timed from a fault that the leader has outlasted', async () => {
+  const { play } = await start();
+  const outcome = await play('slow n1>n2 5ms', 2000, 'crash n1');
+  expect(outcome?.text).toMatch(/crashed\. n\d took over in 0\.\d s/);
+});
+
 test('many changes at once do not push the result out of two rows of a small terminal', async () => {
   const { play } = await start({ nodes: 5 });
   const outcome = await play('crash n1', 'freeze n2', 20, 'thaw n2', 'isolate n3', 'disk n4 slow', 'restart n5');

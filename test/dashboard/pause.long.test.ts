@@ -135,10 +135,31 @@ test('a pause outlasts election timeouts, times to live and the timeouts of requ
   await until('the key expires', async () => (await client.getText('short')) === undefined);
 });
 
+test('a write that is typed in a pause without a leader reaches the next leader', async () => {
+  const demo = await PausedDemo.start({ nodes: 3 });
+  await demo.run('crash leader');
+  const response = demo.run('set x 1');
+  await demo.stepUntilNext(/x=1/);
+  await demo.run('resume');
+  expect(await response).toMatch(/^at index/);
+});
+
+test('a retry that has waited for a step gets a row of its own', async () => {
+  const demo = await PausedDemo.start({ nodes: 5 });
+  await demo.run('partition n1 n2 | n3 n4 | n5');
+  const countReplies = (): number => demo.listRows().filter((row) => row.includes('PreVote reply')).length;
+  for (let round = 0; round < 6; round++) {
+    await demo.stepUntilNext(/PreVote reply/);
+    const count = countReplies();
+    await demo.run('step');
+    await expect.poll(countReplies).toBeGreaterThan(count);
+  }
+});
+
 test('a step in a cluster at rest gives up, and a pause interrupts it', async () => {
   const demo = await PausedDemo.start({ nodes: 3 });
   await demo.run('load 20');
-  expect(await demo.run('step')).toMatch(/^nothing happened in 3s/);
+  expect(await demo.run('step')).toMatch(/^nothing happened .* in 3s/);
 
   const steps = Promise.all([demo.pause.step(), demo.pause.step()]);
   await until('time runs', () => demo.pause.state === 'seeking');
@@ -226,7 +247,7 @@ test('the keys pause and step, and the screen shows the pause, the timers and wh
   session.handleKeys([':', ...'set x 1'.split(''), 'return']);
   await expect.poll(draw).toContain('set x 1 … (The cluster is paused');
   session.handleKeys(['c']);
-  await expect.poll(draw).toContain('Waiting for a leader … The cluster is paused');
+  await expect.poll(draw).toContain('Waiting for a leader … (paused)');
   session.handleKeys(['.']);
   await expect.poll(draw).toMatch(/next .* PreVote term/);
 
@@ -254,7 +275,9 @@ test('the screen reader steps by commands, and reads what waits', async () => {
   input.write('status\nset x 1\nstep\n');
   await expect.poll(() => output).toMatch(/^Next, n\d n\d to n\d: AppendEntries reply /m);
   expect(output).toMatch(/election timeout in \d+ ms[^]*^set x 1: The cluster is paused\. Type step or resume\.$/m);
-  input.write('resume\n');
+  input.write('isolate leader\nstep\n');
+  await expect.poll(() => output).toMatch(/AppendEntries reply .*, lost from n\d n\d\.\nNo message waits/);
+  input.write('heal\nresume\n');
   await expect.poll(() => output).toMatch(/^set x 1: at index/m);
 });
 

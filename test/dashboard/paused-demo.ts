@@ -31,6 +31,9 @@ export class PausedDemo {
       await demo.cluster.stop();
     });
     await demo.run('set a 0');
+    await until('all nodes have applied the write', () =>
+      demo.cluster.view().nodes.every(({ status }) => status?.keys === 1),
+    );
     await awaitConvergence(demo.cluster);
     await demo.run('pause');
     return demo;

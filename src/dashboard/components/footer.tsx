@@ -5,7 +5,7 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, adviseRepairs, createContext, describeAction, HOTKEYS, MENU } from '../input/actions.ts';
-import { type DashboardState, type UiState, PAUSED_HINT } from '../state/dashboard-state.ts';
+import { type DashboardState, type UiState } from '../state/dashboard-state.ts';
 import { makePrintable, measureWidth, wrap } from '../terminal/text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
@@ -157,7 +157,7 @@ function wrapNotice(dashboard: DashboardState, width: number): readonly string[]
   const { pause, leader, upCount, quorum } = dashboard.summary;
   const awaitsElection = notice.tone === 'bad' && leader === 0 && upCount >= quorum;
   const isHeldByPause = pause !== undefined && (notice.isWaiting === true || awaitsElection);
-  if (isHeldByPause) return wrap(`${notice.text} (${PAUSED_HINT})`, width - 2, 3);
+  if (isHeldByPause) return wrap(`${notice.text} (The cluster is paused: . steps, Space resumes.)`, width - 2, 3);
 
   const advice = notice.tone === 'bad' ? adviseRepairs(createContext(dashboard)) : '';
   return wrap(notice.text + advice, width - 2, 3);

@@ -51,7 +51,11 @@ export class CommandRunner {
     if (parsedAction.kind === 'tour') {
       return { action: parsedAction, response: this.tour.open() ? '' : 'The tour is already open' };
     }
-    if (parsedAction.kind === 'request' || parsedAction.kind === 'change') {
+    const { cluster } = this.executor;
+    // A pause refuses a change at once.
+    const mayWait =
+      parsedAction.kind === 'request' || (parsedAction.kind === 'change' && cluster.pause?.isPaused !== true);
+    if (mayWait) {
       if (this.#pendingCount >= PENDING_COMMANDS_MAX) {
         return { failure: `${PENDING_COMMANDS_MAX} commands are still waiting. Try again later.` };
       }
@@ -60,7 +64,6 @@ export class CommandRunner {
     if (parsedAction.kind !== 'request') return await this.#perform(command, parsedAction, onWait);
 
     // A request and its answer get rows among the messages that they cause.
-    const { cluster } = this.executor;
     cluster.noteRequest?.('sent', command);
     const outcome = await this.#perform(command, parsedAction, onWait);
     if ('failure' in outcome) cluster.noteRequest?.('failed', outcome.failure);

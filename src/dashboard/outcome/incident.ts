@@ -47,7 +47,8 @@ interface Incident {
   /** The leader before the first change, or 0. */
   readonly oldLeader: number;
   /**
-   * The time of the first change of the old leader, or else of the first change at all. An election is timed from it.
+   * The time of the change that the old leader did not outlast, or else of the first change. An election is timed from
+   * it.
    */
   readonly startMs: number;
   readonly lastChangeMs: number;
@@ -114,8 +115,9 @@ export function observeIncident(
 
 function addChanges(earlier: Incident | undefined, changes: ChangesById, leader: number, atMs: number): Incident {
   const oldLeader = earlier?.oldLeader ?? leader;
-  const isFirstOfLeader =
-    changes.has(oldLeader) && earlier?.changesById.has(oldLeader) !== true && leader === oldLeader;
+  // A leader that has outlasted its earlier changes was not deposed by them.
+  const isFresh = earlier?.changesById.has(oldLeader) !== true || atMs - earlier.lastChangeMs >= SETTLE_MS;
+  const isFirstOfLeader = changes.has(oldLeader) && isFresh && leader === oldLeader;
   const startMs = isFirstOfLeader ? atMs : (earlier?.startMs ?? atMs);
   return { oldLeader, startMs, lastChangeMs: atMs, changesById: mergeChanges(earlier?.changesById, changes) };
 }

@@ -59,6 +59,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
   };
 
   const runCommand = async (command: string): Promise<void> => {
+    const earlierRows = new Set(readMessages().rows);
     const outcome = await commandRunner.run(command, (reason) => {
       if (reason !== undefined) printSentence(`${command} ${reason}`);
       else if (cluster.pause?.isPaused === true) printSentence(`${command}: ${PAUSED_TEXT}`);
@@ -66,7 +67,7 @@ export async function runScreenReader({ cluster, input, printLine, stopped }: Sc
     if ('failure' in outcome) {
       printSentence(outcome.failure);
     } else if (outcome.action.kind === 'step' && outcome.response === '') {
-      describeWaitingMessages(readMessages()).forEach(printSentence);
+      describeStep(readMessages(), earlierRows).forEach(printSentence);
     } else if (outcome.action.kind !== 'tour') {
       printSentence(`${formatAction(outcome.action)}: ${outcome.response || 'done'}`);
     }
@@ -165,9 +166,12 @@ function describeStatus(executor: Executor): readonly string[] {
   ];
 }
 
-function describeWaitingMessages({ rows }: MessageDiagram): readonly string[] {
-  const waitingRows = rows.filter(({ atMs }) => atMs === Infinity).slice(0, MESSAGE_ROWS_MAX);
-  return waitingRows.length === 0 ? ['No message waits'] : waitingRows.map(describeMessageRow);
+/** Lists the messages that a step has lost, and those that wait after it. The others were read before the step. */
+function describeStep({ rows }: MessageDiagram, earlierRows: ReadonlySet<MessageRow>): readonly string[] {
+  const lostRows = rows.filter((row) => row.kind === 'arrows' && row.lostPeers.length > 0 && !earlierRows.has(row));
+  const waitingRows = rows.filter(({ atMs }) => atMs === Infinity);
+  const sentences = [...lostRows, ...waitingRows].slice(0, MESSAGE_ROWS_MAX).map(describeMessageRow);
+  return waitingRows.length === 0 ? [...sentences, 'No message waits'] : sentences;
 }
 
 function describeMessages({ rows, heartbeatCount, loadCount }: MessageDiagram): readonly string[] {

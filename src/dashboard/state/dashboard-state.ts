@@ -19,9 +19,6 @@ const VERDICTS: Readonly<Record<HistorySummary['verdict'], EventText>> = {
   violated: { text: '× NOT linearizable', tone: 'bad' },
 };
 
-/** This follows a line that waits for the cluster, while the cluster is paused. */
-export const PAUSED_HINT = 'The cluster is paused: . steps, Space resumes.';
-
 /** A text of the header, for a wide and for a narrow terminal. */
 type HeaderText = Readonly<Record<'wide' | 'narrow', string>>;
 

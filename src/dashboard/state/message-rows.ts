@@ -76,12 +76,14 @@ export class MessageRows {
     this.#insert({ kind: 'note', atMs, node, ...text });
   }
 
-  addMessage(atMs: number, { from, to, isLost }: RecordedMessage, text: MessageText): void {
+  addMessage(atMs: number, { from, to, isLost, hasWaited }: RecordedMessage, text: MessageText): void {
     const [caller, peer] = text.isReply ? [to, from] : [from, to];
     const lostPeers = isLost === true ? [peer] : [];
     const row: ArrowRow = { kind: 'arrows', atMs, caller, countByPeer: new Map([[peer, 1]]), lostPeers, ...text };
     const sharedRow = this.#findRowToShare(row, peer);
-    if (sharedRow === undefined) return this.#insert(row);
+    // A message that was drawn as the next one must not vanish into the count of an earlier step.
+    const isNewStep = hasWaited === true && sharedRow?.countByPeer.has(peer) === true && sharedRow.atMs !== atMs;
+    if (sharedRow === undefined || isNewStep) return this.#insert(row);
 
     const countByPeer = new Map(sharedRow.countByPeer).set(peer, (sharedRow.countByPeer.get(peer) ?? 0) + 1);
     this.#rows[this.#rows.lastIndexOf(sharedRow)] = {
