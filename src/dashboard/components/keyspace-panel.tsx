@@ -42,7 +42,7 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
   return (
     <Panel
       title={filter === '' ? 'Keyspace' : `Keys /${filter}`}
-      note={<Muted>{describeRange(keyspace)}</Muted>}
+      note={<Muted>{keyspace.filter === uiState.filter || rows.length > 0 ? describeRange(keyspace) : '? keys'}</Muted>}
       width={width}
       height={height}
     >
@@ -63,13 +63,13 @@ export function Keyspace({ dashboard, width, height }: FixedSizeProps): ReactNod
 
 function explainMissingRows({ summary, nodes, keyspace, uiState }: DashboardState): string {
   const isAnyRunning = nodes.some(({ state }) => state === 'running');
-  if (summary.isRemote !== true) {
-    if (!isAnyRunning) return 'No node is running.';
-    return uiState.filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.';
-  }
-  if (!isAnyRunning) return 'No node answers.';
-  if (keyspace.isTruncated) return 'No replica has been read.';
-  return uiState.filter === '' ? 'Empty.' : 'No key starts like that.';
+  if (!isAnyRunning) return summary.isRemote === true ? 'No node answers.' : 'No node is running.';
+
+  // To somebody who has just injected a fault, "empty" says that the data are lost.
+  const isKnownEmpty = keyspace.matchCount === 0 && !keyspace.isTruncated && keyspace.filter === uiState.filter;
+  if (!isKnownEmpty) return 'The keys are not read yet.';
+  if (summary.isRemote === true) return uiState.filter === '' ? 'Empty.' : 'No key starts like that.';
+  return uiState.filter === '' ? 'Empty. Type :set x 1' : 'No key matches. Esc shows all.';
 }
 
 function drawReplica(row: KeyRow, id: number, width: number): ReactNode {

@@ -49,6 +49,8 @@ export interface KeyRow {
 }
 
 export interface KeyspaceView {
+  /** The filter with which the keys were read. The user may have changed it since. */
+  readonly filter: string;
   readonly rows: readonly KeyRow[];
   /** The row of the pinned key. It is undefined if `rows` already contains that key. */
   readonly pinnedRow?: KeyRow | undefined;
@@ -59,6 +61,7 @@ export interface KeyspaceView {
    * true.
    */
   readonly matchCount: number;
+  /** Whether there may be more keys, because there are too many, or because no replica that has them could be read. */
   readonly isTruncated: boolean;
   /** The revision of the rows, if they lag noticeably behind the cluster. */
   readonly staleRevision?: number | undefined;
@@ -86,7 +89,7 @@ interface Reading extends Replica, ReplicaValues {
 /** Reads windows of the keyspace. It starts no timers, and `update` does not reject if a node fails. */
 export class KeyspaceWindowReader {
   /** The result of the last update. */
-  current: KeyspaceView = { rows: [], offset: 0, matchCount: 0, isTruncated: false };
+  current: KeyspaceView = { filter: '', rows: [], offset: 0, matchCount: 0, isTruncated: true };
   readonly #cluster: InteractiveCluster;
   /**
    * Identifies the window and the replica states that `current` shows. It is empty if the window must be read again.
@@ -144,7 +147,8 @@ export class KeyspaceWindowReader {
     // A pinned key outside the window was appended to `keys`, and gets a row of its own above the window.
     const hasPinnedRow = keys !== windowKeys && rows.at(-1)?.isPinned === true;
     const pinnedRow = hasPinnedRow ? rows.pop() : undefined;
-    this.current = { rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated, staleRevision };
+    const { filter } = window;
+    this.current = { filter, rows, pinnedRow, offset, matchCount: matchingKeys.length, isTruncated, staleRevision };
   }
 
   /**
@@ -215,6 +219,7 @@ export class KeyspaceWindowReader {
     const keys = new Set<string>();
     let bytes = 0;
     let listedRevision = 0;
+    let highestListedRevision = 0;
     let hasMorePages = false;
     for (const replica of newestFirst) {
       const hasSameKeys = replica.isKeepingUp || (replica.isRunning && replica.revision === listedRevision);
@@ -235,6 +240,7 @@ export class KeyspaceWindowReader {
           keys.add(key);
         }
         listedRevision = replica.revision;
+        highestListedRevision = Math.max(highestListedRevision, listedRevision);
         start = page.next;
         hasMorePages ||= start !== undefined;
       }
@@ -244,11 +250,14 @@ export class KeyspaceWindowReader {
     const loadKeys = LOAD_KEYS.filter((key) => keys.has(key));
     for (const key of loadKeys) keys.delete(key);
 
+    // A replica that lags may well be empty, but that says nothing about the store.
+    const hasMissedNewest = highestListedRevision < (newestFirst[0]?.revision ?? 0);
+    const isUnread = listedRevision === 0 || (keys.size === 0 && hasMissedNewest);
     const cachedUntilMs = hasMorePages ? startedMs + LISTING_CACHE_TIME_FACTOR * (performance.now() - startedMs) : 0;
     this.#listing = {
       filter,
       keys: [...keys].toSorted().concat(loadKeys),
-      isTruncated: bytes >= LISTING_BYTES_MAX || (listedRevision === 0 && this.#lastRead.size > 0),
+      isTruncated: bytes >= LISTING_BYTES_MAX || isUnread,
       cachedUntilMs,
     };
   }

@@ -83,11 +83,14 @@ export class RemoteKeyspace {
 
     const keys = [...new Set(pages.flatMap(({ page }) => page?.keyValues.map(({ key }) => key) ?? []))].toSorted();
     const firstRow = Math.max(0, Math.min(offset, keys.length - count));
+    // A replica that lags may well be empty, but that says nothing about the store.
+    const isUnread = readRevisions.length === 0 || (keys.length === 0 && isBehind);
     return {
+      filter,
       rows: keys.slice(firstRow, firstRow + count).map((key) => buildRow(key, pages)),
       offset: firstRow,
       matchCount: keys.length,
-      isTruncated: readRevisions.length === 0 || pages.some(({ page }) => page?.more === true),
+      isTruncated: isUnread || pages.some(({ page }) => page?.more === true),
       staleRevision: isStale ? readRevision : undefined,
     };
   }

@@ -273,7 +273,7 @@ export class LiveSource implements DashboardSource {
       const differences = cells.filter((cell) => cell.value !== value).toSorted((a, b) => a.node - b.node);
       return { key: makePrintable(key), value, differences, unknownNodeIds: [], isPinned: false };
     });
-    return { rows, offset, matchCount: keys.length, isTruncated: false };
+    return { filter, rows, offset, matchCount: keys.length, isTruncated: false };
   }
 
   #getNode(id: number): LiveNodeView {
