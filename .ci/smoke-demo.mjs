@@ -150,6 +150,14 @@ async function crashAndRestart(dashboard) {
   await dashboard.press('r').waitFor(/HEALTHY/);
 }
 
+/** Steps through a write as far as its replies, and lets the resumed cluster complete it. */
+async function pauseAndStep(demo) {
+  await demo.press('i ').waitFor(/PAUSED/);
+  await demo.press(':set x 1\r').waitFor(/next .*x=1/);
+  await demo.press('.').waitFor(/next .*AppendEntries reply/);
+  await demo.press(' ').waitFor(/set x 1 → at index/);
+}
+
 async function quit(dashboard, { temporaryDirectory }) {
   assert.equal(readdirSync(temporaryDirectory).length, 1, 'The cluster has a temporary directory');
   await dashboard.press('q').waitForExit(0);
@@ -163,6 +171,7 @@ async function checkDemo(workplace) {
   await workplace.run(`set airport lisbon -e ${endpoint}`);
   await demo.waitFor(/airport.*lisbon/);
   await crashAndRestart(demo);
+  await pauseAndStep(demo);
   await quit(demo, workplace);
 }
 
