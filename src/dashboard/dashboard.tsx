@@ -6,7 +6,7 @@ import { render, useInput, useStdout } from 'ink';
 import { type ReactNode, useEffect, useState, useSyncExternalStore } from 'react';
 import { LOAD_RATES } from './input/actions.ts';
 import { countKeyspaceRows, Screen } from './components/screen.tsx';
-import { createKeyDecoder } from './input/keys.ts';
+import { createKeyDecoder, toHalfWidth } from './input/keys.ts';
 import { isTooSmall, type Size } from './terminal/layout.ts';
 import { DashboardSession } from './session.ts';
 import type { DashboardSource } from './source.ts';
@@ -67,7 +67,9 @@ function Dashboard({ session }: { readonly session: DashboardSession }): ReactNo
     const keys = decodeKeys(input, key, session.getState().uiState.input !== undefined);
     if (keys.includes('ctrl+l')) write(ERASE_SCREEN + CURSOR_HOME);
     // Nobody would see the effect of a hotkey in a terminal that is too small.
-    session.handleKeys(isTooSmall(terminal) ? keys.filter((each) => each === 'q' || each === 'ctrl+c') : keys);
+    session.handleKeys(
+      isTooSmall(terminal) ? keys.filter((each) => ['q', 'ctrl+c'].includes(toHalfWidth(each))) : keys,
+    );
   });
 
   return <Screen dashboard={dashboard} terminal={terminal} />;
@@ -80,7 +82,12 @@ function useTerminalSize(): Size {
   useEffect(() => {
     const onResize = (): void => setSize(readTerminalSize());
     stdout.on('resize', onResize);
-    return () => void stdout.off('resize', onResize);
+    // Node.js emits no `resize` if the terminal is already back at its old size, although its lines have been cut.
+    process.on('SIGWINCH', onResize);
+    return () => {
+      stdout.off('resize', onResize);
+      process.off('SIGWINCH', onResize);
+    };
   }, [stdout]);
 
   // A terminal rewraps its lines when it is resized, so the screen is erased. Using Ink's `write` for this makes Ink

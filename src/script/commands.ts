@@ -115,6 +115,11 @@ export const COMMANDS: readonly CommandDefinition[] = [
   })),
 ];
 
+/** The names of the commands that a real cluster can execute. */
+export const REAL_COMMAND_NAMES: readonly string[] = [
+  ...new Set(COMMANDS.filter((each) => each.isSimulatedOnly !== true).map(({ syntax }) => splitFirstWord(syntax)[0])),
+];
+
 /** Error messages truncate words that are longer than this, because the input might not be a script at all. */
 const WORD_CHARACTERS_MAX = 40;
 

@@ -260,6 +260,9 @@ test('the diagram opens with the past, holds still while scrolled back, and lets
   expect(opened).toMatch(/ ●──►│──►│ +AppendEntries term=1 prevLogIndex=8 prevLogTerm=1 .*\n.* entries=\[9 k9␛=1\]/);
   expect(opened).toMatch(/ │◄──────● +AppendEntries reply term=1 success=true matchIndex=9/);
 
+  expect(press(['upArrow', 'upArrow', 'downArrow'])).toMatch(/held at 35 of 36[^]* n1: c crash/);
+  expect(press(['downArrow'])).toBe(opened);
+
   const heldLines = readArrowLines(press(['pageUp']));
   expect(heldLines).not.toEqual(readArrowLines(opened));
   traffic.write(10, 'late');

@@ -2,6 +2,7 @@
  * Runs the built demo in a real terminal. No matter how the demo ends, it must restore the terminal and leave no data
  * or process behind.
  */
+import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
@@ -175,6 +176,15 @@ test('resizing redraws the dashboard and keeps the scrollback, and a terminal th
   pty.sendKeys('q');
   await expectCleanExit(0);
   await expect.poll(() => pty.history()).toContain('1001\n1002');
+});
+
+test('the signal of a resize draws the screen again, even if the size is the same by then', async () => {
+  await startDashboard('', 'tty > tty;');
+  const ttyPath = readFileSync(join(folder, 'tty'), 'utf8').trim();
+  writeFileSync(ttyPath, '\u001b[2J');
+  await expect.poll(() => pty.screen()).not.toContain('quit');
+  execFileSync('pkill', ['-WINCH', '-t', ttyPath.replace('/dev/', '')]);
+  await waitForScreen(/oxide-kv[^]*quit/);
 });
 
 test('Ctrl-L draws an erased screen again, in every view', async () => {

@@ -32,12 +32,12 @@ const SLOW_PAUSE_MS = REQUEST_TIMEOUT_MS + 1000;
 /** The first leader differs between the experiments of a round, and five rounds give each experiment every leader. */
 const ROUNDS = sampleRows([0, 1, 2, 3, 4], 5);
 const SLOW_ROUND = 1;
-/** Every round is played in a terminal of each of these sizes. */
-const SIZES: readonly Size[] = [REQUIRED_SIZE];
+/** The smallest terminal shows a table of the nodes, and the larger one their cards. */
+const SIZES: readonly Size[] = sampleRows([REQUIRED_SIZE, { width: 120, height: 40 }], 2);
 /** An election takes five steps, and each split vote adds about as many. */
 const PRESSES_MAX = 40;
 /** These keys change the rows of the messages: they make a step, scroll, or inject or repair a fault. */
-const KEYS_WITH_ROWS = /^(?:\.|PgUp|\d?[chrxz])$/;
+const KEYS_WITH_ROWS = /^(?:\.|↑|\d?[chrxz])$/;
 const BUILD_INPUTS = [
   'bin',
   'src',
@@ -76,7 +76,7 @@ test('every experiment is played, and every step but the undoing of the edit has
 });
 
 describe.each(SIZES)('at $width×$height', (size) => {
-  for (const round of ROUNDS) {
+  for (const round of size === REQUIRED_SIZE ? ROUNDS : ROUNDS.slice(0, 1)) {
     for (const [i, experiments] of SITTINGS.entries()) {
       const { edit } = at(experiments, 0);
       const titles = experiments.map(({ title }) => title).join(' and ');
@@ -181,7 +181,7 @@ async function runInShell(pty: Pty, command: string): Promise<void> {
 /** Presses hotkeys, and waits for the effect of the last one if the next action could otherwise overtake it. */
 async function pressKeys({ pty }: Student, keys: string): Promise<void> {
   const before = pty.screen();
-  pty.sendKeys(keys);
+  pty.sendKeys(keys === '↑' ? 'Up' : keys);
 
   if (keys === 'q') {
     await pollScreen(pty, 'the shell', (screen) => screen.trimEnd().endsWith(PROMPT));

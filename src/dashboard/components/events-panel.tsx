@@ -17,7 +17,7 @@ export function Events({ dashboard, ...size }: FixedSizeProps): ReactNode {
   const latestEvents = events
     .filter(({ isRoutine }, i) => (isPage ? i < count : isRoutine !== true || i === count - 1))
     .slice(-rowCount);
-  const note = isPage ? `${count} of ${events.length} · PgUp PgDn · Esc close` : 'e all';
+  const note = isPage ? `${count} of ${events.length} · ↑↓ scroll · Esc close` : 'e all';
 
   const timeWidth = Math.max(4, ...latestEvents.map(({ atMs }) => formatSeconds(atMs).length));
   const sourceWidth = latestEvents.some(({ node }) => node > 9) ? 6 : 5;

@@ -5,12 +5,13 @@
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { type KeyAction, adviseRepairs, createContext, describeAction, HOTKEYS, MENU } from '../input/actions.ts';
-import { type DashboardState, type UiState } from '../state/dashboard-state.ts';
-import { makePrintable, measureWidth, wrap } from '../terminal/text.ts';
+import type { DashboardState, Input } from '../state/dashboard-state.ts';
+import { clip, makePrintable, measureWidth, wrap } from '../terminal/text.ts';
 import { Accent, Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 
 type Hint = Pick<KeyAction, 'key' | 'label'>;
 
+const PROMPT_TAIL_WIDTH_MIN = 10;
 const NARROW_GAP = '  ';
 const WIDE_GAP = '    ';
 const NAVIGATION_KEYS: readonly Hint[] = [
@@ -31,12 +32,13 @@ const OPTIONAL_KEYS: readonly string[] = ['/', '.', 'Enter', '←→'];
 const OPTIONAL_KEYS_IN_PAUSE: readonly string[] = ['/', '←→', 'Enter', 'm'];
 const SPACE_LABELS = { paused: 'resume', stepping: 'stop' } as const;
 
-export function countFooterRows({ dashboard, width }: FixedWidthProps): number {
-  return (
-    wrapAlert(dashboard, width).length +
-    wrapNotice(dashboard, width).length +
-    (dashboard.summary.isRemote === true ? 1 : 2)
-  );
+/** Counts the rows of keys, which are always there. */
+export function countKeyRows({ summary }: DashboardState): number {
+  return summary.isRemote === true ? 1 : 2;
+}
+
+export function countNoticeRows({ dashboard, width }: FixedWidthProps): number {
+  return wrapAlert(dashboard, width).length + wrapNotice(dashboard, width).length;
 }
 
 /** The footer. The hotkeys stay visible even while a notice or an input line is shown. */
@@ -119,7 +121,7 @@ function drawHints(hints: readonly Hint[], gap: string): ReactNode {
 }
 
 function drawPrompt(
-  { kind, text }: NonNullable<UiState['input']>,
+  { kind, text, cursor = text.length }: Input,
   { controls, summary }: DashboardState,
   width: number,
 ): ReactNode {
@@ -127,15 +129,19 @@ function drawPrompt(
   const filterHint = summary.isRemote === true ? 'the start of a key' : 'a part of a key';
   const example = kind === 'command' ? controls.commandHint : filterHint;
 
-  // A long line scrolls, so that its end stays visible.
-  let visibleText = makePrintable(text.slice(-width));
-  while (measureWidth(visibleText) > width - help.length - 4) visibleText = visibleText.replace(/^.\p{M}*/su, '');
+  // A long line scrolls, so that the cursor and a little of what follows it stay visible.
+  const textWidth = width - help.length - 4;
+  const tail = makePrintable(text.slice(cursor, cursor + width));
+  const headWidth = textWidth - Math.min(measureWidth(tail), PROMPT_TAIL_WIDTH_MIN);
+  let head = makePrintable(text.slice(0, cursor).slice(-width));
+  while (measureWidth(head) > headWidth) head = head.replace(/^.\p{M}*/su, '');
 
   return (
     <SpaceBetween>
       <Span>
         <Accent>{kind === 'command' ? ': ' : '/ '}</Accent>
-        {visibleText}█{text === '' && <Muted> {example}</Muted>}
+        {head}█{clip(tail, textWidth - measureWidth(head))}
+        {text === '' && <Muted> {example}</Muted>}
       </Span>
       <Muted>{help}</Muted>
     </SpaceBetween>

@@ -25,8 +25,8 @@ export function Messages({ dashboard, diagram, ...size }: FixedSizeProps & { dia
   const rows = (heldMessages?.rows.slice(0, heldMessages.count) ?? diagram.rows).slice(-lineCount);
   const keysText =
     heldMessages === undefined
-      ? 'PgUp scroll · i close'
-      : `held at ${heldMessages.count} of ${heldMessages.rows.length} · End resume`;
+      ? '↑↓ scroll · i close'
+      : `held at ${heldMessages.count} of ${heldMessages.rows.length} · End newest`;
   const countsText = `not drawn: ${diagram.heartbeatCount} heartbeats, ${diagram.loadCount} of the load`;
 
   // A node that has been removed keeps its lane while its arrows are in sight.

@@ -7,13 +7,14 @@ import {
   type Layout,
   PANEL_CHROME_ROWS,
   planLayout,
+  planMessageLayout,
   type Size,
   isTooSmall,
 } from '../terminal/layout.ts';
 import type { DashboardState } from '../state/dashboard-state.ts';
 import { Details } from './details.tsx';
 import { Events } from './events-panel.tsx';
-import { countFooterRows, Footer } from './footer.tsx';
+import { countKeyRows, countNoticeRows, Footer } from './footer.tsx';
 import { countHeaderRows, Header } from './header.tsx';
 import { Keyspace, getKeyspaceMinWidth } from './keyspace-panel.tsx';
 import { Messages } from './messages-panel.tsx';
@@ -21,14 +22,10 @@ import { NodeCards, NodeTable } from './nodes.tsx';
 import { Help, Menu } from './pages.tsx';
 import type { FixedSizeProps } from './theme.tsx';
 import { ThroughputChart } from './throughput.tsx';
-import { countTourRows, TourPanel } from './tour-panel.tsx';
+import { countLongestPageRows, countTourRows, TourPanel } from './tour-panel.tsx';
 
 /** The menu, the help and the details of a node need this many rows. */
 const PAGE_ROWS_PREFERRED = 18;
-/** The logs stay on the screen if this many rows remain for the messages, which is enough for an election. */
-const MESSAGE_ROWS_PREFERRED = 14;
-/** In a pause, the logs and the timers matter more than old messages, and only the latest step has to fit. */
-const MESSAGE_ROWS_IN_PAUSE = 6;
 const PAGES = { details: Details, menu: Menu, help: Help, events: Events };
 const EVENTS_WIDTH_MIN = 24;
 
@@ -37,17 +34,25 @@ interface ScreenProps {
   readonly terminal: Size;
 }
 
-type BodyProps = FixedSizeProps & { readonly layout: Layout };
+type BodyProps = FixedSizeProps & { readonly layout: Layout; readonly steadyHeight: number };
 
 /** Returns the area between the header and the tour or the footer, and its layout. */
 function planBody({ dashboard, terminal }: ScreenProps): BodyProps & { readonly tourRows: number } {
   // The last row and the last column stay empty. Ink ends a frame with a line break, which would scroll a full screen.
   // Ink also ends each line with "erase to the end of the line", which would erase a character in the last column.
   const width = terminal.width - 1;
-  const rows = terminal.height - 1 - countHeaderRows(dashboard) - countFooterRows({ dashboard, width });
+  const steadyRows = terminal.height - 1 - countHeaderRows(dashboard) - countKeyRows(dashboard);
+  const rows = steadyRows - countNoticeRows({ dashboard, width });
   const tourRows = countTourRows({ dashboard, width }, rows - PANEL_CHROME_ROWS - dashboard.nodes.length);
-  const height = rows - tourRows;
-  return { dashboard, width, height, tourRows, layout: planLayout({ width, height }, dashboard.nodes.length) };
+  const steadyHeight = steadyRows - (tourRows > 0 ? countLongestPageRows(width) : 0);
+  const body = { width, height: rows - tourRows, steadyHeight };
+
+  const { nodes, messages, uiState, summary } = dashboard;
+  const layout =
+    messages !== undefined && uiState.page === undefined
+      ? planMessageLayout(body, nodes.length, summary.pause !== undefined)
+      : planLayout(body, nodes.length);
+  return { dashboard, ...body, tourRows, layout };
 }
 
 /** Returns how many rows of keys fit into the keyspace panel. */
@@ -76,17 +81,13 @@ export function Screen({ dashboard, terminal }: ScreenProps): ReactNode {
 }
 
 function Body(props: BodyProps): ReactNode {
-  const { dashboard, layout, width, height } = props;
+  const { dashboard, layout, width, height, steadyHeight } = props;
   if (dashboard.uiState.page === undefined && dashboard.messages !== undefined) {
-    const rowsBelowCards = height - (layout.hasCards ? CARD_ROWS : 0);
-    const rowsBelowLogs = rowsBelowCards - PANEL_CHROME_ROWS - dashboard.nodes.length;
-    const hasLogs = rowsBelowLogs >= (dashboard.summary.pause ? MESSAGE_ROWS_IN_PAUSE : MESSAGE_ROWS_PREFERRED);
-    const panelHeight = hasLogs ? rowsBelowLogs : rowsBelowCards;
     return (
       <>
         {layout.hasCards && <NodeCards {...props} />}
-        {hasLogs && <NodeTable {...props} layout={{ ...layout, logGap: 0 }} />}
-        <Messages dashboard={dashboard} diagram={dashboard.messages} width={width} height={panelHeight} />
+        {layout.hasLogs && <NodeTable {...props} />}
+        <Messages dashboard={dashboard} diagram={dashboard.messages} width={width} height={layout.lowerPanelHeight} />
       </>
     );
   }
@@ -102,7 +103,7 @@ function Body(props: BodyProps): ReactNode {
   }
 
   const Page = PAGES[dashboard.uiState.page];
-  const hasCards = layout.hasCards && height - CARD_ROWS >= PAGE_ROWS_PREFERRED;
+  const hasCards = layout.hasCards && steadyHeight - CARD_ROWS >= PAGE_ROWS_PREFERRED;
   return (
     <>
       {hasCards && <NodeCards {...props} />}

@@ -14,8 +14,11 @@ const PAGE_CELLS_MAX = 375;
  */
 export function countTourRows({ dashboard: { tour, uiState }, width }: FixedWidthProps, spareRows: number): number {
   if (tour === undefined || uiState.page !== undefined) return 0;
-  const longestPageRows = 2 + Math.ceil(PAGE_CELLS_MAX / (width - 4));
-  return Math.max(2 + wrapPage(tour, width).length, Math.min(longestPageRows, spareRows));
+  return Math.max(2 + wrapPage(tour, width).length, Math.min(countLongestPageRows(width), spareRows));
+}
+
+export function countLongestPageRows(width: number): number {
+  return 2 + Math.ceil(PAGE_CELLS_MAX / (width - 4));
 }
 
 /** Draws a page of the tour. An instruction to the user is bold. */

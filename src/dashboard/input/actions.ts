@@ -3,6 +3,7 @@
  * prompt.
  */
 import { at } from '../../lib/assert.ts';
+import { REAL_COMMAND_NAMES } from '../../script/commands.ts';
 import {
   type Controls,
   type NodeFault,
@@ -82,6 +83,7 @@ const REPAIRS: readonly (readonly [faults: readonly NodeFault[], repair: string]
 export const STORE_CONTROLS: Controls = {
   unavailableKeys: [],
   commandHint: 'set KEY VALUE · get KEY · del KEY · crash n1',
+  commandNames: REAL_COMMAND_NAMES,
   commandHelp: [
     ['set x 1', 'write a key'],
     ['get x, del x', 'read, delete key'],

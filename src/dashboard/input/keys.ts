@@ -5,11 +5,13 @@
 import type { Key as InkKey } from 'ink';
 import { type KeyAction, HOTKEYS, MENU, type ActionContext, createContext } from './actions.ts';
 import { NEEDS_DEMO_MESSAGE } from '../../script/action.ts';
-import type { UiState, DashboardState } from '../state/dashboard-state.ts';
+import { parseCommand } from '../../script/commands.ts';
+import type { DashboardState, Input, Notice, UiState } from '../state/dashboard-state.ts';
 import { makePrintable } from '../terminal/text.ts';
 import { countEventsToBottom } from '../state/timeline.ts';
 
 const INPUT_CHARACTERS_MAX = 4096;
+const HISTORY_MAX = 100;
 const PAGE_KEYS: Readonly<Record<string, UiState['page']>> = { return: 'details', m: 'menu', e: 'events', '?': 'help' };
 /** This many events fit on the smallest page, even if each takes two lines. */
 const PAGE_EVENTS = 6;
@@ -18,6 +20,10 @@ const PAGE_MESSAGES = 5;
 /** The names that keys have on the screen, and in `Controls.unavailableKeys`. */
 const KEY_NAMES: Readonly<Record<string, string>> = { return: 'Enter', ' ': 'Space' };
 const SCROLL_STEPS: Readonly<Record<string, number>> = { pageUp: -1, pageDown: 1, home: -Infinity, end: Infinity };
+/** Many laptops have no PgUp key, and terminals send these arrows for the wheel. They scroll by a row, not by a page. */
+const SCROLL_ROWS: Readonly<Record<string, number>> = { upArrow: -1, downArrow: 1 };
+/** An input method for Chinese or Japanese sends these for `.` and `>`, instead of their full-width forms. */
+const IDEOGRAPHIC_KEYS: Readonly<Record<string, string>> = { '。': '.', '｡': '.', '》': '>' };
 
 /** The effect of a key press: changes to the controls, and requests for the session to carry out. */
 interface KeyResult extends Partial<UiState> {
@@ -64,7 +70,7 @@ export function createKeyDecoder(): (input: string, key: Partial<InkKey>, isTypi
 
     if (isPasting && key.ctrl !== true) return [PASTED + input];
     // Some terminals send no marks, but nobody presses hotkeys so fast that several words arrive at once.
-    if (!isTyping && /^[^:/]*\w \w/.test(input)) return [PASTED + input];
+    if (!isTyping && /^[^:/]*\w \w/.test(toHalfWidth(input))) return [PASTED + input];
     return splitKeys(input, key);
   };
 }
@@ -86,24 +92,31 @@ export function splitKeys(input: string, key: Partial<InkKey>): readonly string[
   const keys = Array.from(input.replaceAll('\r\n', '\r'), (character) => CONTROL_CHARACTERS[character] ?? character);
   // A terminal sends the same bytes for Escape followed quickly by a key as for Alt with that key. When in doubt, the
   // cluster is left alone: no fault is injected, and the demo does not quit, which would delete its data.
-  const isDestructive = input === 'q' || HOTKEYS.some((hotkey) => hotkey.key === input);
+  const character = toHalfWidth(input);
+  const isDestructive = character === 'q' || HOTKEYS.some((hotkey) => hotkey.key === character);
   if (key.meta === true && isDestructive) return [`alt+${input}`];
   return key.meta === true && keys.length > 0 ? ['escape', ...keys] : keys;
 }
 
-/** Returns the effect of a key press. `key` is one of the strings that {@link splitKeys} returns. */
-export function handleKey(key: string, dashboard: DashboardState): KeyResult {
-  const { uiState } = dashboard;
+/** Replaces the full-width characters of an input method with those that are printed on their keys. */
+export function toHalfWidth(text: string): string {
+  return text.replaceAll(/[\u3000。｡》！-～]/g, (each) => IDEOGRAPHIC_KEYS[each] ?? each.normalize('NFKC'));
+}
+
+/** Returns the effect of a key press. `typedKey` is one of the strings that {@link splitKeys} returns. */
+export function handleKey(typedKey: string, dashboard: DashboardState): KeyResult {
+  const { uiState, controls } = dashboard;
+  const key = toHalfWidth(typedKey);
   const context = createContext(dashboard);
   if (key === 'ctrl+c') return { shouldQuit: true };
   // terminal.ts suspends the process at Ctrl-Z, and dashboard.tsx redraws the screen at Ctrl-L.
   if (key === 'ctrl+z' || key === 'ctrl+l') return {};
 
-  if (uiState.input !== undefined) return editInput(key, uiState.input);
+  if (uiState.input !== undefined) return editInput(typedKey, uiState.input, uiState.history, controls.commandNames);
   if (key.startsWith(PASTED)) {
     return createWarningResult('Pasted text is ignored here. Press : first to paste a command.');
   }
-  if (dashboard.controls.unavailableKeys.includes(KEY_NAMES[key] ?? key)) {
+  if (controls.unavailableKeys.includes(KEY_NAMES[key] ?? key)) {
     if (key === ' ' || key === '.') return createWarningResult(`${NEEDS_DEMO_MESSAGE}.`);
     return createWarningResult('This key does nothing here. Press ? for the list of keys.');
   }
@@ -111,9 +124,10 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
   // An open page gets its own keys before the hotkeys do.
   const item = uiState.page === 'menu' ? MENU.find((each) => each.key === key) : undefined;
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
-  const step = SCROLL_STEPS[key];
-  if (step !== undefined && uiState.page === 'events') return scrollEvents(step, dashboard);
-  if (step !== undefined && areMessagesInSight(uiState)) return scrollMessages(step, dashboard);
+  const isScrollKey = key in SCROLL_STEPS || key in SCROLL_ROWS;
+  if (isScrollKey && uiState.page === 'events') return scrollEvents(countScrolledRows(key, PAGE_EVENTS), dashboard);
+  if (isScrollKey && areMessagesInSight(uiState))
+    return scrollMessages(countScrolledRows(key, PAGE_MESSAGES), dashboard);
   return (
     handlePauseKey(key, dashboard) ??
     handleHotkey(key, context) ??
@@ -123,32 +137,90 @@ export function handleKey(key: string, dashboard: DashboardState): KeyResult {
 }
 
 /** Returns the effect of a key on the line that is being typed. */
-export function editInput(key: string, { kind, text }: NonNullable<UiState['input']>): KeyResult {
-  const setText = (newText: string): KeyResult => ({
-    input: { kind, text: newText },
-    ...(kind === 'filter' ? { filter: newText, scrollOffset: 0 } : {}),
-  });
+export function editInput(
+  key: string,
+  input: Input,
+  history: readonly string[] = [],
+  commandNames: readonly string[] = [],
+): KeyResult {
+  const { kind, text, cursor = text.length } = input;
+  const head = text.slice(0, cursor);
+  const tail = text.slice(cursor);
+  /** Puts the cursor between the two parts of the new line. */
+  const setLine = (newHead: string, newTail: string): KeyResult => {
+    const newText = newHead + newTail;
+    return {
+      input: { ...input, text: newText, cursor: newTail === '' ? undefined : newHead.length },
+      ...(kind === 'filter' && newText !== text ? { filter: newText, scrollOffset: 0 } : {}),
+    };
+  };
 
+  const shorterHead = head.replace(/.$/su, '');
+  const shorterTail = tail.replace(/^./su, '');
   switch (key) {
     case 'return':
-      return { input: undefined, ...(kind === 'command' ? submitCommand(text.trim()) : {}) };
+      return { input: undefined, ...(kind === 'command' ? submitCommand(text.trim(), history) : {}) };
     case 'escape':
-      return { ...setText(''), input: undefined };
+      return { ...setLine('', ''), input: undefined };
     case 'backspace':
-      return setText(text.replace(/.$/su, ''));
+      return setLine(shorterHead, tail);
     case 'ctrl+u':
-      return setText('');
-    default:
+      return setLine('', tail);
+    case 'leftArrow':
+      return setLine(shorterHead, text.slice(shorterHead.length));
+    case 'rightArrow':
+      return setLine(text.slice(0, text.length - shorterTail.length), shorterTail);
+    case 'home':
+      return setLine('', text);
+    case 'end':
+      return setLine(text, '');
+    case 'upArrow':
+    case 'downArrow':
+      return kind === 'command' ? recallCommand(key === 'upArrow' ? -1 : 1, input, history) : {};
+    case 'tab': {
+      if (kind !== 'command' || /\S\s/.test(head)) return {};
+      const { completion, notice } = completeName(toHalfWidth(head).trim(), commandNames);
+      return { ...setLine(completion, tail.trimStart()), notice };
+    }
+    default: {
       if (!key.startsWith(PASTED) && !/^\P{Cc}$/u.test(key)) return {};
       // A pasted line break becomes a space, so that it does not run the command.
-      return setText((text + key.replace(PASTED, '').replaceAll(/\p{Cc}+/gu, ' ')).slice(0, INPUT_CHARACTERS_MAX));
+      const typedText = key.replace(PASTED, '').replaceAll(/\p{Cc}+/gu, ' ');
+      return setLine((head + typedText).slice(0, INPUT_CHARACTERS_MAX - tail.length), tail);
+    }
   }
 }
 
-function submitCommand(command: string): KeyResult {
+/** Moves through the history. Beyond its newest command lies the line that was being typed. */
+function recallCommand(step: number, { kind, text, recalled }: Input, history: readonly string[]): KeyResult {
+  const { position: oldPosition, draft } = recalled ?? { position: history.length, draft: text };
+  const position = oldPosition + step;
+  if (position < 0 || position > history.length) return {};
+  return { input: { kind, text: history[position] ?? draft, recalled: { position, draft } } };
+}
+
+/** Completes a name as far as it is certain. If several names match, the notice lists them. */
+function completeName(start: string, names: readonly string[]): { completion: string; notice?: Notice } {
+  const matches = names.filter((name) => name.startsWith(start)).toSorted();
+  const [first] = matches;
+  if (first === undefined)
+    return { completion: start, notice: { text: 'No command begins like that.', tone: 'warning' } };
+  if (matches.length === 1) return { completion: `${first} ` };
+
+  let completion = first;
+  for (const name of matches) while (!name.startsWith(completion)) completion = completion.slice(0, -1);
+  return { completion, notice: { text: matches.join(' '), tone: 'plain' } };
+}
+
+function submitCommand(line: string, oldHistory: readonly string[]): KeyResult {
+  if (line === '') return {};
+  // Keys and values may be full-width on purpose, so a line is converted only if it is no command as it stands.
+  const command = parseCommand(line).kind === 'ok' ? line : toHalfWidth(line);
   if (command === 'q' || command === 'quit') return { shouldQuit: true };
   if (command === '?' || command === 'help') return { page: 'help' };
-  return command === '' ? {} : { commands: [command] };
+
+  const history = oldHistory.at(-1) === command ? oldHistory : [...oldHistory, command].slice(-HISTORY_MAX);
+  return { commands: [command], history };
 }
 
 /** Space interrupts a step without ending the pause. A step brings the newest messages into sight. */
@@ -173,19 +245,23 @@ function startAction({ toCommands, refusal }: KeyAction, context: ActionContext)
   return text.startsWith('remove') ? { input: { kind: 'command', text } } : { commands };
 }
 
-function scrollEvents(step: number, dashboard: DashboardState): KeyResult {
+function countScrolledRows(key: string, pageRows: number): number {
+  return SCROLL_ROWS[key] ?? (SCROLL_STEPS[key] ?? 0) * pageRows;
+}
+
+function scrollEvents(rowCount: number, dashboard: DashboardState): KeyResult {
   const { events } = dashboard;
   const oldCount = countEventsToBottom(dashboard);
-  const count = Math.min(events.length, Math.max(PAGE_EVENTS, oldCount + step * PAGE_EVENTS));
+  const count = Math.min(events.length, Math.max(PAGE_EVENTS, oldCount + rowCount));
   if (count === oldCount) return createWarningResult('There are no more events in this direction.');
   return { bottomEvent: count === events.length ? undefined : events[count - 1] };
 }
 
 /** New messages would move and fold the rows, so scrolling works on the rows as they were when it began. */
-function scrollMessages(step: number, { messages, uiState: { heldMessages } }: DashboardState): KeyResult {
+function scrollMessages(rowCount: number, { messages, uiState: { heldMessages } }: DashboardState): KeyResult {
   const rows = heldMessages?.rows ?? messages?.rows ?? [];
   const oldCount = heldMessages?.count ?? rows.length;
-  const count = Math.min(rows.length, Math.max(PAGE_MESSAGES, oldCount + step * PAGE_MESSAGES));
+  const count = Math.min(rows.length, Math.max(PAGE_MESSAGES, oldCount + rowCount));
   if (count === oldCount) return createWarningResult('There are no more messages in this direction.');
   return { heldMessages: count === rows.length ? undefined : { rows, count } };
 }
@@ -260,7 +336,7 @@ function handleNavigationKey(key: string, context: ActionContext): KeyResult | u
       if (!/^[1-9]$/.test(key)) return undefined;
       return nodes.some(({ id }) => id === Number(key))
         ? select(Number(key))
-        : createWarningResult(`There is no n${key}. The arrow keys select a node.`);
+        : createWarningResult(`There is no n${key}. ← and → select a node.`);
   }
 }
 

@@ -69,6 +69,8 @@ export interface Controls {
   readonly unavailableKeys: readonly string[];
   /** The examples that the empty prompt shows. */
   readonly commandHint: string;
+  /** The names that Tab completes. */
+  readonly commandNames: readonly string[];
   readonly commandHelp: readonly HelpRow[];
 }
 
@@ -85,7 +87,9 @@ export interface UiState {
   /** While the messages are scrolled back, the rows as they were then, and the number of rows up to the bottom. */
   readonly heldMessages?: (Pick<MessageDiagram, 'rows'> & { readonly count: number }) | undefined;
   /** The line that is being typed. */
-  readonly input?: { readonly kind: 'command' | 'filter'; readonly text: string } | undefined;
+  readonly input?: Input | undefined;
+  /** The latest commands that were typed, oldest first. */
+  readonly history?: readonly string[];
   /** The keyspace shows the keys that contain `filter`, starting at the position `scrollOffset`. */
   readonly filter: string;
   readonly scrollOffset: number;
@@ -94,6 +98,16 @@ export interface UiState {
    * changes.
    */
   readonly notice?: Notice | undefined;
+}
+
+/** A line that is being typed. */
+export interface Input {
+  readonly kind: 'command' | 'filter';
+  readonly text: string;
+  /** The offset of the cursor in `text`. By default the cursor is at the end. */
+  readonly cursor?: number | undefined;
+  /** While the line is an earlier command, its position in the history, and what had been typed before. */
+  readonly recalled?: { readonly position: number; readonly draft: string } | undefined;
 }
 
 export interface Notice extends EventText {

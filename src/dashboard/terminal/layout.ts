@@ -20,6 +20,12 @@ const CARD_WIDTH_MIN = 22;
  * keyspace and the events.
  */
 const LOWER_PANEL_ROWS_PREFERRED = 10;
+/** The messages need this many rows below the cards, which is enough for an election. */
+const MESSAGE_ROWS_BELOW_CARDS = 14;
+/** The logs matter more than the cards, so the messages leave more room to them. */
+const MESSAGE_ROWS_BELOW_LOGS = 11;
+/** In a pause, the logs and the timers matter even more than old messages, and only the latest step has to fit. */
+const MESSAGE_ROWS_IN_PAUSE = 8;
 
 export interface Layout {
   /**
@@ -27,9 +33,11 @@ export interface Layout {
    * nodes and logs.
    */
   readonly hasCards: boolean;
+  /** Only the messages can take the place of the logs. */
+  readonly hasLogs: boolean;
   /** The number of blank lines between two logs. */
   readonly logGap: number;
-  /** The rows that remain for the keyspace and the events. */
+  /** The rows that remain for the keyspace and the events, or for the messages. */
   readonly lowerPanelHeight: number;
   /** Whether throughput has a panel. Otherwise the header shows it. */
   readonly hasChart: boolean;
@@ -39,20 +47,41 @@ export function isTooSmall({ width, height }: Size): boolean {
   return width < SIZE_MIN.width || height < SIZE_MIN.height;
 }
 
-/** Plans the area between the header and the footer. */
-export function planLayout({ width, height }: Size, nodeCount: number): Layout {
-  const rowsBelowLogs = height - PANEL_CHROME_ROWS - nodeCount;
-  const hasCards =
-    width >= Math.max(100, nodeCount * CARD_WIDTH_MIN - 1) &&
-    rowsBelowLogs - CARD_ROWS >= LOWER_PANEL_ROWS_PREFERRED - 2;
+/** The area between the header and the footer. */
+export interface Body extends Size {
+  /**
+   * The height without notices and alerts. It alone chooses the panels, which would otherwise come and go with each
+   * notice. A notice takes its rows from the lowest panel.
+   */
+  readonly steadyHeight: number;
+}
+
+/** Plans the nodes, with the keyspace and the events below them. */
+export function planLayout({ width, height, steadyHeight }: Body, nodeCount: number): Layout {
+  const rowsBelowLogs = steadyHeight - PANEL_CHROME_ROWS - nodeCount;
+  const hasCards = canFitCards(width, nodeCount) && rowsBelowLogs - CARD_ROWS >= LOWER_PANEL_ROWS_PREFERRED - 2;
 
   const spareRows = rowsBelowLogs - (hasCards ? CARD_ROWS : 0);
   const logGap = spareRows - (nodeCount - 1) >= LOWER_PANEL_ROWS_PREFERRED + CHART_ROWS - 1 ? 1 : 0;
-  const lowerPanelHeight = spareRows - logGap * (nodeCount - 1);
+  const lowerRows = spareRows - logGap * (nodeCount - 1);
   return {
     hasCards,
+    hasLogs: true,
     logGap,
-    lowerPanelHeight,
-    hasChart: lowerPanelHeight >= LOWER_PANEL_ROWS_PREFERRED + CHART_ROWS - 1,
+    lowerPanelHeight: lowerRows - (steadyHeight - height),
+    hasChart: lowerRows >= LOWER_PANEL_ROWS_PREFERRED + CHART_ROWS - 1,
   };
+}
+
+/** Plans the nodes, with the messages below them. */
+export function planMessageLayout({ width, height, steadyHeight }: Body, nodeCount: number, isPaused: boolean): Layout {
+  const logRows = PANEL_CHROME_ROWS + nodeCount;
+  const hasLogs = steadyHeight - logRows >= (isPaused ? MESSAGE_ROWS_IN_PAUSE : MESSAGE_ROWS_BELOW_LOGS);
+  const hasCards = canFitCards(width, nodeCount) && steadyHeight - logRows - CARD_ROWS >= MESSAGE_ROWS_BELOW_CARDS;
+  const lowerPanelHeight = height - (hasLogs ? logRows : 0) - (hasCards ? CARD_ROWS : 0);
+  return { hasCards, hasLogs, logGap: 0, lowerPanelHeight, hasChart: false };
+}
+
+function canFitCards(width: number, nodeCount: number): boolean {
+  return width >= Math.max(100, nodeCount * CARD_WIDTH_MIN - 1);
 }

@@ -26,6 +26,7 @@ export class RemoteSource implements DashboardSource {
   readonly controls: Controls = {
     unavailableKeys: [':', 'Space', '.', 'i', 'm', 't', ...HOTKEYS.map(({ key }) => key)],
     commandHint: '',
+    commandNames: [],
     commandHelp: [],
   };
   readonly timeline: Timeline = new Timeline();

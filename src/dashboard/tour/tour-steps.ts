@@ -621,7 +621,7 @@ function findStaleNode(view: ClusterView): NodeView | undefined {
 
 /** The sentence holds whether or not the messages are open, which the tour does not know. */
 function pointToMessages(subject: string): string {
-  return `See ${subject} in the messages: i opens and closes them, and PgUp goes back.`;
+  return `See ${subject} in the messages: i opens and closes them, and ↑ goes back.`;
 }
 
 function getLastIndex({ status }: NodeView): number {

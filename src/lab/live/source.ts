@@ -35,6 +35,9 @@ export class LiveSource implements DashboardSource {
   readonly controls: Controls = {
     unavailableKeys: ['Enter', 'Space', '.', 'i', 'm', 't'],
     commandHint: 'set KEY VALUE · crash n1 · cut n1>n2',
+    commandNames: 'crash restart freeze thaw isolate rejoin partition heal cut slow lossy set get load snapshot'.split(
+      ' ',
+    ),
     commandHelp: [
       ...STORE_CONTROLS.commandHelp.filter(([syntax]) => /^(set|crash|partition|cut|slow|lossy) /.test(syntax)),
       ['snapshot n1', 'needs stage 5'],

@@ -62,7 +62,7 @@ function observe(previous: readonly Member[], ...answers: readonly (NodeStatus |
 function draw(members: readonly Member[], terminal = SMALL_TERMINAL, page?: UiState['page']): string {
   const dashboard = {
     uiState: { filter: '', scrollOffset: 0, page },
-    controls: { unavailableKeys: [], commandHint: '', commandHelp: [] },
+    controls: { unavailableKeys: [], commandHint: '', commandNames: [], commandHelp: [] },
     selectedNodeId: 1,
     summary: summarizeRemoteCluster(members),
     nodes: summarizeMembers(members),
