@@ -369,7 +369,7 @@ export class Handshakes {
   #describeRejections(id: NodeId): readonly string[] {
     const rejection = this.#peers.get(id)?.handshake.receivedRejection;
     const reason = this.getRejectReason(id);
-    const isRejected = rejection !== undefined && rejection.configIndex >= this.#configIndex;
+    const isRejected = rejection !== undefined && this.#isCurrent(id, rejection);
     return [
       ...(reason === undefined ? [] : [PEER_PROBLEMS.rejects(id, reason)]),
       ...(isRejected ? [PEER_PROBLEMS.isRejectedBy(id, rejection.reason)] : []),
@@ -491,11 +491,24 @@ export class Handshakes {
     const peer = this.#peers.get(from);
     if (peer === undefined || rejection.runId !== this.#options.runId) return false;
     peer.dataLossRejection = rejection.why === 'wiped' ? rejection : undefined;
-    if (rejection.configIndex < this.#configIndex) return false;
+    if (!this.#isCurrent(from, rejection)) return false;
     const isNew = peer.loggedReceivedReason !== rejection.reason;
     peer.handshake.receivedRejection = rejection;
     peer.loggedReceivedReason = rejection.reason;
     return isNew;
+  }
+
+  /**
+   * Whether a rejection still holds. That of a member holds until this node is added again. It must not be compared
+   * with `#configIndex`, because after a start that is the index of this node's snapshot, and may lie far beyond the
+   * last change of the members.
+   *
+   * A node that is no member here was either removed, and then its rejection has ended, or it was added after the end
+   * of this node's log. Only in the second case is its configuration beyond that log, and so beyond any snapshot of it.
+   */
+  #isCurrent(from: NodeId, { configIndex }: Rejection): boolean {
+    const isMember = this.#peers.get(from)?.addedAtIndex !== undefined;
+    return configIndex >= (isMember ? this.#ownAddedAtIndex : this.#configIndex);
   }
 
   /** Whether a member rejects this node, because this node was removed or has lost its directory. */
@@ -511,7 +524,7 @@ export class Handshakes {
   get receivedRejectionText(): string | undefined {
     for (const [id, { addedAtIndex, isRestored, handshake }] of this.#peers) {
       const { isAccepted, receivedRejection } = handshake;
-      if (receivedRejection === undefined || receivedRejection.configIndex < this.#configIndex) continue;
+      if (receivedRejection === undefined || !this.#isCurrent(id, receivedRejection)) continue;
       const mustYield = isRestored && addedAtIndex !== undefined && canAdoptRestoreId(this.#getOwnState(id));
       if (isAccepted || mustYield) return PEER_PROBLEMS.isRejectedBy(id, receivedRejection.reason);
     }
@@ -520,10 +533,8 @@ export class Handshakes {
 
   /** Says which member rejects this node for lost data, until it is removed or this node is added again. */
   get dataLossText(): string | undefined {
-    for (const [id, { addedAtIndex, dataLossRejection: rejection }] of this.#peers) {
-      // An empty node does not know the members that were added later, but their configuration is newer than its own.
-      const configIndexMin = addedAtIndex === undefined ? this.#configIndex : this.#ownAddedAtIndex;
-      const isCurrent = rejection !== undefined && rejection.configIndex >= configIndexMin;
+    for (const [id, { dataLossRejection: rejection }] of this.#peers) {
+      const isCurrent = rejection !== undefined && this.#isCurrent(id, rejection);
       if (isCurrent) return PEER_PROBLEMS.isRejectedBy(id, rejection.reason);
     }
     return undefined;

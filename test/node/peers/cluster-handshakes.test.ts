@@ -8,7 +8,7 @@ import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { SoloNode, createHello } from '../solo.ts';
-import { changeMembers } from './restored-cluster.ts';
+import { STARTS, changeMembers, listProblems, restartFromSnapshots } from './restored-cluster.ts';
 
 describe('a node after a handshake', () => {
   // The peers report the log index at which this node was removed, or 0 if they know of no removal.
@@ -106,7 +106,7 @@ test('a restarted node still lists the last client address of a member that is d
 const WRITE = createWriteRequest(createPut('a', '1'));
 
 /** Lets n1 and n2 lose their directories and elect a leader, while n3 is down with the log. */
-function startEmptyMajority(): NodeNetwork {
+function startEmptyMajority(hasSnapshot: boolean): NodeNetwork {
   const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
   cluster.runUntilElected();
   cluster.stopChecking();
@@ -114,6 +114,7 @@ function startEmptyMajority(): NodeNetwork {
   for (const id of [1, 2]) cluster.wipe(id);
   for (const id of [1, 2]) cluster.start(id);
   cluster.runUntilElected();
+  if (hasSnapshot) restartFromSnapshots(cluster, [1, 2]);
   return cluster;
 }
 
@@ -122,11 +123,11 @@ function startAndSettle(cluster: NodeNetwork, id: number): void {
   cluster.run(cluster.nowMs + 2000);
 }
 
-describe('nodes that a member rejects for lost data', () => {
+describe.each(STARTS)('$nodes that a member rejects for lost data', ({ hasSnapshot }) => {
   const refusal = { code: 'unavailable', message: expect.stringMatching(/refused by n3: n. is on a new data dir/) };
 
   test('serve no keys, also during a reconnection and after that member has stopped', () => {
-    const cluster = startEmptyMajority();
+    const cluster = startEmptyMajority(hasSnapshot);
     startAndSettle(cluster, 3);
     for (const id of [1, 2]) expect(cluster.submitAndWait(id, createGetRequest('a'))).toMatchObject(refusal);
 
@@ -137,14 +138,14 @@ describe('nodes that a member rejects for lost data', () => {
   });
 
   test('serve no keys after they have changed their own configuration', () => {
-    const cluster = startEmptyMajority();
+    const cluster = startEmptyMajority(hasSnapshot);
     changeMembers(cluster, { kind: 'addLearner', node: cluster.join(), address: '' });
     startAndSettle(cluster, 3);
     expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE)).toMatchObject(refusal);
   });
 
   test('serve on if they have taken a write', () => {
-    const cluster = startEmptyMajority();
+    const cluster = startEmptyMajority(hasSnapshot);
     cluster.submitAndWait(cluster.runUntilElected().id, WRITE);
     startAndSettle(cluster, 3);
     expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
@@ -152,7 +153,7 @@ describe('nodes that a member rejects for lost data', () => {
   });
 
   test('serve again once that member is empty too', () => {
-    const cluster = startEmptyMajority();
+    const cluster = startEmptyMajority(hasSnapshot);
     startAndSettle(cluster, 3);
     cluster.wipe(3);
     startAndSettle(cluster, 3);
@@ -173,4 +174,56 @@ test('a rejection for another reason does not stop a store that was never writte
 
   expect(cluster.host(1).runningNode.status().problems.join()).toContain('refused by n3: n1 runs on an old copy');
   expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
+});
+
+describe.each(STARTS)('$nodes', ({ hasSnapshot }) => {
+  /** Only n3 has seen the boot ids that the copies of the other two lack. All nodes are down at the end. */
+  function createOldCopies(): NodeNetwork {
+    const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+    cluster.submitAndWait(cluster.runUntilElected().id, WRITE);
+    if (hasSnapshot) restartFromSnapshots(cluster, [1, 2]);
+    for (const id of [1, 2]) cluster.backUp(id);
+    for (const id of [1, 2]) cluster.crash(id);
+    for (const id of [1, 2]) startAndSettle(cluster, id);
+
+    cluster.stopChecking();
+    for (const id of [1, 2, 3]) cluster.crash(id);
+    for (const id of [1, 2]) cluster.restoreBackup(id);
+    return cluster;
+  }
+
+  test('elect no leader on old copies while a member refuses them', () => {
+    const cluster = createOldCopies();
+    for (const id of [3, 1, 2]) startAndSettle(cluster, id);
+    expect(cluster.leader).toBeUndefined();
+    for (const id of [1, 2]) expect(listProblems(cluster, id)).toContain(`refused by n3: n${id} runs on an old copy`);
+  });
+
+  test('ignore the refusal of a member that they have removed since', () => {
+    const cluster = createOldCopies();
+    for (const id of [1, 2]) startAndSettle(cluster, id);
+    changeMembers(cluster, { kind: 'remove', node: 3 });
+    startAndSettle(cluster, 3);
+    for (const id of [1, 2]) cluster.reconnect(3, id);
+    cluster.run(cluster.nowMs + 2000);
+    for (const id of [1, 2]) expect(cluster.host(id).runningNode.localStatus().local.isRefused).toBe(false);
+  });
+
+  test('are no longer refused once they were removed and added again', () => {
+    const cluster = new NodeNetwork({ nodes: 3, seed: 1 });
+    cluster.runUntilElected();
+    if (hasSnapshot) restartFromSnapshots(cluster, [3]);
+    cluster.backUp(3);
+    cluster.crash(3);
+    startAndSettle(cluster, 3);
+    cluster.crash(3);
+    cluster.restoreBackup(3);
+    startAndSettle(cluster, 3);
+    expect(listProblems(cluster, 3)).toMatch(/refused by n1: n3 runs on an old copy/);
+
+    changeMembers(cluster, { kind: 'remove', node: 3 });
+    changeMembers(cluster, { kind: 'add', node: 3, address: '' });
+    expect(listProblems(cluster, 3)).toBe('');
+    expect(cluster.submitAndWait(3, WRITE).kind).toBe('done');
+  });
 });

@@ -514,22 +514,26 @@ describe('Handshakes during membership changes', () => {
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
   });
 
-  test('considers itself rejected only if the rejecting member has a newer configuration', () => {
-    const rejection = { kind: 'rejection', why: 'removed', reason: 'go', configIndex: 5, runId: 5 } as const;
-    const nodeBehind = openHandshakes(createDurableDisk(), { index: 4 });
-    expect(nodeBehind.recordRejection(2, rejection)).toBe(true);
-    // The rejection does not count before the handshake, because the peer may belong to another cluster.
-    expect(nodeBehind.isRejected).toBe(false);
-    nodeBehind.handleHello(2, createHello(2));
-    expect(nodeBehind.isRejected).toBe(true);
-    expect(nodeBehind.recordRejection(2, rejection)).toBe(false);
-    nodeBehind.setConfig(INITIAL_CONFIG, 6, true);
-    expect(nodeBehind.isRejected).toBe(false);
-    const nodeAhead = openHandshakes(createDurableDisk(), { index: 6 });
-    nodeAhead.handleHello(2, createHello(2));
-    expect(nodeAhead.recordRejection(2, rejection)).toBe(false);
-    expect(nodeAhead.isRejected).toBe(false);
-  });
+  test.each(['removed', 'wiped', 'oldCopy', 'duplicate'] as const)(
+    'considers itself rejected (%s) until it is added again, whatever the index of its snapshot',
+    (why) => {
+      const rejection = { kind: 'rejection', why, reason: 'go', configIndex: 5, runId: 5 } as const;
+      for (const index of [4, 6]) {
+        const handshakes = openHandshakes(createDurableDisk(), { index });
+        expect(handshakes.recordRejection(2, rejection)).toBe(true);
+        // The rejection does not count before the handshake, because the peer may belong to another cluster.
+        expect(handshakes.isRejected).toBe(false);
+        handshakes.handleHello(2, createHello(2));
+        expect(handshakes.isRejected).toBe(true);
+        expect(handshakes.firstRejectionText).toContain('go');
+        expect(handshakes.recordRejection(2, rejection)).toBe(false);
+
+        handshakes.setConfig({ ...INITIAL_CONFIG, addedAtIndex: new Map([[1, 7]]) }, 7, true);
+        expect(handshakes.recordRejection(2, { ...rejection, reason: 'late' })).toBe(false);
+        expect(handshakes.isRejected).toBe(false);
+      }
+    },
+  );
 
   test('if a non-member sends messages without a hello, restarts the handshake after a delay', () => {
     const handshakes = openHandshakes(createDurableDisk());

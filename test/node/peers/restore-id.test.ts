@@ -9,10 +9,12 @@ import { createDisk, restore } from '../../cli/offline/backups.ts';
 import type { NodeNetwork } from '../../support/node-network.ts';
 import {
   BACKUP,
+  STARTS,
   changeMembers,
   isReady,
   listProblems,
   prepareRestoredNodes,
+  restartFromSnapshots,
   restoreNode,
   startRestoredNodes,
 } from './restored-cluster.ts';
@@ -29,11 +31,16 @@ const REFUSAL = {
 };
 
 /** Lets n1 and n2 elect a leader and serve `request` before they meet n3. */
-function startThirdNodeLate(restores: readonly (number | undefined)[], request: Request = WRITE): NodeNetwork {
+function startThirdNodeLate(
+  restores: readonly (number | undefined)[],
+  hasSnapshot: boolean,
+  request: Request = WRITE,
+): NodeNetwork {
   const cluster = prepareRestoredNodes(restores);
   for (const id of [1, 2]) cluster.start(id);
   cluster.run(cluster.nowMs + 4000);
   expect(cluster.submitAndWait(1, request).kind).not.toBe('error');
+  if (hasSnapshot) restartFromSnapshots(cluster, [1, 2]);
   cluster.start(3);
   cluster.run(cluster.nowMs + 3000);
   return cluster;
@@ -87,13 +94,15 @@ describe('nodes that begin from different states', () => {
       });
     }
   });
+});
 
+describe.each(STARTS)('$nodes that meet a node from another state', ({ hasSnapshot }) => {
   test.each([
     ['another restore', [1, 1, 2]],
     ['an empty directory', [1, 1, undefined]],
     ['a restore, beside a cluster that began empty', [undefined, undefined, 1]],
   ])('leave out the node that comes from %s', (_, restores) => {
-    const cluster = startThirdNodeLate(restores);
+    const cluster = startThirdNodeLate(restores, hasSnapshot);
     const stateHash = cluster.host(3).runningNode.inspector.stateHash;
     expect(cluster.submitAndWait(1, createWriteRequest(createPut('new', '1')))).toMatchObject({ kind: 'done' });
     cluster.run(cluster.nowMs + 3000);
@@ -111,7 +120,7 @@ describe('nodes that begin from different states', () => {
     ['a restored cluster', [1, 1, 2]],
     ['a cluster that began empty', [undefined, undefined, 1]],
   ])('do not mislead a node that joins %s, even if it meets the stray node first', (_, restores) => {
-    const cluster = startThirdNodeLate(restores);
+    const cluster = startThirdNodeLate(restores, hasSnapshot);
     cluster.partition([
       [1, 2],
       [3, 4],
@@ -127,64 +136,69 @@ describe('nodes that begin from different states', () => {
   });
 });
 
-describe('empty nodes that have elected a leader before they meet a restored member', () => {
-  test.each([
-    ['a read', READ],
-    ['a new session', OPEN_SESSION],
-  ])('serve no keys, watches or backups after %s', (_, request) => {
-    const cluster = startThirdNodeLate([undefined, undefined, 1], request);
-    expectRefusing(cluster);
+describe.each(STARTS)(
+  'empty $nodes that have elected a leader before they meet a restored member',
+  ({ hasSnapshot }) => {
+    test.each([
+      ['a read', READ],
+      ['a new session', OPEN_SESSION],
+    ])('serve no keys, watches or backups after %s', (_, request) => {
+      const cluster = startThirdNodeLate([undefined, undefined, 1], hasSnapshot, request);
+      expectRefusing(cluster);
 
-    for (const { runningNode } of [cluster.host(1), cluster.host(2)]) {
-      const events: WatchEvent[] = [];
-      runningNode.watch({ range: ALL_KEYS, after: 1, prevKv: false }, { forward: true }, (event) => events.push(event));
-      expect(events).toMatchObject([REFUSAL]);
-      expect(runningNode.openBackup().next()).toMatchObject(REFUSAL);
-      expect(runningNode.status().problems).toContainEqual(REFUSAL.message);
-    }
-  });
+      for (const { runningNode } of [cluster.host(1), cluster.host(2)]) {
+        const events: WatchEvent[] = [];
+        runningNode.watch({ range: ALL_KEYS, after: 1, prevKv: false }, { forward: true }, (event) =>
+          events.push(event),
+        );
+        expect(events).toMatchObject([REFUSAL]);
+        expect(runningNode.openBackup().next()).toMatchObject(REFUSAL);
+        expect(runningNode.status().problems).toContainEqual(REFUSAL.message);
+      }
+    });
 
-  test('serve no keys if that member has run on an empty directory before', () => {
-    const cluster = startRestoredNodes([undefined, undefined, undefined]);
-    cluster.wipe(3);
-    restoreNode(cluster.host(3).fs, 3, 3, 1);
-    cluster.start(3);
-    cluster.run(cluster.nowMs + 3000);
-    expectRefusing(cluster);
-  });
+    test('serve no keys if that member has run on an empty directory before', () => {
+      const cluster = startRestoredNodes([undefined, undefined, undefined]);
+      cluster.wipe(3);
+      restoreNode(cluster.host(3).fs, 3, 3, 1);
+      cluster.start(3);
+      cluster.run(cluster.nowMs + 3000);
+      expectRefusing(cluster);
+    });
 
-  test('take no write between a new connection and its hello', () => {
-    const cluster = startThirdNodeLate([undefined, undefined, 1], READ);
-    cluster.isolate(3);
-    for (const id of [1, 2]) cluster.reconnect(id, 3);
-    expectRefusing(cluster);
-  });
+    test('take no write between a new connection and its hello', () => {
+      const cluster = startThirdNodeLate([undefined, undefined, 1], hasSnapshot, READ);
+      cluster.isolate(3);
+      for (const id of [1, 2]) cluster.reconnect(id, 3);
+      expectRefusing(cluster);
+    });
 
-  test('serve again when the restored process is gone', () => {
-    const cluster = startThirdNodeLate([undefined, undefined, 1], READ);
-    cluster.crash(3);
-    cluster.run(cluster.nowMs + 100);
-    for (const id of [1, 2]) cluster.reportRefusal(id, 3);
-    cluster.run(cluster.nowMs + 100);
-    expectServing(cluster, []);
-  });
+    test('serve again when the restored process is gone', () => {
+      const cluster = startThirdNodeLate([undefined, undefined, 1], hasSnapshot, READ);
+      cluster.crash(3);
+      cluster.run(cluster.nowMs + 100);
+      for (const id of [1, 2]) cluster.reportRefusal(id, 3);
+      cluster.run(cluster.nowMs + 100);
+      expectServing(cluster, []);
+    });
 
-  test('serve again when the restored member is removed', () => {
-    const cluster = startThirdNodeLate([undefined, undefined, 1], READ);
-    changeMembers(cluster, { kind: 'remove', node: 3 });
-    expectServing(cluster, []);
-  });
+    test('serve again when the restored member is removed', () => {
+      const cluster = startThirdNodeLate([undefined, undefined, 1], hasSnapshot, READ);
+      changeMembers(cluster, { kind: 'remove', node: 3 });
+      expectServing(cluster, []);
+    });
 
-  test('serve on if they have taken a write, also after a restart, and name the restored member', () => {
-    const cluster = startThirdNodeLate([undefined, undefined, 1], WRITE);
-    expectServing(cluster, [3]);
+    test('serve on if they have taken a write, also after a restart, and name the restored member', () => {
+      const cluster = startThirdNodeLate([undefined, undefined, 1], hasSnapshot, WRITE);
+      expectServing(cluster, [3]);
 
-    for (const id of [1, 2]) cluster.crash(id);
-    for (const id of [1, 2]) cluster.start(id);
-    cluster.run(cluster.nowMs + 4000);
-    expectServing(cluster, [3]);
-  });
-});
+      for (const id of [1, 2]) cluster.crash(id);
+      for (const id of [1, 2]) cluster.start(id);
+      cluster.run(cluster.nowMs + 4000);
+      expectServing(cluster, [3]);
+    });
+  },
+);
 
 describe('a restored cluster', () => {
   test('adds a member without reporting a problem', () => {

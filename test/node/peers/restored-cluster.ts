@@ -48,6 +48,22 @@ export function startRestoredNodes(restores: readonly (number | undefined)[]): N
   return cluster;
 }
 
+/** The nodes of a test either have only their logs, or have started from a snapshot, as those of an older store do. */
+export const STARTS = [
+  { hasSnapshot: false, nodes: 'nodes without a snapshot' },
+  { hasSnapshot: true, nodes: 'nodes with a snapshot' },
+] as const;
+
+/** After such a start, the index of a node's configuration is that of its snapshot. */
+export function restartFromSnapshots(cluster: NodeNetwork, ids: readonly NodeId[]): void {
+  cluster.run(cluster.nowMs + 1000);
+  for (const id of ids) cluster.submitAndWait(id, { kind: 'compact' });
+  for (const id of ids) cluster.crash(id);
+  for (const id of ids) cluster.start(id);
+  for (const id of ids) expect(cluster.host(id).runningNode.status().raft.configIndex).toBeGreaterThan(0);
+  cluster.run(cluster.nowMs + 4000);
+}
+
 export function listProblems(cluster: NodeNetwork, id: NodeId): string {
   return cluster.host(id).runningNode.status().problems.join('\n');
 }
