@@ -30,6 +30,8 @@ import { inspectLog } from './inspect-log.ts';
 import { OverlayFileSystem } from './overlay.ts';
 import { SalvagedTree } from './salvaged-tree.ts';
 
+const LOST_LEASES_WARNING = 'The record of the leases may be damaged, so keys can lose their time to live';
+
 interface StoredKeyValues {
   /** The index of the last applied entry. A running cluster may have committed more. */
   readonly index: number;
@@ -141,6 +143,7 @@ function salvageTree(fs: FileSystem, directory: string, problems: Set<string>): 
     return true;
   });
   if (!isIntact) {
+    problems.add(LOST_LEASES_WARNING);
     const { state } = salvageLines(fs, getStatePath(directory, checkpoint.fileNumber));
     const revision = levels.flat().reduce((max, { meta }) => Math.max(max, meta.revisionMax), FIRST_REVISION);
     restoreCountersAndLeases(machine, checkpoint.index, state, revision);
@@ -158,6 +161,7 @@ function salvageSnapshot(fs: FileSystem, directory: string, problems: Set<string
   if (store !== undefined) return { engine, machine, areSessionsLost: false };
 
   problems.add('A snapshot has only one checksum. The lines that parse are printed, and any of them may be wrong');
+  problems.add(LOST_LEASES_WARNING);
   const name = fs.list(directory).findLast((each) => parseSnapshotIndex(each) !== undefined) ?? '';
   const { state, versions } = salvageLines(fs, `${directory}/${name}`);
   restoreCountersAndLeases(machine, parseSnapshotIndex(name) ?? 0, state, FIRST_REVISION);

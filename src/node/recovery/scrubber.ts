@@ -111,7 +111,8 @@ export class Scrubber {
   #describeRemedy(): string {
     if (this.#ownRequest === undefined) return 'it tries again, and otherwise counts that as damage';
     if (!this.#canPeersConfirm) {
-      return 'too few other voters are intact for a safe repair, so replace this node or restore a backup';
+      // Replacing this node is no remedy, because it may have the only copy of some keys.
+      return 'too few other voters are intact for a safe repair, so restore a backup';
     }
     if (this.#lacksIntactVoter) {
       return `no voter has an intact copy, so restore a backup (a learner may still save one), or read the intact keys with "oxide-kv inspect DIR --keys ''"`;

@@ -141,6 +141,7 @@ test.each([
   const { lines, err } = await rescue(directory);
   expect(lines).toHaveLength(10);
   expect(err).toContain('any of them may be wrong');
+  expect(err).toContain('keys can lose their time to live');
 });
 
 test.each(ENGINES)('on %s, a damaged line of the state costs no write of the log', async (engine) => {

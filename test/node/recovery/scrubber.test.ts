@@ -51,7 +51,9 @@ test.for([
 
   expect(cluster.emptiedIds).toEqual([]);
   for (const id of damaged) {
-    const problems = [expect.stringMatching(/^It has a damaged file: .*too few other voters are intact/)];
+    const problems = [
+      expect.stringMatching(/^It has a damaged file: .*too few other voters are intact .*, so restore a backup$/),
+    ];
     expect(cluster.status(id)).toMatchObject({ problems, hasLastingDamage: true, scrubAgeMs: undefined });
     expect(cluster.submitAndWait(id, { kind: 'ready' }).kind).toBe('ok');
     expect(cluster.host(id).events.filter(({ kind }) => kind === 'damage')).toHaveLength(1);
