@@ -129,6 +129,8 @@ describe('the prompt', () => {
     expect(press('=:del', 'upArrow')).toBe('get b█');
     expect(press('upArrow', 'upArrow')).toBe('get a█');
     expect(press('downArrow', 'downArrow', 'downArrow')).toBe('del█');
+    expect(press('=\u3000x', 'upArrow', 'downArrow')).toBe('del x█');
+    expect(press('ctrl+a')).toBe('█del x');
   });
 
   test('edits at its cursor, which stays in sight on a long line', async () => {

@@ -171,8 +171,10 @@ export function editInput(
     case 'rightArrow':
       return setLine(text.slice(0, text.length - shorterTail.length), shorterTail);
     case 'home':
+    case 'ctrl+a':
       return setLine('', text);
     case 'end':
+    case 'ctrl+e':
       return setLine(text, '');
     case 'upArrow':
     case 'downArrow':
@@ -184,8 +186,9 @@ export function editInput(
     }
     default: {
       if (!key.startsWith(PASTED) && !/^\P{Cc}$/u.test(key)) return {};
-      // A pasted line break becomes a space, so that it does not run the command.
-      const typedText = key.replace(PASTED, '').replaceAll(/\p{Cc}+/gu, ' ');
+      // A pasted line break becomes a space, so that it does not run the command. So does the wide space of an
+      // input method, which the screen could show only as a code.
+      const typedText = key.replace(PASTED, '').replaceAll(/\p{Cc}+|\u3000/gu, ' ');
       return setLine((head + typedText).slice(0, INPUT_CHARACTERS_MAX - tail.length), tail);
     }
   }
@@ -196,7 +199,10 @@ function recallCommand(step: number, { kind, text, recalled }: Input, history: r
   const { position: oldPosition, draft } = recalled ?? { position: history.length, draft: text };
   const position = oldPosition + step;
   if (position < 0 || position > history.length) return {};
-  return { input: { kind, text: history[position] ?? draft, recalled: { position, draft } } };
+  const command = history[position];
+  return {
+    input: command === undefined ? { kind, text: draft } : { kind, text: command, recalled: { position, draft } },
+  };
 }
 
 /** Completes a name as far as it is certain. If several names match, the notice lists them. */
