@@ -9,6 +9,7 @@ import { ROOT } from './support/packed-package.ts';
 
 const RULES_PATH = 'src/raft/rules.ts';
 const UNRELATED_TEST_PATH = 'test/lib/histogram.test.ts';
+const THREAD_TEST_PATH = 'test/cluster/thread/thread-compactor.test.ts';
 const RULES_SOURCE = readFileSync(join(ROOT, RULES_PATH), 'utf8');
 
 /** Starts an npm script in a new copy. `saveRules` and `touch` forget the earlier output. */
@@ -45,8 +46,17 @@ function startScript(...args: readonly string[]) {
   };
 }
 
-test('test:watch ignores dist/, fails at a syntax error, and then tests code whose types are wrong', async () => {
-  const watch = startScript('test:watch', '--', 'test/raft/rules.test.ts', UNRELATED_TEST_PATH);
+test('test:watch tests an edited rule without a build', async () => {
+  const watch = startScript('test:watch', '--', 'test/raft/rules.test.ts');
+  await watch.awaitOutput(/PASS +Waiting/);
+
+  watch.saveRules('RULES.isUpToDate = (unused) => true;');
+  await watch.awaitOutput(/Tests +\d+ failed \| \d+ passed/);
+  expect(watch.read('dist/src/raft/rules.js')).not.toContain('unused');
+});
+
+test('test:watch builds for threads, ignores dist/, fails at a syntax error, and tests code with wrong types', async () => {
+  const watch = startScript('test:watch', '--', 'test/raft/rules.test.ts', THREAD_TEST_PATH, UNRELATED_TEST_PATH);
   await watch.awaitOutput(/PASS +Waiting/);
 
   watch.touch('dist/src/raft/rules.js', UNRELATED_TEST_PATH);
@@ -58,6 +68,7 @@ test('test:watch ignores dist/, fails at a syntax error, and then tests code who
 
   watch.saveRules('RULES.isUpToDate = (unused) => true;');
   await watch.awaitOutput(/Tests +\d+ failed \| \d+ passed/);
+  expect(watch.read('dist/src/raft/rules.js')).toContain('unused');
 });
 
 test('dev builds the page with a source map at each save, also after a syntax error', async () => {

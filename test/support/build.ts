@@ -1,4 +1,4 @@
-/** Builds dist/ before the tests, because they run the built worker threads and the built modules of src/. */
+/** Builds dist/ before the tests that start threads or programs, because those run the build and not the sources. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import type { TestProject } from 'vitest/node';
 
