@@ -2,6 +2,7 @@
  * Builds the content of the space-time diagram, which explains a run in at most four steps. Only the trace is read, so
  * the run may come from any implementation of Raft.
  */
+import { formatRequest } from '../../sim/trace/trace-clients.ts';
 import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/trace/trace.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
 import {
@@ -262,8 +263,8 @@ function listOperations({ trace }: History): readonly Operation[] {
   return trace.flatMap(({ events }, frameIndex) =>
     events.flatMap((each) => {
       if (each.kind === 'request') {
-        const command = each.text.replace(/ \(retry\)$/, '');
-        if (command === each.text) firstAttemptFrames.set(command, frameIndex);
+        const command = formatRequest(each.step);
+        if (!each.isRetry) firstAttemptFrames.set(command, frameIndex);
         requests.set(each.id, { command, sentFrame: firstAttemptFrames.get(command) ?? frameIndex });
       }
       if (each.kind !== 'response') return [];
@@ -316,7 +317,8 @@ const analyzeLinearizability: Analyzer = (history, _servers, { requests }) => {
 function listExecutions(history: History, { command, sentFrame, server, entry }: Operation): readonly LogEntry[] {
   const isAmbiguous = history.trace.some(
     ({ events }, frameIndex) =>
-      frameIndex !== sentFrame && events.some((each) => each.kind === 'request' && each.text === command),
+      frameIndex !== sentFrame &&
+      events.some((each) => each.kind === 'request' && !each.isRetry && formatRequest(each.step) === command),
   );
   if (isAmbiguous) return [];
   return server.log

@@ -241,11 +241,11 @@ function explainResponse(request: string, server: ServerState, trace: Trace): st
   if (requestEvent?.kind !== 'request') return undefined;
   const response = traceEvents.find((each) => each.kind === 'response' && each.id === requestEvent.id);
   const { id, currentTerm, commitIndex } = server;
-  if (request.endsWith('(retry)') && response !== undefined) {
+  if (requestEvent.isRetry && response !== undefined) {
     const effectText = `It does not execute the command again, and repeats the first response: \`${response.text}\`.`;
     return `n${id} recognizes the serial number of the retry. ${effectText}`;
   }
-  if (!request.startsWith('get') || response !== undefined) return undefined;
+  if (requestEvent.step.kind !== 'get' || response !== undefined) return undefined;
   return findTerm(server, commitIndex) === currentTerm
     ? `n${id} does not answer \`${request}\`: no majority has replied to its heartbeats, so it may have been deposed.`
     : `n${id} does not answer \`${request}\` yet: until its no-op of term ${currentTerm} is committed, it does not know which entries are committed.`;

@@ -5,7 +5,7 @@ import type { Request } from '../../net/protocol.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import { ClientHistory, shortenStep } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
-import type { LogEntry, TraceEvent, Violation } from './trace.ts';
+import type { LogEntry, RequestEvent, TraceEvent, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './request-recorder.ts';
 
 /**
@@ -35,8 +35,10 @@ export class ClientTracer {
     if (this.#pendingAttempts.size > PENDING_ATTEMPTS_MAX) {
       this.#pendingAttempts.delete(this.#pendingAttempts.keys().next().value ?? id);
     }
-    const text = `${formatRequest(shortenStep(attempt.step))}${attempt.isRetry ? ' (retry)' : ''}`;
-    return { kind: 'request', id, server, text };
+
+    const step = shortenStep(attempt.step);
+    const { isRetry } = attempt;
+    return { kind: 'request', id, server, step, isRetry, text: markRetry(formatRequest(step), isRetry) };
   }
 
   /**
@@ -60,7 +62,9 @@ export class ClientTracer {
     }
     if (reply.kind === 'error') return { ...baseEvent, outcome: 'rejected', text: reply.code.replaceAll('_', ' ') };
     const entry = reply.kind === 'done' ? findEntry(server, reply.index) : undefined;
-    return { ...baseEvent, outcome: 'ok', text: describeResponse(shortenStep(completedStep)), entry };
+    const step = shortenStep(completedStep);
+    const value = step.kind === 'get' ? step.value : undefined;
+    return { ...baseEvent, outcome: 'ok', text: describeResponse(step), value, entry };
   }
 
   /** Returns a violation if no order of the operations explains the responses so far. */
@@ -95,6 +99,15 @@ export function formatRequest(step: Step): string {
     default:
       return unreachable(step);
   }
+}
+
+/** Formats a request as the logs write it, such as `x=1`. */
+export function formatAsEntry({ step, isRetry, text }: RequestEvent): string {
+  return step.kind === 'set' ? markRetry(`${step.key}=${step.value}`, isRetry) : text;
+}
+
+function markRetry(command: string, isRetry: boolean): string {
+  return isRetry ? `${command} (retry)` : command;
 }
 
 function describeResponse(step: Step): string {

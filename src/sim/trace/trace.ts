@@ -7,6 +7,7 @@
  * treated as markup.
  */
 import type { LostLog } from '../../raft/messages.ts';
+import type { Step } from '../linearizability/history.ts';
 
 /** A log entry. Indexes begin at 1. */
 export interface LogEntry {
@@ -119,10 +120,22 @@ export interface PendingMessage {
   readonly lacksHandshake?: boolean;
 }
 
+/** One attempt of a client to have an operation executed. */
+export interface RequestEvent {
+  readonly kind: 'request';
+  readonly id: number;
+  readonly server: number;
+  /** The operation, without its result. Long keys and values are shortened. */
+  readonly step: Step;
+  readonly isRetry: boolean;
+  /** The request as it is shown, such as `set x 1 (retry)`. */
+  readonly text: string;
+}
+
 /** A command of the user, or a request or response of a client. */
 export type TraceEvent =
   | { readonly kind: 'command'; readonly text: string }
-  | { readonly kind: 'request'; readonly id: number; readonly server: number; readonly text: string }
+  | RequestEvent
   | {
       readonly kind: 'response';
       /** The id of its request. */
@@ -130,6 +143,8 @@ export type TraceEvent =
       readonly server: number;
       readonly outcome: 'ok' | 'rejected' | 'unknown';
       readonly text: string;
+      /** The value that a read has found. */
+      readonly value?: string | undefined;
       /** The entry of an acknowledged write. */
       readonly entry: LogEntry | undefined;
     };

@@ -127,12 +127,14 @@ describe('the story of a trace without timestamps or messages', () => {
   });
 
   test('explains a lost write', () => {
+    const request = { kind: 'request', isRetry: false } as const;
+    const write = { kind: 'set', key: 'x', value: '1' } as const;
     const changes: readonly ServerChange[] = [
-      [1, { role: 'leader' }, { kind: 'request', id: 1, server: 1, text: 'set x=1' }],
+      [1, { role: 'leader' }, { ...request, id: 1, server: 1, step: write, text: 'set x 1' }],
       [1, { log: [X1] }],
       [1, {}, { kind: 'response', id: 1, server: 1, outcome: 'ok', text: 'ok', entry: X1 }],
       [2, { role: 'leader', currentTerm: 2 }],
-      [2, {}, { kind: 'request', id: 2, server: 2, text: 'get x' }],
+      [2, {}, { ...request, id: 2, server: 2, step: { kind: 'get', key: 'x' }, text: 'get x' }],
       [2, {}, { kind: 'response', id: 2, server: 2, outcome: 'ok', text: 'not found', entry: undefined }],
     ];
     expect(

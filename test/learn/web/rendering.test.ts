@@ -2,6 +2,8 @@
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
+import { listIntervals } from '../../../src/learn/web/essay/history.tsx';
+import { findClientCall } from '../../../src/learn/web/pictures/causes.ts';
 import { Client } from '../../../src/learn/web/pictures/client-corner.tsx';
 import {
   layOutRing,
@@ -12,7 +14,7 @@ import {
 import { findLeader } from '../../../src/learn/lessons/run-history.ts';
 import { Inspector } from '../../../src/learn/web/pictures/inspector.tsx';
 import { findSplitVote } from '../../../src/learn/web/pictures/votes.tsx';
-import type { Frame, PendingMessage, ServerState } from '../../../src/sim/trace/trace.ts';
+import type { Frame, PendingMessage, ServerState, TraceEvent } from '../../../src/sim/trace/trace.ts';
 import { drawLogs } from './drawn-logs.ts';
 
 /** Creates a follower whose log has entries of these terms. */
@@ -181,7 +183,8 @@ test.each([
 ])(
   'at $nowMs ms, with a response at $responseMs ms, the client shows $expectedText',
   ({ nowMs, responseMs, expectedText }) => {
-    const request = { kind: 'request', id: 1, server: 1, text: 'set x=1' } as const;
+    const step = { kind: 'set', key: 'x', value: '1' } as const;
+    const request = { kind: 'request', id: 1, server: 1, step, isRetry: false, text: 'set x 1' } as const;
     const response = { ...request, kind: 'response', outcome: 'ok', text: 'ok', entry: undefined } as const;
     const frame = {
       ...createFrame(responseMs ?? 1),
@@ -199,4 +202,21 @@ test.each([
   const frame = { atMs: 0, servers: [createServer(1, [])], links: [], pending: [], received: [], sent: [], events: [] };
   const selection = { kind: 'server', id: 1 } as const;
   expect(renderToStaticMarkup(createElement(Inspector, { frame, selection, hasPreVote }))).toContain(text);
+});
+
+test('the history and the client of a figure do not depend on the wording of a request', () => {
+  const request = { kind: 'request', server: 1, isRetry: false } as const;
+  const events: readonly TraceEvent[] = [
+    { ...request, id: 1, step: { kind: 'get', key: 'x' }, text: 'read x' },
+    { kind: 'response', id: 1, server: 1, outcome: 'ok', text: 'x is 1', value: '1', entry: undefined },
+    { ...request, id: 2, step: { kind: 'set', key: 'x', value: '2' }, isRetry: true, text: 'write 2 to x again' },
+  ];
+  const trace = events.map((event, atMs) => ({ ...createFrame(atMs), events: [event] }));
+  const moment = { frameIndex: 2, nowMs: 2 };
+
+  expect(listIntervals(trace, moment)).toMatchObject([
+    { isRead: true, label: 'read x: 1' },
+    { isRead: false, label: 'x=2 (retry) …' },
+  ]);
+  expect(findClientCall(trace, 0, moment)?.command).toBe('x=2 (retry)');
 });

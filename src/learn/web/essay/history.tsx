@@ -1,5 +1,6 @@
 /** The history of the clients, in which each operation is an interval from its request to its response. */
 import type { ReactNode } from 'react';
+import { formatAsEntry } from '../../../sim/trace/trace-clients.ts';
 import type { Trace } from '../../../sim/trace/trace.ts';
 import type { Moment } from '../pictures/causes.ts';
 
@@ -28,14 +29,16 @@ export function listIntervals(trace: Trace, { frameIndex, clientProgress }: Mome
       .filter(({ kind }) => kind === 'request' || !isTravelling);
   });
 
-  return events.flatMap(({ kind, id, text }, start) => {
-    if (kind !== 'request') return [];
+  return events.flatMap((request, start) => {
+    if (request.kind !== 'request') return [];
+    const { id, step } = request;
     const responseSlot = events.findIndex((each) => each.kind === 'response' && each.id === id);
-    const result = events[responseSlot]?.text.replace(/^\w+=/, '');
-    const command = text.replace(/^set (\S+) /, '$1=');
+    const response = events[responseSlot];
+    const result = response?.kind === 'response' ? (response.value ?? response.text) : undefined;
+    const command = formatAsEntry(request);
     return {
       id,
-      isRead: text.startsWith('get '),
+      isRead: step.kind === 'get',
       label: result === undefined ? `${command} …` : `${command}: ${result}`,
       start,
       end: result === undefined ? events.length + OPEN_OFFSET : responseSlot + RESPONSE_OFFSET,

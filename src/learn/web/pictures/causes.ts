@@ -2,6 +2,7 @@
  * Finds in a trace why the logs of a figure change: the requests and replies, the entries they compare, and the client.
  */
 import { at } from '../../../lib/assert.ts';
+import { formatAsEntry } from '../../../sim/trace/trace-clients.ts';
 import type { Frame, Message, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import type { Section } from '../../lessons/section.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
@@ -121,7 +122,7 @@ export function listExchanges(trace: Trace, firstIndex: number, shows: Section['
 function followsRead(trace: Trace, frameIndex: number): boolean {
   const previousIndex = trace.findLastIndex(({ sent }, i) => i < frameIndex && sent.length > 0);
   const events = trace.slice(previousIndex + 1, frameIndex + 1).flatMap((frame) => frame.events);
-  return events.some(({ kind, text }) => kind === 'request' && text.startsWith('get '));
+  return events.some((each) => each.kind === 'request' && each.step.kind === 'get');
 }
 
 /**
@@ -281,10 +282,10 @@ export function findClientCall(trace: Trace, firstIndex: number, moment: Moment)
   const responses = new Map(events.filter((each) => each.kind === 'response').map((each) => [each.id, each]));
   const latest = events.findLast(({ id }) => (responses.get(id)?.index ?? Infinity) > firstIndex);
   const request = events.find(({ id }) => id === latest?.id);
-  if (request === undefined) return undefined;
+  if (request?.kind !== 'request') return undefined;
 
-  const { server, text, id } = request;
-  const call = { server, command: text.replace(/^set (\S+) /, '$1='), answer: undefined };
+  const { server, id } = request;
+  const call = { server, command: formatAsEntry(request), answer: undefined };
   const response = responses.get(id);
   const isTravelling = moment.clientProgress !== undefined && (response ?? request).index === moment.frameIndex;
   if (response === undefined) return { ...call, phase: isTravelling ? 'sending' : 'waiting' };
