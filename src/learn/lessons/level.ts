@@ -39,6 +39,10 @@ export interface Feedback {
    */
   readonly conditions: readonly string[];
   readonly text: string;
+  /** Whether the text ends with the author's advice on what to do next, which replaces the general advice. */
+  readonly hasAdvice: boolean;
+  /** The ids of the servers that the text names. */
+  readonly namedServers: readonly number[];
   /** The script lines of a wrong attempt. Its feedback is shown only to a student who has made these moves. */
   readonly actions?: readonly string[];
 }
@@ -260,9 +264,9 @@ function validateGoal(goal: Line): string {
   return parseCondition(goal.value) === undefined ? throwUnknownWord(goal, 'condition', forms) : goal.value;
 }
 
-/** Parses the value of a `# try` header, which has the form `command; command => condition; condition => feedback`. */
+/** Parses the value of a `# try` header, which is `command; command =>` followed by the parts of a near miss. */
 function parseWrongAttempt({ value, lineNumber }: Line): Required<Feedback> {
-  const [actions = '', conditions = '', text = ''] = value.split(/\s*=>\s*/);
+  const [actions = '', conditions = '', text = '', advice = ''] = value.split(/\s*=>\s*/);
   if (text === '') {
     throw createSyntaxError(
       lineNumber,
@@ -271,17 +275,24 @@ function parseWrongAttempt({ value, lineNumber }: Line): Required<Feedback> {
   }
   return {
     actions: actions.split(/;\s*/).map((action) => validateCommand({ value: action, lineNumber })),
-    ...parseNearMiss({ value: `${conditions} => ${text}`, lineNumber }),
+    ...parseNearMiss({ value: `${conditions} => ${text} => ${advice}`, lineNumber }),
   };
 }
 
-/** Parses the value of a `# near-miss` header, which has the form `condition; condition => feedback`. */
+/**
+ * Parses the value of a `# near-miss` header, which has the form `condition; condition => feedback => advice`. The
+ * advice is optional.
+ */
 function parseNearMiss({ value, lineNumber }: Line): Feedback {
-  const [conditions = '', text = ''] = value.split(/\s*=>\s*/);
-  if (text === '') throw createSyntaxError(lineNumber, 'near-miss: leader n2; copies 2 => What is still missing.');
+  const [conditions = '', feedback = '', advice = ''] = value.split(/\s*=>\s*/);
+  if (feedback === '') throw createSyntaxError(lineNumber, 'near-miss: leader n2; copies 2 => What is still missing.');
+
+  const text = `${feedback} ${advice}`.trim();
   return {
     conditions: conditions.split(/;\s*/).map((each) => validateGoal({ value: each, lineNumber })),
     text,
+    hasAdvice: advice !== '',
+    namedServers: Array.from(text.matchAll(/\bn(\d+)\b/g), ([, id]) => Number(id)),
   };
 }
 

@@ -133,25 +133,24 @@ export function getPauseText(
   }
 
   const election = 'election' in reason ? reason.election : undefined;
-  const omitsWinner = election !== undefined && !feedback.text.includes(`n${election.leader}`);
+  const omitsWinner = election !== undefined && !feedback.namedServers.includes(election.leader);
   const text = omitsWinner ? `${formatElection(election)} ${feedback.text}` : feedback.text;
   return `${text} ${chooseAdvice(reason, feedback)}`.trim();
 }
 
 /** Returns the sentence that follows a level's feedback. It is empty if the feedback needs none. */
-function chooseAdvice({ kind }: PauseReason, { text, actions }: Feedback): string {
-  const hasOwnAdvice = /Go back|Reset/.test(text);
+function chooseAdvice({ kind }: PauseReason, { hasAdvice, actions }: Feedback): string {
   switch (kind) {
     case 'deadEnd':
       return DEAD_END_REASON;
     case 'longRun':
       return LONG_RUN_REASON;
     case 'goodMoment':
-      return hasOwnAdvice ? '' : GOOD_MOMENT_HINT;
+      return hasAdvice ? '' : GOOD_MOMENT_HINT;
     case 'election':
     case 'feedback':
     case 'noEvent':
-      return hasOwnAdvice || actions === undefined ? '' : RETRY_HINT;
+      return hasAdvice || actions === undefined ? '' : RETRY_HINT;
     default:
       return unreachable(kind);
   }
@@ -201,11 +200,11 @@ export function findFeedback(level: Level, executor: Executor, commands: Student
  * A text takes for granted that nobody leads, and that the servers which it names are running. Its conditions must
  * state every exception. A forgotten condition therefore hides a text, instead of making it false.
  */
-function statesAllExceptions({ conditions, text }: Feedback, { time }: Executor): boolean {
+function statesAllExceptions({ conditions, namedServers }: Feedback, { time }: Executor): boolean {
   const servers = time.trace().at(-1)?.servers ?? [];
   const isStated = (pattern: string): boolean => conditions.some((each) => new RegExp(`^${pattern}$`).test(each));
   const namesCrashedServer = servers.some(
-    ({ id, status }) => status === 'crashed' && text.includes(`n${id}`) && !isStated(`n${id} crashed`),
+    ({ id, status }) => status === 'crashed' && namedServers.includes(id) && !isStated(`n${id} crashed`),
   );
   if (namesCrashedServer) {
     return false;

@@ -4,7 +4,7 @@ import { startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { checkLevel } from '../../../src/learn/lessons/level-check.ts';
 import { playLevel } from '../../../src/learn/lessons/level-play.ts';
 import { parseLevel } from '../../../src/learn/lessons/level.ts';
-import { findFeedback } from '../../../src/learn/lessons/pauses.ts';
+import { findFeedback, getPauseText, GOOD_MOMENT_HINT } from '../../../src/learn/lessons/pauses.ts';
 import { openExecutor } from './start-executor.ts';
 
 const LEVEL_SOURCE = `# A new leader
@@ -83,6 +83,16 @@ test('finds a near miss (a `# near-miss` line) only while all its conditions hol
   expect(findFeedback(level, executor, [])).toBeUndefined();
   await playLevel(level, ['crash n1', 'run until leader n3', 'set x 1'], executor);
   expect(findFeedback(level, executor, [])?.text).toBe('n3 timed out first.');
+});
+
+test.each([
+  ['n1 leads. => Start over.', 'n1 leads. Start over.'],
+  ['Reset timers keep n1 in office.', `Reset timers keep n1 in office. ${GOOD_MOMENT_HINT}`],
+])('adds general advice to the near miss %j only if no advice follows a further =>', async (feedback, expectedText) => {
+  const executor = await openExecutor();
+  const level = parseLevel(LEVEL_SOURCE.replace(/near-miss: .*/, `near-miss: leader n1 => ${feedback}`));
+  await startLesson(level, executor);
+  expect(getPauseText(level, executor, [], { kind: 'goodMoment', election: undefined })).toBe(expectedText);
 });
 
 test.each([

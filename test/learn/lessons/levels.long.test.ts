@@ -68,7 +68,15 @@ describe('parseLevel()', () => {
       text: 'Make two nodes lead.',
       goals: ['two leaders'],
       hints: ['Who does not notice how time goes by?'],
-      wrongAttempts: [{ actions: ['cut n1', 'run 1s'], conditions: ['follower n1'], text: 'n1 gave up.' }],
+      wrongAttempts: [
+        {
+          actions: ['cut n1', 'run 1s'],
+          conditions: ['follower n1'],
+          text: 'n1 gave up.',
+          hasAdvice: false,
+          namedServers: [1],
+        },
+      ],
       nearMisses: [],
       extensions: [],
       lineNumbers: { prelude: [12], solution: [15, 16], goals: [8], wrongAttempts: [10] },

@@ -20,7 +20,7 @@ export const EXTENSION_LEVELS: readonly string[] = [
 # hint: A leader steps down when it sees a higher term, in a request or in a reply.
 # hint: What happens to the term of n5 while it hears no heartbeats?
 # hint: Let time run until n5 is a candidate. Then heal the network.
-# try: heal => leader n1 in term 1; not term 2; equal => n5 got a heartbeat before its election timeout elapsed, and simply caught up. Reset, and heal the network later.
+# try: heal => leader n1 in term 1; not term 2; equal => n5 got a heartbeat before its election timeout elapsed, and simply caught up. => Reset, and heal the network later.
 # near-miss: candidate n5; leader n1 in term 1 => n5 has heard no heartbeat, and has raised its term. n1 leads until a message brings it that term.
 # why: n5 raised its term for an election that it could not win. When n1 saw that term, it had to step down. That is safe, but nothing is committed until there is a leader again. Any server that misses heartbeats can do this, such as one that was removed from the cluster. The next level prevents it.
 # reference: Raft §6, thesis §9.6

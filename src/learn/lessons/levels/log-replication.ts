@@ -56,7 +56,7 @@ run until unknown write committed`,
 # hint: On n2, the nextIndex for n1 is 3. So n2 will send prevLogIndex 2, and n1 has that entry.
 # hint: A new leader assumes that all logs equal its own: it sets each nextIndex just after its last entry.
 # hint: Make n3 time out, and wait until it leads. Then heal the network.
-# try: heal => equal; leader n2 in term 2; not n1 rejected AppendEntries => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there. Reset, and make another move before you heal the network.
+# try: heal => equal; leader n2 in term 2; not n1 rejected AppendEntries => The log is repaired, but without a rejection: n2 sent prevLogIndex 2 and prevLogTerm 1, and the logs agree there. => Reset, and make another move before you heal the network.
 # near-miss: n1 has entry 4 of term 2; leader n2 in term 2; not n1 rejected AppendEntries => n2 repaired the log without a rejection, because n1 had the entry at prevLogIndex. Start again, and change the leader before you heal the network.
 # why: A follower rejects a request unless it has prevLogTerm at prevLogIndex. The leader lowers \`nextIndex\` until the check passes (ours skips several entries at once), and the follower copies the rest. By induction, this gives **Log Matching**: logs with an entry of the same index and term are identical up to it.
 # reference: Raft §5.3

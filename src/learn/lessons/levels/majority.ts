@@ -15,7 +15,7 @@ export const MAJORITY_LEVELS: readonly string[] = [
 # hint: Before the first election, make two groups that each have half of the votes.
 # hint: Partition n1 and n2 from n3 and n4, then let time run.
 # try: isolate n1 => candidate n1 => n1 has only its own vote, one of four. Each of the two leaders that you want needs a second voter.
-# near-miss: two leaders => There are two leaders, but in different terms, which Raft allows. Go back, and split the cluster before the first election.
+# near-miss: two leaders => There are two leaders, but in different terms, which Raft allows. => Go back, and split the cluster before the first election.
 # why: The two halves have no server in common, so each elected a leader for the same term. Any two majorities share a server, and a server votes for at most one candidate in a term.
 # reference: Raft §5.2: a candidate needs votes from a majority of the servers
 # solution

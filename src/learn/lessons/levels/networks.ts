@@ -4,7 +4,7 @@
  * Returns the near miss of Figure 8 in which a follower knows that `x=7` is committed, and so refuses to overwrite it.
  */
 function describeInformedFollower(name: string): string {
-  return `# near-miss: follower ${name}; ${name} committed 2; ${name} has entry 2 of term 2; n5 has entry 2 of term 3; not two leaders => A follower has learned that \`x=7\` is committed. Unlike the servers of the paper, ours halt rather than overwrite such an entry. Go back, and crash the leader as soon as its own commitIndex is 2.`;
+  return `# near-miss: follower ${name}; ${name} committed 2; ${name} has entry 2 of term 2; n5 has entry 2 of term 3; not two leaders => A follower has learned that \`x=7\` is committed. Unlike the servers of the paper, ours halt rather than overwrite such an entry. => Go back, and crash the leader as soon as its own commitIndex is 2.`;
 }
 
 export const NETWORK_LEVELS: readonly string[] = [
@@ -18,8 +18,8 @@ export const NETWORK_LEVELS: readonly string[] = [
 # hint: n3 needs three votes. Here they need not come from three servers.
 # hint: A network may deliver the same message more than once.
 # hint: Click n2’s reply to n3, or press \`m\` to select it. Duplicate it, then deliver the original as well.
-# try: deliver voteReply n2>n3 => candidate n3; not n3 in term 2; leader n1 => n3 has two votes of five, and the reply has been delivered. Go back, and make it count more than once.
-# near-miss: n3 in term 2; not two leaders => n3 has left term 1, so votes for that term no longer count. Go back, and act before its election timeout.
+# try: deliver voteReply n2>n3 => candidate n3; not n3 in term 2; leader n1 => n3 has two votes of five, and the reply has been delivered. => Go back, and make it count more than once.
+# near-miss: n3 in term 2; not two leaders => n3 has left term 1, so votes for that term no longer count. => Go back, and act before its election timeout.
 # why: A server voted once, but the candidate received that vote twice. Raft assumes that the network may duplicate messages, so a candidate has to keep the set of servers that voted for it, not a counter.
 # reference: Raft §5.2: a candidate needs votes from a majority of the servers
 hold voteReply n2>n3
@@ -71,7 +71,7 @@ run 100ms`,
 # hint: After that, only n1 has \`y=2\`. The other two servers are a majority.
 # hint: Deliver the delayed message, crash n1, and restart n3.
 # try: crash n1; restart n3 => leader n2; n2 has entry 3 of term 1 => n2 still has \`y=2\`, so the next leader has it too.
-# near-miss: n2 committed 3; leader n1 => n2 has learned that \`y=2\` is committed, and would halt instead of deleting it. Go back, and deliver the old message before the next heartbeat.
+# near-miss: n2 committed 3; leader n1 => n2 has learned that \`y=2\` is committed, and would halt instead of deleting it. => Go back, and deliver the old message before the next heartbeat.
 # near-miss: n2 lacks entry 3 of term 1; leader n1 => n2 has deleted a committed entry, but n1 still leads and has it. The next leader must be elected without n1.
 # near-miss: n2 lacks entry 3 of term 1; n3 crashed; n1 crashed; not n2 crashed; not 2 copies of entry 3 of term 1 => Only n1 has \`y=2\`, and it is down. n2 needs a second vote.
 # why: The old message did not conflict with the follower’s log: it was only shorter. By deleting the rest, the follower took back an acknowledgement that its leader had counted. Messages can arrive in any order, so a follower deletes entries only at a conflict: same index, different term.
@@ -107,11 +107,11 @@ run 2s`,
 # hint: (c) Crash n5 and restart n1. n1 loses term 3, in which n3 and n4 voted for n5. It wins term 4, and replicates \`x=7\`. Do not write in term 4.
 # hint: (d) Crash n1 and restart n5. Its last entry is of term 3, so n2, n3 and n4 all vote for it. Let it replicate its log.
 # try: crash n1; run until leader n5; crash n5; restart n1 => n5 crashed; n5 lacks entry 2 of term 3; follower n1 => n5 crashed before it had an entry of term 3. Without one, it cannot win against servers that have \`x=7\`.
-# near-miss: 3 copies of entry 3 of term 4; 3 copies of entry 2 of term 2; not two leaders => This is case (e) of the figure: an entry of term 4 is on a majority, so no server without \`x=7\` can win, and \`x=7\` is safely committed. “Diagram” shows its logs. Go back, and send no write in term 4.
+# near-miss: 3 copies of entry 3 of term 4; 3 copies of entry 2 of term 2; not two leaders => This is case (e) of the figure: an entry of term 4 is on a majority, so no server without \`x=7\` can win, and \`x=7\` is safely committed. “Diagram” shows its logs. => Go back, and send no write in term 4.
 ${['n2', 'n3', 'n4'].map(describeInformedFollower).join('\n')}
 # near-miss: violated Leader Completeness; leader n5; n5 lacks entry 2 of term 2 => n5 leads without the committed \`x=7\`, which violates Leader Completeness. Let time run, and watch index 2.
-# near-miss: 3 copies of entry 2 of term 2; not 1 copies of entry 2 of term 3; not 1 copies of entry 2 of term 4; not two leaders => \`x=7\` is on a majority, and no log has an entry of term 3 at index 2, with which to overwrite it. Go back: in (b), the leader of term 3 must get a write, and must keep that entry until (d).
-# near-miss: leader n5; n5 in term 5; n5 has entry 2 of term 3; not violated => n5 has won, but \`x=7\` was never committed, so it may be overwritten. Go back to (c), and wait until the leader’s commitIndex is 2.
+# near-miss: 3 copies of entry 2 of term 2; not 1 copies of entry 2 of term 3; not 1 copies of entry 2 of term 4; not two leaders => \`x=7\` is on a majority, and no log has an entry of term 3 at index 2, with which to overwrite it. => Go back: in (b), the leader of term 3 must get a write, and must keep that entry until (d).
+# near-miss: leader n5; n5 in term 5; n5 has entry 2 of term 3; not violated => n5 has won, but \`x=7\` was never committed, so it may be overwritten. => Go back to (c), and wait until the leader’s commitIndex is 2.
 # near-miss: n1 crashed; n5 crashed; 3 copies of entry 2 of term 2; n5 has entry 2 of term 3 => \`x=7\` is on a majority, and n1 is down. To finish (d), restart n5.
 # near-miss: leader n1; n5 crashed; n1 committed 2; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => That is (c): n1 has committed \`x=7\` of term 2 by counting replicas. For (d), crash n1 before it tells the followers, and restart n5.
 # near-miss: leader n1 in term 4; n5 crashed; n5 has entry 2 of term 3; n1 has entry 2 of term 2 => n1 could not win term 3, because n3 and n4 had voted for n5 in it. Now it leads term 4. To finish (c), let it replicate \`x=7\` until its commitIndex is 2.

@@ -9,11 +9,11 @@ export const PERSISTENCE_LEVELS: readonly string[] = [
 # hint: The second of two deletes finds no x. So the first attempt has to survive in the log, while the client gets no response to it.
 # hint: Press \`del x\` under the text, and let time run. Time stops when a follower has the entry.
 # hint: When time stops, select n1 and crash it. Then keep running: n2 is elected, and the client sends its retry there.
-# try: del x; run until ok; crash n1 => ok; 2 copies of entry 4 of term 1; n1 crashed; not two leaders => The client already had its response, so it had no reason to retry. Reset, and crash n1 as soon as a follower has the entry.
-# try: del x; crash n1 => ok; not 2 copies of entry 4 of term 1; n1 crashed; leader => n1 crashed before it sent the entry, so only the retry is applied. Reset, and let time run until a follower has the entry.
-# try: crash n1; del x => ok; not 1 copies of entry 4 of term 1; n1 crashed; leader => The command reached only the new leader, so it is in the log once. Reset, and send it while n1 leads.
+# try: del x; run until ok; crash n1 => ok; 2 copies of entry 4 of term 1; n1 crashed; not two leaders => The client already had its response, so it had no reason to retry. => Reset, and crash n1 as soon as a follower has the entry.
+# try: del x; crash n1 => ok; not 2 copies of entry 4 of term 1; n1 crashed; leader => n1 crashed before it sent the entry, so only the retry is applied. => Reset, and let time run until a follower has the entry.
+# try: crash n1; del x => ok; not 1 copies of entry 4 of term 1; n1 crashed; leader => The command reached only the new leader, so it is in the log once. => Reset, and send it while n1 leads.
 # near-miss: leader n1; waiting; 2 copies of entry 4 of term 1; not n1 committed 4 => A follower has the entry, and the client has no response yet. What would make it retry now?
-# near-miss: leader n1; ok; n1 applied 3 => The client has its response, so it will not retry. Reset, press \`del x\` under the text, and crash n1 before it can respond.
+# near-miss: leader n1; ok; n1 applied 3 => The client has its response, so it will not retry. => Reset, press \`del x\` under the text, and crash n1 before it can respond.
 # why: The first attempt was committed, and deleted x. Then the retry was applied as well, and the client was told that x did not exist. With serial numbers, the state machine recognizes a retry and repeats its first response.
 # reference: Raft §8: clients assign a unique serial number to every command
 run until leader n1
@@ -62,7 +62,7 @@ run 1s`,
 # hint: Wipe n2 and crash n1. Then restart n2 and n3.
 # try: crash n1; restart n3 => leader n2; n2 has entry 2 of term 1 => n2 has \`x=1\`, so it refuses to vote for n3. Only n2 can win.
 # try: wipe n2; restart n3 => leader n1; n3 has entry 2 of term 1 => n1 still leads, and replicates \`x=1\` to n3.
-# near-miss: n3 has entry 2 of term 1; leader => n3 has received \`x=1\`, so electing it would lose nothing. Go back, and keep the leader from reaching it.
+# near-miss: n3 has entry 2 of term 1; leader => n3 has received \`x=1\`, so electing it would lose nothing. => Go back, and keep the leader from reaching it.
 # near-miss: n1 crashed; n2 lacks entry 2 of term 1; n1 has entry 2 of term 1; not 2 copies of entry 2 of term 1 => Only n1 still has \`x=1\`, and it is down. The other two are a majority once both are running.
 # why: The majority that stored \`x=1\` and the majority that elected the new leader overlapped, but a wiped server had forgotten the entry. A server that has lost its disk must join as a new server, through a membership change.
 # reference: Raft Figure 2: currentTerm, votedFor and the log are persistent state
@@ -87,11 +87,11 @@ run 3s`,
 # hint: Followers learn the commitIndex from the leader’s next message. n1 must not send one.
 # hint: Set x to 2, and crash n1 when the response arrives. Once n2 leads, get x.
 # try: set x 2 via n1; run 300ms; crash n1; run until leader n2; get x via n2 => leader n2; x = 2 on n2; n1 crashed => n1 had time to send its commitIndex, so n2 had applied \`x=2\`.
-# near-miss: n2 committed 3; n2 applied 3; n2 has entry 3 of term 1; not two leaders => n2 knows that index 3 is committed, and has applied it. Go back, and crash the leader of term 1 before its next heartbeat.
+# near-miss: n2 committed 3; n2 applied 3; n2 has entry 3 of term 1; not two leaders => n2 knows that index 3 is committed, and has applied it. => Go back, and crash the leader of term 1 before its next heartbeat.
 # near-miss: leader n1 in term 1; n1 committed 3; ok; not n2 committed 3; follower n2 => n1 has committed your write, but n2 does not know that yet. Keep n1 from telling it.
 # near-miss: leader n2; n2 has entry 3 of term 1; not n2 committed 3; ok; write committed => n2 leads and has your write, but its commitIndex is still below it. Read x now.
 # near-miss: leader n2; two leaders; n2 has entry 3 of term 1; not n2 committed 3; ok; write committed => n2 leads and has your write, but its commitIndex is still below it. Read x from n2 now.
-# near-miss: n1 crashed; unknown; not two leaders; not 1 copies of entry 4 of term 1 => Your last request got no response, and a read may miss a write that was never acknowledged. Go back, and crash n1 only when the response has arrived.
+# near-miss: n1 crashed; unknown; not two leaders; not 1 copies of entry 4 of term 1 => Your last request got no response, and a read may miss a write that was never acknowledged. => Go back, and crash n1 only when the response has arrived.
 # why: The acknowledged write was in the new leader’s log, but beyond its commitIndex, so its state machine still had the old value. Committing the no-op of its own term would have committed all earlier entries with it.
 # reference: Raft §8: each leader commits a blank no-op entry at the start of its term
 run until leader n1

@@ -16,7 +16,7 @@ export const UP_TO_DATE_LEVELS: readonly string[] = [
 # hint: Crash n2, restart n1, and let time run.
 # try: restart n1 => leader n2; n1 has entry 2 of term 2 => n2 still leads, and overwrites the three uncommitted entries of n1. Now n1’s log is no longer the longest.
 # try: crash n2 => n1 crashed; n2 crashed => n3 alone is not a majority. Which other server could be a candidate?
-# near-miss: n1 has entry 3 of term 2; leader => n1’s log has been repaired, so it has \`y=1\`. Go back, and keep the leader from reaching it.
+# near-miss: n1 has entry 3 of term 2; leader => n1’s log has been repaired, so it has \`y=1\`. => Go back, and keep the leader from reaching it.
 # why: A leader without a majority can append any number of entries, so length alone proves nothing. The voter’s log ended in a later term than the candidate’s, so it should have refused. Length decides only between logs that end in the same term.
 # reference: Raft §5.4.1: the log whose last entry has the later term is more up-to-date
 run until leader n1
@@ -46,7 +46,7 @@ run 3s`,
 # hint: n1 needs an entry of its own at index 2. An isolated leader still appends what clients send it.
 # hint: Send a write to n1. Once it is in n1’s log, heal the network and let time run.
 # try: heal => n1 rejected AppendEntries; n1 has entry 2 of term 2; leader n3 => n1 had no entry at index 2, so it rejected the first AppendEntries even here. Then the leader sent it both entries.
-# near-miss: n1 has entry 2 of term 2; leader => n1 has received n3’s entry at index 2, so the logs match there. Go back, and give n1 a different entry there first.
+# near-miss: n1 has entry 2 of term 2; leader => n1 has received n3’s entry at index 2, so the logs match there. => Go back, and give n1 a different entry there first.
 # near-miss: leader n1; n1 has entry 2 of term 1; n3 has entry 2 of term 2 => n1 and n3 differ at index 2, which Log Matching allows, because the terms differ. Now n3 has to lead, and send n1 the entry after it.
 # why: The follower’s entry at \`prevLogIndex\` did not have the term \`prevLogTerm\`, and the follower appended after it anyway. The consistency check is the induction step of Log Matching: a follower extends its log only where it already matches the leader’s.
 # reference: Raft §5.3: a follower refuses new entries unless it has the preceding entry, with the same index and term
