@@ -3,7 +3,8 @@
  * module also chooses the feedback on the commands that the student has executed.
  */
 import { at, unreachable } from '../../lib/assert.ts';
-import { formatAction } from '../../script/action.ts';
+import { type Action, formatAction } from '../../script/action.ts';
+import { parseCommand } from '../../script/commands.ts';
 import type { Executor } from '../../script/executor.ts';
 import type { TimedCommand } from '../../sim/virtual/api.ts';
 import type { ServerState } from '../../sim/trace/trace.ts';
@@ -265,10 +266,19 @@ function findNextSolutionStep(
  * - Only one of them has the word `next`, as in `hold next append`.
  */
 function matchesLine(commands: StudentCommands, index: number, line: string): boolean {
-  const { text = '' } = commands[index] ?? {};
-  const [viaSuffix, node = ''] = / via (n\d)$/.exec(text) ?? [];
-  const isUnmentionedNode =
-    viaSuffix !== undefined && !commands.slice(0, index).some((action) => action.text.includes(node));
-  const commandText = isUnmentionedNode && !line.includes(' via ') ? text.slice(0, -viaSuffix.length) : text;
-  return commandText.replace(/ next\b/, '') === formatAction(parseAction(line)).replace(/ next\b/, '');
+  const parsed = parseCommand(at(commands, index).text);
+  if (parsed.kind === 'error') return false;
+
+  const { action } = parsed;
+  const expected = parseAction(line);
+  if (action.kind === 'request' && expected.kind === 'request' && expected.via === 0) {
+    const isMentioned = commands.slice(0, index).some(({ text }) => text.includes(`n${action.via}`));
+    if (!isMentioned) return formatAction({ ...action, via: 0 }) === formatAction(expected);
+  }
+  return formatAction(omitNext(action)) === formatAction(omitNext(expected));
+}
+
+function omitNext(action: Action): Action {
+  if (action.kind !== 'message' || action.selector.selection !== 'next') return action;
+  return { ...action, selector: { ...action.selector, selection: 'all' } };
 }
