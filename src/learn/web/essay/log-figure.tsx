@@ -183,8 +183,8 @@ function Brackets({ brackets }: Required<Pick<Section, 'brackets'>>): ReactNode 
 
 /** A row has room for one word. */
 function describeReply(reply: Message): string {
-  const label = getLegendLabel(reply);
-  return label.endsWith(' reply') ? 'replied' : label;
+  const hasLongLabel = reply.kind === 'accepted' && (reply.rpc === 'heartbeat' || reply.rpc === 'InstallSnapshot');
+  return hasLongLabel ? 'replied' : getLegendLabel(reply);
 }
 
 function Network(props: {

@@ -152,7 +152,11 @@ function LevelProgressMarks({ scene, solvedLessons }: PanelProps): ReactNode {
 }
 
 /** A button below the lesson. Its target is the URL fragment to navigate to, or the function to call. */
-type LessonButton = readonly [label: string, target: string | (() => unknown)];
+type LessonButton = readonly [
+  label: string,
+  target: string | (() => unknown),
+  attributes?: { readonly 'data-hint': ''; readonly title: string | undefined },
+];
 
 /** Returns the buttons of a scene, the main one first. */
 function listButtons({ player, view, scene, onDialogChange }: PanelProps): readonly LessonButton[] {
@@ -171,7 +175,9 @@ function listButtons({ player, view, scene, onDialogChange }: PanelProps): reado
   if (scene.isRuleRestored === true) return [nextButton, play, reset];
   if (!isSolved) {
     const canRevealMoves = hintCount >= lesson.hints.length && lesson.solution.length > 0;
-    const hint: LessonButton = [canRevealMoves ? 'Reveal' : 'Hint', () => player.showNextHint()];
+    const label = canRevealMoves ? 'Reveal' : 'Hint';
+    const title = canRevealMoves ? 'Start again, and play one more move of the solution' : undefined;
+    const hint: LessonButton = [label, () => player.showNextHint(), { 'data-hint': '', title }];
     return [play, hint, undo, reset, share];
   }
   if (lesson.mutantName === undefined) return [nextButton, reset, share];
@@ -179,13 +185,12 @@ function listButtons({ player, view, scene, onDialogChange }: PanelProps): reado
 }
 
 /** The buttons are keyed by position, so that the main button keeps the focus when its label and action change. */
-function renderButton([label, target]: LessonButton, i: number): ReactNode {
+function renderButton([label, target, attributes]: LessonButton, i: number): ReactNode {
   return (
     <button
       key={i}
       className={i === 0 ? 'primary' : ''}
-      data-hint={label === 'Hint' || label === 'Reveal' ? '' : undefined}
-      title={label === 'Reveal' ? 'Start again, and play one more move of the solution' : undefined}
+      {...attributes}
       onClick={() => (typeof target === 'string' ? location.assign(`#${target}`) : void target())}
     >
       {label}
