@@ -117,12 +117,8 @@ test('nodes send each other MessagePack frames through MessagePorts', () => {
   );
   expect(listThreads(peerFrames)).toEqual(expect.arrayContaining([...threadsBeforeCrash]));
   for (const frame of peerFrames) expect(decode(frame)).toBeInstanceOf(Array);
-  // A follower must have received the write in an envelope of kind 1 (Raft) that holds a message of kind 3 (`append`).
-  const anyNumber = expect.any(Number);
-  const append = [
-    1,
-    [3, anyNumber, anyNumber, anyNumber, [anyNumber, anyNumber], expect.any(Uint8Array), anyNumber, anyNumber],
-  ];
+  // A follower must have received the write in an `append`.
+  const append = expect.objectContaining({ kind: 'append', entries: expect.any(Uint8Array) });
   expect(peerFrames.filter(containsWrittenValue).flatMap(decode)).toContainEqual(append);
 });
 

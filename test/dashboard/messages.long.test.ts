@@ -42,7 +42,7 @@ function tapChannels(): readonly Delivery[] {
     nodePort.on('message', (frame) => peerPort.postMessage(frame)).on('close', () => peerPort.close());
     peerPort.on('close', () => nodePort.close());
     peerPort.on('message', (frame) => {
-      deliveries.push(...(unpackFrame(frame) ?? []).map((envelope) => ({ from: peer, to: this.id, envelope })));
+      deliveries.push(...unpackFrame(frame).map((envelope) => ({ from: peer, to: this.id, envelope })));
       nodePort.postMessage(frame);
     });
     connect.call(this, peer, port2);

@@ -1,6 +1,6 @@
 /**
- * Functions that declare the schemas of messages and stored data. A schema is plain data, from which four compilers
- * generate encoders and decoders: binary.ts for the log ({@link createCodec}), protobuf.ts, json.ts and tuples.ts.
+ * Functions that declare the schemas of messages and stored data. A schema is plain data, from which three compilers
+ * generate encoders and decoders: binary.ts for the log ({@link createCodec}), protobuf.ts and json.ts.
  * Limits are enforced when a message is decoded. The sender is expected to have checked them before encoding.
  *
  * The encodings identify fields, variants and enum values by number. Fields are numbered by their position in the

@@ -1,4 +1,5 @@
 /** The transport between threads of one process. It has one MessagePort per peer, and posts one frame per `send`. */
+import { assert } from '../../lib/assert.ts';
 import { isBytes } from '../../lib/bytes.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { type FramePort, postFrame } from './frame-port.ts';
@@ -32,10 +33,9 @@ export class ChannelTransport implements Transport {
     const { onReceive, onDisconnected } = this.#options;
     port.on('message', (frame) => {
       if (this.#ports.get(peer) !== port) return;
-      const envelopes = unpackFrame(frame);
-      if (envelopes === undefined) return;
-      this.#traffic.recordReceived(peer, isBytes(frame) ? frame.length : 0);
-      onReceive(peer, envelopes);
+      assert(isBytes(frame), 'A peer posts only frames');
+      this.#traffic.recordReceived(peer, frame.length);
+      onReceive(peer, unpackFrame(frame));
     });
     port.on('close', () => {
       if (this.#ports.get(peer) !== port) return;

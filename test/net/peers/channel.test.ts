@@ -116,28 +116,6 @@ describe('ChannelTransport', () => {
     thirdPort.emitClose();
     expect(disconnectedPeers).toEqual([2]);
   });
-});
-
-describe('ChannelTransport with malformed frames', () => {
-  test.each<readonly [string, unknown]>([
-    ['text', 'hello'],
-    ['undefined', undefined],
-    ['an array', [1, 2, 3]],
-    ['an empty frame', new Uint8Array(0)],
-    ['zeros', new Uint8Array(100)],
-  ])('ignores %s', (_name, frame) => {
-    const { port, received } = createFakeNode();
-    port.emitMessage(frame);
-    port.emitMessage(packFrame([createNumberedEnvelope(5)]));
-    expect(received).toEqual([5]);
-  });
-
-  test('delivers no envelope from a truncated frame, wherever it is truncated', () => {
-    const { port, received } = createFakeNode();
-    const frame = packFrame([createNumberedEnvelope(1), createNumberedEnvelope(2)]);
-    for (let end = 0; end < frame.length; end++) port.emitMessage(frame.subarray(0, end));
-    expect(received).toEqual([]);
-  });
 
   test('receives nothing more from a port that was replaced', () => {
     const { port, transport, received } = createFakeNode();
