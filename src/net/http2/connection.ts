@@ -1,7 +1,8 @@
 /**
  * The subset of HTTP/2 (RFC 9113) that gRPC needs, for clients and servers, over any byte stream. It has no push and no
- * priorities. `node:http2` is not used because it rejects requests whose `:authority` is a URL, which etcd's clients
- * send, and because it takes several times the CPU.
+ * priorities. `node:http2` is not used because it sends only in a later turn of the event loop, so that neither entries
+ * nor heartbeats could leave before a blocking sync. It also takes more CPU, and rejects requests whose `:authority` is
+ * a URL, which etcd's clients send.
  *
  * A peer that violates the protocol loses its connection, even where the RFC would only reset a stream. Therefore no
  * client can make the server reset streams whose work has begun (CVE-2025-8671).
