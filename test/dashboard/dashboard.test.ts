@@ -243,7 +243,7 @@ describe('a frame', LONG, () => {
 
   test.each([1, 9])(
     'of %i nodes fits every terminal size, with faults and notices, on each page of the dashboard',
-    expectEveryPageFits,
+    (nodeCount) => expectEveryPageFits(nodeCount),
   );
 });
 

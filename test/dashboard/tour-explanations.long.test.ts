@@ -5,7 +5,7 @@ import { startStudent, expectStaleNodeRefused, expectTrueExplanations } from './
 
 test.each([4, 5, 5, 9].map((nodes, i) => ({ nodes, seed: i + 1 })))(
   'explains what happens to $nodes nodes with seed $seed',
-  expectTrueExplanations,
+  (row) => expectTrueExplanations(row),
 );
 
 test('does not mention uncommitted or overwritten entries when no load is running', async () => {

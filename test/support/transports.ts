@@ -22,7 +22,7 @@ const needsEtcd = requirePrograms('etcd');
  */
 export function listTransports(getCluster: () => Cluster): readonly NamedTransport[] {
   const hasEtcd = needsEtcd.skip !== true;
-  // oxlint-disable-next-line vitest/no-conditional-tests -- this skipped placeholder reports that a transport is missing
+  // oxlint-disable-next-line vitest/no-conditional-tests, vitest/expect-expect -- this skipped test reports the omission
   if (!hasEtcd) test('over a real etcd', needsEtcd);
   const getFirstAddress = (): string => getCluster().node(1).client;
   return [

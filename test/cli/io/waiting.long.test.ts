@@ -77,7 +77,9 @@ const expectWaitReport = (...argv: readonly string[]): Promise<void> =>
     for (const line of out.split('\n').slice(0, -1)) JSON.parse(line);
   });
 
-test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no leader', expectWaitReport);
+test.concurrent.each(COMMANDS)('%s %s reports after a second that there is no leader', (...words) =>
+  expectWaitReport(...words),
+);
 
 // This test does not run concurrently with the others, because the command must get a response from the node within its
 // first second.
