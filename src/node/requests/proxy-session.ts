@@ -64,18 +64,13 @@ type Submit = (request: WriteRequest, options: SubmitOptions, onReply: (reply: R
 /** The session is opened on the first write. If the session expires in the store, a new one is opened. */
 export class ProxySession {
   readonly #submitToNode: Submit;
-  readonly #openRequest: WriteRequest;
   #session: Session | undefined;
   #isOpening = false;
   #isSending = false;
   readonly #waitingWrites: Deque<WaitingWrite> = new Deque(WAITING_WRITES_MAX);
 
-  /**
-   * @param submit passes a write, tagged with the session, to the node, which may retry it
-   * @param openRequest the request that opens the session
-   */
-  constructor(submit: Submit, openRequest: WriteRequest = OPEN_PROXY_SESSION) {
-    this.#openRequest = openRequest;
+  /** @param submit passes a write, tagged with the session, to the node, which may retry it */
+  constructor(submit: Submit) {
     this.#submitToNode = submit;
   }
 
@@ -137,7 +132,7 @@ export class ProxySession {
     if (this.#isOpening) return;
 
     this.#isOpening = true;
-    this.#submitToNode(this.#openRequest, { forward: true }, (reply) => {
+    this.#submitToNode(OPEN_PROXY_SESSION, { forward: true }, (reply) => {
       this.#isOpening = false;
       if (reply.kind === 'session') {
         this.#session = new Session(reply.id);
