@@ -35,7 +35,7 @@ export function formatMetrics(status: NodeStatus, service: NodeService, server: 
     ...formatRaftMetrics(status),
     ...formatStorageMetrics(status),
     ...formatGauge('etcd_debugging_mvcc_watcher_total', 'Open watches, of all protocols', service.summary.watchCount),
-    ...(service.metrics === undefined ? [] : formatNodeMetrics(service.metrics, status)),
+    ...formatNodeMetrics(service.metrics, status),
     ...formatRequestMetrics(server),
     ...formatCallMetrics(server),
     ...formatClientMetrics(server),

@@ -2,7 +2,6 @@
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Histogram } from '../../src/lib/histogram.ts';
-import type { NodeMetrics } from '../../src/net/protocol.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
 import { startCluster } from '../cluster/support.ts';
@@ -21,14 +20,13 @@ beforeEach(async () => {
   for (const ms of [1, 1, 300]) syncs.add(ms);
   roundTrip.add(2);
   const traffic = new Map([[3, { sentBytes: 70, receivedBytes: 50, failedSendCount: 1 }]]);
-  const nodeMetrics: NodeMetrics = {
+  service.metrics = {
     syncDurations: syncs,
     applyDurations: applies,
     roundTripTimes: new Map([[3, roundTrip]]),
     traffic,
     leaderChangeCount: 4,
   };
-  Object.assign(service, { metrics: nodeMetrics });
   server = await startServer(service);
 });
 

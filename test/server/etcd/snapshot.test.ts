@@ -50,13 +50,13 @@ class FakeBackup implements Backup {
   }
 }
 
-let service: StoreService & { openBackup?: () => Backup };
+let service: StoreService;
 let server: NodeServer;
 let client: GrpcClient;
 
-async function openServer(backup?: Backup): Promise<void> {
+async function openServer(backup: Backup): Promise<void> {
   service = new StoreService();
-  if (backup !== undefined) service.openBackup = () => backup;
+  service.openBackup = () => backup;
   server = await startServer(service, { limits: { lingerMs: 100 } });
   client = new GrpcClient(server.port);
 }
@@ -139,10 +139,4 @@ test('parts that wait for the client stay intact while the backup reuses their m
   const { responses } = await call.outcome;
   const lastBytes = extractBlobs(responses.slice(0, -1)).map((blob) => blob.at(-1));
   expect(lastBytes).toEqual(Array.from({ length: partCount }, (_, i) => i));
-});
-
-test('a node that cannot make backups responds with an error that suggests `oxide-kv export`', async () => {
-  await openServer();
-  const { code, message } = await client.call(SNAPSHOT_PATH, {});
-  expect([code, message]).toEqual([12, expect.stringContaining('oxide-kv export')]);
 });

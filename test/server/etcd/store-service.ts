@@ -16,15 +16,18 @@ import type {
 } from '../../../src/net/protocol.ts';
 import { NO_MEMORY } from '../../../src/net/protocol.ts';
 import { createResultReply } from '../../../src/node/requests/replies.ts';
+import { Metrics } from '../../../src/node/metrics.ts';
 import { Watches } from '../../../src/node/requests/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
-import { STATUS } from '../fake-service.ts';
+import { STATUS, openFailingBackup } from '../fake-service.ts';
 
 export class StoreService implements NodeService {
   readonly machine = new StateMachine(new MemoryEngine());
   /** All requests received, in order. */
   readonly requests: Request[] = [];
   readonly submitOptions: SubmitOptions[] = [];
+  readonly metrics = new Metrics();
+  openBackup = openFailingBackup;
   leader = 1;
   hasJustLostLeader = false;
   isolationError: ErrorReply | undefined;

@@ -10,6 +10,7 @@ import type {
   WatchEvent,
   WatchRequest as NodeWatchRequest,
 } from '../../../src/net/protocol.ts';
+import { Metrics } from '../../../src/node/metrics.ts';
 import { Watches } from '../../../src/node/requests/watches.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
@@ -20,6 +21,7 @@ import type { TypeOf } from '../../../src/lib/codec/schema.ts';
 import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/grpc/etcd-messages.ts';
 import { WatchStream } from '../../../src/server/etcd/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
+import { openFailingBackup } from '../fake-service.ts';
 
 export type Response = TypeOf<typeof WatchResponse>;
 
@@ -29,6 +31,8 @@ export class FakeWatchService implements NodeService {
   /** The number of times that changes were delivered to a watch. */
   deliveryCount = 0;
   readonly budgets: Set<MemoryBudget> = new Set();
+  readonly metrics = new Metrics();
+  readonly openBackup = openFailingBackup;
   readonly #watches: Watches;
 
   constructor() {
