@@ -29,6 +29,7 @@ Then each store in turn is filled with JSON values of 100 bytes, read, watched, 
 Last, a new store lists a few keys that were written many times.
 
 A figure covers all rounds together. Its ratio to etcd's figure follows, with a 95 % interval from ${ROUNDS_MIN} rounds on.
+In every row, more than 1× is better: a rate is divided by etcd's, and etcd's time or memory is divided by ours.
 A figure from fewer rounds is followed by their range instead.
 The verdict is "ahead" or "behind" if the whole interval lies beyond 10 %, and "level" otherwise.
 A measurement that fails says so in its cell, and makes the exit code 1.

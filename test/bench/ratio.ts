@@ -7,9 +7,10 @@ export const ROUNDS_MIN = 5;
 const RESAMPLES = 2000;
 /** The share of the resampled ratios that lies outside the interval on each side. */
 const TAIL = 0.025;
-/** A store is ahead or behind only if the whole interval is this far from 1. */
+/** A store is ahead or behind only if its figure differs by this share of the other's, over the whole interval. */
 const MARGIN = 0.1;
 
+/** A ratio says how many times better a store is, so more than 1 is better for rates and for costs. */
 export type Comparison =
   | { readonly verdict: 'too few samples'; readonly ratio: number }
   | {
@@ -30,13 +31,15 @@ export function combineRounds(samples: readonly number[], isRate: boolean): numb
 }
 
 /**
- * Divides one store's figure by another's. The interval comes from resampling the rounds (a paired bootstrap). A round
- * keeps both of its samples, so that a slow minute of the machine cancels out.
+ * Compares one store's figure with another's. The interval comes from resampling the rounds (a paired bootstrap). A
+ * round keeps both of its samples, so that a slow minute of the machine cancels out.
  *
  * @param isRate whether the figures are rates, of which more is better. Otherwise they are costs.
  */
 export function compareRounds(samples: readonly number[], reference: readonly number[], isRate: boolean): Comparison {
-  const ratio = combineRounds(samples, isRate) / combineRounds(reference, isRate);
+  const divide = (figure: number, referenceFigure: number): number =>
+    isRate ? figure / referenceFigure : referenceFigure / figure;
+  const ratio = divide(combineRounds(samples, isRate), combineRounds(reference, isRate));
   if (samples.length < ROUNDS_MIN || samples.length !== reference.length) return { verdict: 'too few samples', ratio };
 
   const random = new Random('bootstrap');
@@ -47,13 +50,14 @@ export function compareRounds(samples: readonly number[], reference: readonly nu
         rounds.map((round) => at(all, round)),
         isRate,
       );
-    return combine(samples) / combine(reference);
+    return divide(combine(samples), combine(reference));
   };
   const ratios = Array.from({ length: RESAMPLES }, resampleRatio).toSorted((a, b) => a - b);
   const low = at(ratios, TAIL * RESAMPLES);
   const high = at(ratios, (1 - TAIL) * RESAMPLES - 1);
 
-  if (low > 1 + MARGIN) return { verdict: isRate ? 'ahead' : 'behind', ratio, low, high };
-  if (high < 1 - MARGIN) return { verdict: isRate ? 'behind' : 'ahead', ratio, low, high };
+  const ratiosAtMargin = [divide(1 - MARGIN, 1), divide(1 + MARGIN, 1)];
+  if (low > Math.max(...ratiosAtMargin)) return { verdict: 'ahead', ratio, low, high };
+  if (high < Math.min(...ratiosAtMargin)) return { verdict: 'behind', ratio, low, high };
   return { verdict: 'level', ratio, low, high };
 }

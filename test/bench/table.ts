@@ -39,7 +39,7 @@ function summarizeCell({ isRate = false }: Row, cell: Cell, baseline: Cell | und
   const figure = combineRounds(cell.samples, isRate);
   // After a failed round, the samples of the two stores no longer belong to the same rounds.
   const canCompare = baseline !== undefined && baseline.errors.length + cell.errors.length === 0;
-  const hasDivisor = canCompare && baseline.samples.every((sample) => sample > 0);
+  const hasDivisor = canCompare && [...baseline.samples, ...cell.samples].every((sample) => sample > 0);
   return {
     ...cell,
     figure,
