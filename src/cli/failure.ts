@@ -80,8 +80,8 @@ function classifyError(error: unknown): ErrorReport {
 }
 
 function formatErrorMessage(error: OxideError): string {
-  if (error.code !== 'unknown' || error.message.includes('may or may not')) return error.message;
-  return `Outcome unknown, it may or may not have happened: ${error.message}`;
+  // The message may come from a node or from etcd, and then does not always say what the code means.
+  return error.code === 'unknown' ? `Outcome unknown: ${error.message}` : error.message;
 }
 
 const BUG_ERROR_NAMES: ReadonlySet<string> = new Set([

@@ -523,7 +523,7 @@ test('transfer prints the id of the new leader', async () => {
 test('transfer reports an unknown outcome if the target may still become leader', async () => {
   const timeouts = new ClientTimeouts();
   const reason = 'Node 2 did not take over in time; it may still become leader';
-  const message = `Outcome unknown, it may or may not have happened: ${reason}. For the state of the nodes, run \`oxide-kv status\``;
+  const message = `Outcome unknown: ${reason}. For the state of the nodes, run \`oxide-kv status\``;
   service.intercept = () => ({ kind: 'error', code: 'unknown', message: reason });
   expect(await timeouts.expireAfterAttempts(2, runCommand(['transfer', '2', ...LONG_TIMEOUT_ARGS]))).toEqual({
     code: 75,
