@@ -2,7 +2,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
 
 export interface ProtocolMutant {
@@ -112,13 +112,16 @@ export async function loadMutant({ line, replacement }: ProtocolMutant): Promise
   const folder = new URL('../../../dist/src/client/sharding/', import.meta.url);
   const source = readFileSync(new URL('two-phase.js', folder), 'utf8');
   if (source.split(line).length !== 2) throw new Error(`The line does not occur exactly once: ${line}`);
+  // The mutant must share its error classes with the model, so it imports the sources, and Vitest loads it like them.
+  const sourceFolder = new URL('../../../src/client/sharding/', import.meta.url);
+  const findSource = (path: string): string => fileURLToPath(new URL(path.replace(/\.js$/, '.ts'), sourceFolder));
   const code = source
     .replace(line, () => replacement)
     .replace(/^\/\/# sourceMappingURL.*$/m, '')
-    .replaceAll(/from '(\.[^']+)'/g, (_, path: string) => `from '${new URL(path, folder).href}'`);
+    .replaceAll(/from '(\.[^']+)'/g, (_, path: string) => `from ${JSON.stringify(findSource(path))}`);
   const directory = mkdtempSync(join(tmpdir(), 'oxide-kv-rule-'));
   try {
-    const file = join(directory, 'broken.mjs');
+    const file = join(directory, 'broken.ts');
     writeFileSync(file, code);
     // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the module differs in only one line
     return ((await import(pathToFileURL(file).href)) as { readonly TwoPhaseCommit: typeof TwoPhaseCommit })
