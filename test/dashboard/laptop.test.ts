@@ -111,18 +111,18 @@ test('the arrows scroll the events by a row, and leave the target alone', async 
   expect(session.getState()).toMatchObject({ selectedNodeId, uiState: { bottomEvent: events.at(-2) } });
 });
 
-describe('the prompt', () => {
-  async function openPrompt(): Promise<(...keys: string[]) => string> {
-    const { session } = await openSession(1);
-    return (...keys) => {
-      // A text with a leading `=` stands for its characters, and anything else names a key.
-      session.handleKeys(keys.flatMap((key) => (key.startsWith('=') ? Array.from(key.slice(1)) : key)));
-      const frame = drawScreen(session.getState(), SMALL_TERMINAL);
-      expectWellFormed(frame, SMALL_TERMINAL);
-      return /^ : (.*?) {1,}Enter run/m.exec(frame)?.[1] ?? '';
-    };
-  }
+async function openPrompt(): Promise<(...keys: string[]) => string> {
+  const { session } = await openSession(1);
+  return (...keys) => {
+    // A text with a leading `=` stands for its characters, and anything else names a key.
+    session.handleKeys(keys.flatMap((key) => (key.startsWith('=') ? Array.from(key.slice(1)) : key)));
+    const frame = drawScreen(session.getState(), SMALL_TERMINAL);
+    expectWellFormed(frame, SMALL_TERMINAL);
+    return /^ : (.*?) {1,}Enter run/m.exec(frame)?.[1] ?? '';
+  };
+}
 
+describe('the prompt', () => {
   test('recalls earlier commands, and returns to the line that was being typed', async () => {
     const press = await openPrompt();
     press('=:get a', 'return', '=:get b', 'return', '=:get b', 'return');
