@@ -31,7 +31,7 @@ const INDEPENDENT_FOLDER_GROUPS = [
  * are not listed assemble the parts, and come last.
  */
 const PART_ORDERS = {
-  node: 'conditions.ts safety-hooks.ts env.ts events.ts metrics.ts log peers snapshot recovery space requests',
+  node: 'event-text.ts conditions.ts safety-hooks.ts env.ts events.ts metrics.ts log peers snapshot recovery space requests',
   dashboard: 'queries.ts terminal tour state outcome input components plain source.ts top',
   'learn/web': 'node-shims.ts server common pictures play lab essay lecture',
 };

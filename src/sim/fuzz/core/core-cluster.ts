@@ -9,7 +9,7 @@ import { type LogIndex, type NodeId } from '../../../raft/entry.ts';
 import { type MemberChange, bootstrapConfig, listMembers } from '../../../raft/membership.ts';
 import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
 import { Raft } from '../../../raft/raft.ts';
-import { describeEvent } from '../../../node/events.ts';
+import { describeEvent } from '../../../node/event-text.ts';
 import type { MutantRegistry } from '../../engine/host.ts';
 import { CoreChecker } from './checker.ts';
 import { encodeCommand } from './model-log.ts';
