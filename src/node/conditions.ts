@@ -9,6 +9,7 @@ import { defined, unreachable } from '../lib/assert.ts';
 import { type ErrorReply, createErrorReply } from '../net/protocol.ts';
 import { isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
+import { explainAbstention } from './event-text.ts';
 
 const ACTIVITIES = [
   // Take requests, handle the peers' messages, and use the disk.
@@ -90,7 +91,7 @@ interface Facts {
   readonly storageFailure: string | undefined;
   readonly hasConflict: boolean;
   readonly isStopped: boolean;
-  readonly raft: Pick<Raft, 'log' | 'leader' | 'abstainReason'>;
+  readonly raft: Pick<Raft, 'log' | 'leader' | 'lostLog'>;
   readonly machine: { readonly appliedIndex: number };
   readonly catchUp: { readonly isDone: boolean };
   readonly handshakes: {
@@ -146,7 +147,7 @@ export class Conditions {
       case 'emptyStore':
         return peers.emptyStoreReason !== undefined;
       case 'abstaining':
-        return raft.abstainReason !== undefined;
+        return raft.lostLog !== undefined;
       case 'writeBlocked':
         return diskQuota.isWriteBlocked;
       case 'leaderless':
@@ -190,7 +191,8 @@ export class Conditions {
       case 'emptyStore':
         return peers.emptyStoreReason;
       case 'abstaining':
-        return `It does not fully take part in elections: ${raft.abstainReason}`;
+        if (raft.lostLog === undefined) return undefined;
+        return `It does not fully take part in elections: ${explainAbstention(raft.lostLog, raft.log.last.index)}`;
       case 'writeBlocked':
         return diskQuota.problem;
       case 'leaderless':

@@ -73,7 +73,7 @@ export class NodeInspector {
       raft: raft.status,
       storage: diskQuota.state,
       hasLastingDamage: scrubber.hasLastingDamage,
-      isAbstaining: raft.abstainReason !== undefined,
+      isAbstaining: raft.isAbstaining,
       isCaughtUp: catchUp.isDone,
       lostLog: raft.lostLog,
       previousConfig: raft.log.configIndex > raft.log.commit ? raft.log.configAt(raft.log.configIndex - 1) : undefined,

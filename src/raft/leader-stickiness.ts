@@ -18,6 +18,7 @@
  *
  * So a lease and a late transfer exclude each other, without any assumption about clocks or delays.
  */
+import type { LeaderAlive } from './causes.ts';
 import type { RaftConfig } from './config.ts';
 import type { Term } from './entry.ts';
 import type { LeaderRound, Round } from './messages.ts';
@@ -87,11 +88,11 @@ export class LeaderStickiness {
     contactInCurrentRoleMs: number,
     term: Term,
     transfer: LeaderRound | undefined,
-  ): string | undefined {
+  ): LeaderAlive | undefined {
     const { rules, nowMs, config } = this.#core;
     const { electionMs, leaseReads } = config;
     if (nowMs < this.#noVoteUntilMs) {
-      return `restarted ${Math.round(nowMs - this.#startedMs)} ms ago and may have promised not to vote before the restart`;
+      return { kind: 'leaderAlive', elapsedMs: nowMs - this.#startedMs, isAfterRestart: true };
     }
 
     // The target of a transfer campaigns with the leader's permission (thesis §4.2.3).
@@ -102,6 +103,6 @@ export class LeaderStickiness {
       ? rules.lastLeaderContactMs({ contactInCurrentRoleMs, contactInAnyRoleMs: this.#lastContactMs })
       : contactInCurrentRoleMs;
     if (!rules.hasLiveLeader({ nowMs, leaderContactMs, electionMs })) return undefined;
-    return `heard from the leader ${Math.round(nowMs - leaderContactMs)} ms ago`;
+    return { kind: 'leaderAlive', elapsedMs: nowMs - leaderContactMs, isAfterRestart: false };
   }
 }

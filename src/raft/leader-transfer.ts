@@ -4,6 +4,7 @@
  * why a late `timeoutNow` does no harm.
  */
 import { assert } from '../lib/assert.ts';
+import type { TransferCause } from './causes.ts';
 import type { Core } from './core.ts';
 import type { NodeId } from './entry.ts';
 import type { ExhaustionTracker } from './leader-exhaustion.ts';
@@ -66,8 +67,8 @@ export class LeaderTransfer {
     this.#core.pendingTransfer = { id, to: target, steppedDownMs: undefined };
 
     const match = this.#progress.get(target)?.match ?? 0;
-    const reason = `transfer requested; the target has ${match} of ${log.last.index} entries`;
-    this.#core.emitEvent({ kind: 'transfer', to: target, phase: 'started', reason });
+    const cause = { kind: 'requested', match, lastIndex: log.last.index } as const;
+    this.#core.emitEvent({ kind: 'transfer', to: target, phase: 'started', cause });
   }
 
   /**
@@ -77,7 +78,7 @@ export class LeaderTransfer {
   flush(): void {
     if (this.#rounds.isSuspended) return;
     const { log } = this.#core;
-    if (this.#validateTarget(this.target) !== undefined) return this.#abort('it is no longer a voter');
+    if (this.#validateTarget(this.target) !== undefined) return this.#abort({ kind: 'notVoter' });
 
     // The log must also be committed, so that no client's write ends with an unknown outcome.
     const isReady = this.#progress.get(this.target)?.match === log.last.index && log.commit === log.last.index;
@@ -91,7 +92,7 @@ export class LeaderTransfer {
   onHeartbeatDue(): void {
     const { nowMs, config } = this.#core;
     if (this.target === 0) return;
-    if (nowMs >= this.deadlineMs) return this.#abort(`it did not take over within ${config.electionMs} ms`);
+    if (nowMs >= this.deadlineMs) return this.#abort({ kind: 'timeout', timeoutMs: config.electionMs });
     if (this.#rounds.isSuspended) this.#sendTimeoutNow(this.target);
   }
 
@@ -105,13 +106,8 @@ export class LeaderTransfer {
     this.#core.send(to, { kind: 'timeoutNow', round: this.#rounds.newestRound });
   }
 
-  #abort(reason: string): void {
-    this.#core.emitEvent({
-      kind: 'transfer',
-      to: this.target,
-      phase: 'aborted',
-      reason: `given up because ${reason}`,
-    });
+  #abort(cause: TransferCause): void {
+    this.#core.emitEvent({ kind: 'transfer', to: this.target, phase: 'aborted', cause });
 
     this.target = 0;
     this.deadlineMs = Infinity;

@@ -1,6 +1,6 @@
 /** Handles RequestVote and pre-vote requests, in the same way in every role (§5.2, §5.4.1; thesis §9.6). */
+import type { VoteRejectionCause } from './causes.ts';
 import type { Core, MessageOf } from './core.ts';
-import type { VoteRejection } from './messages.ts';
 
 /**
  * Replies to a vote request of the current term, or to a pre-vote for a later term. A pre-vote changes no state on the
@@ -13,17 +13,12 @@ import type { VoteRejection } from './messages.ts';
 export function handleVoteRequest(core: Core, message: MessageOf<'vote'>, leaderContactMs: number): boolean {
   const rejection = findRejection(core, message, leaderContactMs);
   const granted = rejection === undefined;
-  const grantReason = message.isPreVote
-    ? 'no leader heard, and its log is up-to-date'
-    : `first to ask in term ${message.term}`;
   core.emitEvent({
     kind: 'vote',
     candidate: message.from,
     isPreVote: message.isPreVote,
-    granted,
-    rejection: rejection?.kind,
     term: message.term,
-    reason: rejection?.reason ?? grantReason,
+    rejection,
   });
 
   if (message.isPreVote) {
@@ -47,32 +42,27 @@ function findRejection(
   core: Core,
   message: MessageOf<'vote'>,
   leaderContactMs: number,
-): { readonly kind: VoteRejection; readonly reason: string } | undefined {
-  const { rules, config, log, lostLog, abstainReason = '' } = core;
+): VoteRejectionCause | undefined {
+  const { rules, config, log, lostLog } = core;
   if (lostLog !== undefined && !rules.canVoteAfterLoss(lostLog, message.last)) {
-    return { kind: 'lostEntries', reason: abstainReason };
+    return { kind: 'lostEntries', lostLog, lastIndex: log.last.index };
   }
-  if (message.isPreVote && message.term <= core.term) {
-    return { kind: 'staleTerm', reason: `pre-vote for term ${message.term}, already in ${core.term}` };
-  }
+  if (message.isPreVote && message.term <= core.term) return { kind: 'staleTerm', ownTerm: core.term };
 
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that
   // check already ran when this node adopted the request's term. With lease reads the check runs again: this node may
   // have adopted the term from another message, while the old leader's lease is still valid.
   if (message.isPreVote || config.leaseReads) {
-    const reason = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
-    if (reason !== undefined) return { kind: 'leaderAlive', reason };
+    const leaderAlive = core.stickiness.findReasonNotToVote(leaderContactMs, message.term, message.transfer);
+    if (leaderAlive !== undefined) return leaderAlive;
   }
 
   // These are the paper's two conditions: one vote per term (§5.2), and the election restriction (§5.4.1).
   if (!message.isPreVote && !rules.canGrantVote(core.vote, message.from)) {
-    return { kind: 'alreadyVoted', reason: `already voted for n${core.vote}` };
+    return { kind: 'alreadyVoted', vote: core.vote };
   }
   if (!rules.isUpToDate(message.last, log.last)) {
-    const candidateLast = `${message.last.index}@${message.last.term}`;
-    const ownLast = `${log.last.index}@${log.last.term}`;
-    const reason = `the candidate's log is older (${candidateLast} < ${ownLast})`;
-    return { kind: 'logBehind', reason };
+    return { kind: 'logBehind', candidateLast: message.last, ownLast: log.last };
   }
   return undefined;
 }

@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
+import { describeEvent } from '../../src/node/event-text.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { Input, LogPosition, Message, Output } from '../../src/raft/messages.ts';
@@ -80,7 +81,8 @@ describe('step() never throws on input from a peer', () => {
     };
     raft.step(0, { kind: 'message', message });
     const events = drainAll(raft).flatMap((output) => output.events);
-    expect(events.filter(({ kind }) => kind === 'corruption')).toEqual([{ kind: 'corruption', leader: 2, reason }]);
+    const corruptions = events.filter(({ kind }) => kind === 'corruption');
+    expect(corruptions.map((event) => describeEvent(event, false))).toEqual([reason]);
     expect(raft.status.last).toEqual({ index: 3, term: 1 });
     expect(raft.deadlineMs).toBe(Infinity);
   });
@@ -101,7 +103,7 @@ describe('step() never throws on input from a peer', () => {
       raft.step(0, { kind: 'message', message });
       return listDropReasons(drainAll(raft));
     };
-    const expectedReasons = ['the entries have invalid indexes or terms'];
+    const expectedReasons = ['ignores append of n2: the entries have invalid indexes or terms'];
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(3, 3)])).toEqual(expectedReasons);
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 3), createEntry(3, 2)])).toEqual(expectedReasons);
     expect(collectDropReasons({ index: 1, term: 1 }, [createEntry(2, 4)])).toEqual(expectedReasons);
@@ -112,7 +114,7 @@ describe('step() never throws on input from a peer', () => {
     const raft = createFollower([], 0);
     raft.step(0, { kind: 'message', message: { kind: 'heartbeatReply', from: 1, to: 1, term: 0, round: 1 } });
     expect(listDropReasons(drainAll(raft))).toEqual([
-      'it is addressed to another node, or claims to come from this node',
+      'ignores heartbeatReply of n1: it is addressed to another node, or claims to come from this node',
     ]);
   });
 });
@@ -194,7 +196,8 @@ function drainAll(raft: Raft): readonly Output[] {
 }
 
 function listDropReasons(outputs: readonly Output[]): readonly string[] {
-  return outputs.flatMap((output) => output.events).flatMap((event) => (event.kind === 'drop' ? [event.reason] : []));
+  const drops = outputs.flatMap((output) => output.events).filter(({ kind }) => kind === 'drop');
+  return drops.map((event) => describeEvent(event, false));
 }
 
 /**

@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
+import { describeEvent } from '../../src/node/event-text.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type MessageBody, withHeader } from '../../src/raft/core.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
@@ -91,7 +92,7 @@ function findStopReason(raft: Raft, term: number): string | undefined {
   raft.step(5000, { kind: 'message', message });
   const event = raft.drain()?.events.find(({ kind }) => kind === 'corruption');
   expect(raft.deadlineMs === Infinity).toBe(event !== undefined);
-  return event?.kind === 'corruption' ? event.reason : undefined;
+  return event === undefined ? undefined : describeEvent(event, false);
 }
 
 describe('a heartbeat from a leader that cannot have been elected', () => {
@@ -186,7 +187,8 @@ describe('a disk that hangs', () => {
     });
     expect(raft.drain()?.write?.seq).toBe(2);
     raft.step(501, { kind: 'persisted', seq: 1 });
-    expect(raft.drain()?.events).toMatchObject([{ kind: 'stall', reason: 'its disk took 501 ms for a write' }]);
+    const texts = raft.drain()?.events.map((event) => describeEvent(event, false));
+    expect(texts).toEqual(['its disk took 501 ms for a write']);
     raft.step(900, { kind: 'persisted', seq: 2 });
     expect(raft.drain()).toBeUndefined();
   });

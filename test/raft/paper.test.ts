@@ -5,6 +5,7 @@
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
+import { describeEvent } from '../../src/node/event-text.ts';
 import { RAFT_CONFIG } from '../../src/raft/config.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
 import { type Entry, type Term, makeEntry } from '../../src/raft/entry.ts';
@@ -229,17 +230,9 @@ describe('§5.2 leader election', () => {
     for (const from of [2, 2]) core.receive(from, 1, { kind: 'voteReply', isPreVote: true, granted: true });
     core.fireNextTimer();
     for (const from of [3, 3, 2]) core.receive(from, 1, { kind: 'voteReply', isPreVote: true, granted: true });
-    const emittedEvents = core.outputs.flatMap(({ events }) => events);
-    expect(emittedEvents).toContainEqual({
-      kind: 'noQuorum',
-      voters: [1, 2],
-      majorities: [3],
-      reason: '2 votes, 3 needed',
-    });
-    expect(emittedEvents.at(-1)).toMatchObject({
-      to: 'candidate',
-      reason: 'would win term 1 with the votes of n1 n3 n2 (out of 5)',
-    });
+    const texts = core.outputs.flatMap(({ events }) => events).map((event) => describeEvent(event, false));
+    expect(texts).toContain('n1 n2 cannot elect a leader: 2 votes, 3 needed');
+    expect(texts.at(-1)).toBe('pre-vote ⇒ candidate in term 1: would win term 1 with the votes of n1 n3 n2 (out of 5)');
   });
 
   it('a node grants one vote per term, first come first served', () => {

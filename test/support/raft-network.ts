@@ -292,7 +292,9 @@ export class RaftNetwork {
         this.#send({ kind: 'snapshot', from: node.id, to, term: node.core.status.term, snapshot });
       },
       onEvent: ({ id }, event, eventText) => {
-        const votersText = event.kind === 'commit' ? ` (${event.voters.map((voter) => `n${voter}`).join(' ')})` : '';
+        // In a joint configuration a voter may be in both groups.
+        const holders = event.kind === 'commit' ? [...new Set(event.holders.flat())] : [];
+        const votersText = event.kind === 'commit' ? ` (${holders.map((voter) => `n${voter}`).join(' ')})` : '';
         this.#onTrace?.(`n${id} ${eventText}${votersText}`, { node: id, event });
       },
       onOutcome: (node, outcome) => {

@@ -20,8 +20,8 @@ export class CatchUp {
   #target: LogPosition | undefined;
 
   /** Must be called at the start, and after entries were applied. */
-  update({ log, abstainReason }: Pick<Raft, 'log' | 'abstainReason'>, appliedIndex: LogIndex): void {
-    if (this.isDone || abstainReason !== undefined || log.last.index === 0) return;
+  update({ log, isAbstaining }: Pick<Raft, 'log' | 'isAbstaining'>, appliedIndex: LogIndex): void {
+    if (this.isDone || isAbstaining || log.last.index === 0) return;
     this.#target ??= log.last;
     // Entries of the target's term can no longer be committed after an entry of a later term, since terms never
     // decrease in a log.

@@ -9,7 +9,7 @@ import { type LogIndex, type NodeId } from '../../../raft/entry.ts';
 import { type MemberChange, bootstrapConfig, listMembers } from '../../../raft/membership.ts';
 import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
 import { Raft } from '../../../raft/raft.ts';
-import { describeEvent } from '../../../node/event-text.ts';
+import { describeEvent, explainLogLoss } from '../../../node/event-text.ts';
 import type { MutantRegistry } from '../../engine/host.ts';
 import { CoreChecker } from './checker.ts';
 import { encodeCommand } from './model-log.ts';
@@ -483,9 +483,9 @@ export class CoreCluster {
     this.#hooks?.onEvent(node, event, text);
     this.#stability.recordEvent(node, event, node.clock.read(this.time.nowMs));
 
-    if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${event.reason}`);
+    if (event.kind === 'corruption') fail('committed is immutable', `n${node.id}: ${text}`);
     if (event.kind === 'logLoss' && !this.node(event.node).disk.isDamaged) {
-      fail('durable before reply', `n${event.node}: ${event.reason}`);
+      fail('durable before reply', `n${event.node}: ${explainLogLoss(event)}`);
     }
 
     if (event.kind === 'config') node.handleConfigEvent(event, installedIndex);

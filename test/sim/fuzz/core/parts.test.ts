@@ -28,7 +28,7 @@ function createWrite(seq: number, after: number, ...entries: readonly ReturnType
 
 /** Creates the event that the Raft core emits when a configuration is appended, rolled back or committed. */
 const createConfigEvent = (index: number, phase: 'appended' | 'rolledBack' | 'committed', ...voters: number[]) =>
-  ({ kind: 'config', phase, index, config: bootstrapConfig(voters), reason: 'told' }) as const;
+  ({ kind: 'config', phase, index, config: bootstrapConfig(voters), cause: { kind: 'requested' } }) as const;
 
 const isOneOf =
   (...ids: readonly number[]) =>
