@@ -43,10 +43,9 @@ function findRejection(
   message: MessageOf<'vote'>,
   leaderContactMs: number,
 ): VoteRejectionCause | undefined {
-  const { rules, config, log, lostLog } = core;
-  if (lostLog !== undefined && !rules.canVoteAfterLoss(lostLog, message.last)) {
-    return { kind: 'lostEntries', lostLog, lastIndex: log.last.index };
-  }
+  const { rules, config, log } = core;
+  const lostEntries = core.abstention.findReasonNotToVote(message.last);
+  if (lostEntries !== undefined) return lostEntries;
   if (message.isPreVote && message.term <= core.term) return { kind: 'staleTerm', ownTerm: core.term };
 
   // A pre-vote always checks for a live leader, even without leader stickiness (thesis §9.6). For a real vote, that
