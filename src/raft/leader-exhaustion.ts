@@ -24,13 +24,15 @@ export class ExhaustionTracker {
 
   /** Whether this leader or any follower has run out of a resource. */
   get isAnyExhausted(): boolean {
-    return this.#core.isOutOfResources || [...this.#progress.values()].some((progress) => progress.isOutOfResources);
+    return (
+      this.#core.disk.isOutOfResources || [...this.#progress.values()].some((progress) => progress.isOutOfResources)
+    );
   }
 
   /** Whether no majority can write, so that an entry appended now would not be committed. */
   get lacksWriteQuorum(): boolean {
-    const { id, isOutOfResources, quorums } = this.#core;
-    const canWrite = (voter: NodeId): boolean => (voter === id ? !isOutOfResources : this.#canWrite(voter));
+    const { id, disk, quorums } = this.#core;
+    const canWrite = (voter: NodeId): boolean => (voter === id ? !disk.isOutOfResources : this.#canWrite(voter));
     return this.isAnyExhausted && !isMajority(quorums, canWrite);
   }
 
@@ -40,9 +42,9 @@ export class ExhaustionTracker {
    * disk notice freed space at slightly different times.
    */
   measureOwnExhaustionMs(): number {
-    const { isOutOfResources, nowMs } = this.#core;
+    const { disk, nowMs } = this.#core;
     this.#othersCanWriteSinceMs =
-      isOutOfResources && this.#canOthersWrite ? Math.min(this.#othersCanWriteSinceMs, nowMs) : Infinity;
+      disk.isOutOfResources && this.#canOthersWrite ? Math.min(this.#othersCanWriteSinceMs, nowMs) : Infinity;
     return Math.max(0, nowMs - this.#othersCanWriteSinceMs);
   }
 
