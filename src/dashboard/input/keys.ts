@@ -126,8 +126,9 @@ export function handleKey(typedKey: string, dashboard: DashboardState): KeyResul
   if (item !== undefined) return { ...startAction(item, context), page: undefined };
   const isScrollKey = key in SCROLL_STEPS || key in SCROLL_ROWS;
   if (isScrollKey && uiState.page === 'events') return scrollEvents(countScrolledRows(key, PAGE_EVENTS), dashboard);
-  if (isScrollKey && areMessagesInSight(uiState))
+  if (isScrollKey && areMessagesInSight(uiState)) {
     return scrollMessages(countScrolledRows(key, PAGE_MESSAGES), dashboard);
+  }
   return (
     handlePauseKey(key, dashboard) ??
     handleHotkey(key, context) ??
@@ -209,8 +210,9 @@ function recallCommand(step: number, { kind, text, recalled }: Input, history: r
 function completeName(start: string, names: readonly string[]): { completion: string; notice?: Notice } {
   const matches = names.filter((name) => name.startsWith(start)).toSorted();
   const [first] = matches;
-  if (first === undefined)
+  if (first === undefined) {
     return { completion: start, notice: { text: 'No command begins like that.', tone: 'warning' } };
+  }
   if (matches.length === 1) return { completion: `${first} ` };
 
   let completion = first;
