@@ -503,12 +503,15 @@ export class Handshakes {
    * with `#configIndex`, because after a start that is the index of this node's snapshot, and may lie far beyond the
    * last change of the members.
    *
-   * A node that is no member here was either removed, and then its rejection has ended, or it was added after the end
-   * of this node's log. Only in the second case is its configuration beyond that log, and so beyond any snapshot of it.
+   * The rejection of a node that was removed ends with its removal. But a node that has lost data may have forgotten
+   * that the sender was ever added, and may since have written a log of its own beyond that index. So it obeys every
+   * node that is no initial member, even if that one was in fact removed.
    */
-  #isCurrent(from: NodeId, { configIndex }: Rejection): boolean {
-    const isMember = this.#peers.get(from)?.addedAtIndex !== undefined;
-    return configIndex >= (isMember ? this.#ownAddedAtIndex : this.#configIndex);
+  #isCurrent(from: NodeId, { why, configIndex }: Rejection): boolean {
+    const peer = this.#peers.get(from);
+    const mayBeForgottenMember = (why === 'oldCopy' || why === 'wiped') && (peer?.hello?.addedAtIndex ?? 0) > 0;
+    const mayBeMember = peer?.addedAtIndex !== undefined || mayBeForgottenMember;
+    return configIndex >= (mayBeMember ? this.#ownAddedAtIndex : this.#configIndex);
   }
 
   /** Whether a member rejects this node, because this node was removed or has lost its directory. */

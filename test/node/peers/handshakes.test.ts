@@ -535,6 +535,18 @@ describe('Handshakes during membership changes', () => {
     },
   );
 
+  test.each([
+    { addedAtIndex: 3, why: 'oldCopy', isRejected: true },
+    { addedAtIndex: 3, why: 'wiped', isRejected: true },
+    { addedAtIndex: 3, why: 'removed', isRejected: false },
+    { addedAtIndex: 0, why: 'oldCopy', isRejected: false },
+  ] as const)('with a later snapshot, weighs the rejection of a node that it does not list: %j', (row) => {
+    const handshakes = openHandshakes(createDurableDisk(), { index: 120 });
+    handshakes.handleHello(4, { ...createHello(4), addedAtIndex: row.addedAtIndex });
+    handshakes.recordRejection(4, { kind: 'rejection', why: row.why, reason: 'go', configIndex: 5, runId: 5 });
+    expect(handshakes.isRejected).toBe(row.isRejected);
+  });
+
   test('if a non-member sends messages without a hello, restarts the handshake after a delay', () => {
     const handshakes = openHandshakes(createDurableDisk());
     handshakes.onConnected(7);
