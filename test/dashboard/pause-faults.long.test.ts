@@ -147,6 +147,10 @@ test.for(SETTINGS)('pauses and steps among faults: $transport, lease reads $leas
   await awaitConvergence(cluster);
   for (const key of ['x', 'y', 'load/a']) expect(await run(`get ${key}`)).toContain('confirmed');
 
+  // The diagram lags behind the responses, because each item waits for the reports of all threads.
+  const response = await run('get last');
+  await until('the diagram has caught up', () => demo.listRows().includes(`get last → ${response}`));
+
   const story = commands.join('\n');
   expect(runner.executor.history.status.violation, story).toBeUndefined();
   expect(account.problems, story).toEqual([]);
