@@ -96,10 +96,11 @@ export class Pause {
    * have handled the step, so that their replies wait.
    *
    * @example
-   *   pause.pause();
+   *   const leader = await cluster.leader();
+   *   cluster.pause?.pause();
    *   await leader.crash();
-   *   await pause.step(); // 'sent': an election timer has run out, and the PreVote requests wait
-   *   await pause.step(); // 'delivered': now their replies wait
+   *   await cluster.pause?.step(); // 'sent': an election timer has run out, and the PreVote requests wait
+   *   await cluster.pause?.step(); // 'delivered': now their replies wait
    */
   async step(): Promise<StepResult> {
     if (!this.isPaused) this.pause();
