@@ -46,8 +46,13 @@ export class LeaderChecker {
     { id, syncMs, clock, observation }: ScheduledNode,
     turn: { readonly diskMs: number; readonly appendedCount: number },
   ): void {
+    // An entry that the leader appends at the end of a turn is written only in the next one. The syncs of this turn
+    // may then all belong to housekeeping, such as a snapshot, which the core does not measure.
+    const unwrittenCount = observation === undefined ? 0 : observation.raft.last.index - observation.raft.durable;
+    if (turn.appendedCount <= unwrittenCount) return;
+
     // The node can measure the sync only with its own clock, which may drift.
-    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs || turn.appendedCount === 0) return;
+    if (syncMs * clock.rate <= this.#storageStallMs || turn.diskMs < syncMs) return;
     if (observation?.raft.config.voters.every((voter) => voter === id) === true) return;
     const diskText = `its disk took ${Math.round(turn.diskMs)} ms for a write`;
     const limitText = `the limit is ${Math.round(this.#storageStallMs)} ms`;

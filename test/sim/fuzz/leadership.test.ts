@@ -3,6 +3,7 @@
  * down although its disk is too slow.
  */
 import { describe, test } from 'vitest';
+import { defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import { LeaderChecker } from '../../../src/sim/fuzz/leadership.ts';
@@ -86,6 +87,18 @@ describe('a disk that is too slow for a leader', () => {
 
   test('is a violation if the leader does not step down', () => {
     expectViolation('availability', prepareSecondTurn(101, slowTurn));
+  });
+
+  test('is not a violation if the slow syncs were housekeeping, after which the leader appended an entry', () => {
+    const checker = new LeaderChecker({ storageStallMs: 100 });
+    const node = createLeader(1, 3);
+    node.syncMs = 101;
+    checker.checkNode(node, IDLE_TURN, [node], 0);
+
+    const observation = defined(node.observation, 'observation of a leader');
+    node.observation = { ...observation, raft: { ...observation.raft, last: { index: 8, term: 3 }, durable: 7 } };
+    checker.checkNode(node, slowTurn, [node], 10);
+    expectViolation('availability', () => checker.checkNode(node, { ...slowTurn, appendedCount: 2 }, [node], 20));
   });
 
   test('is not a violation if the sync is within the limit, nothing was written, or no other node can lead', () => {
