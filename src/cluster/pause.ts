@@ -12,7 +12,7 @@ import type { ThreadActivity } from './control.ts';
 import { type PauseState, SharedClock } from './shared-clock.ts';
 
 /** A step lets time run for at most this many of the longest election timeouts. */
-const SEEK_TIMEOUTS_MAX = 3;
+const STEP_TIMEOUTS_MAX = 3;
 /** A key that is held down repeats faster than steps are made, so only this many steps are remembered. */
 const PENDING_STEPS_MAX = 12;
 const POLL_MS = 5;
@@ -47,7 +47,7 @@ export class Pause {
   /** The clock of the background load. Its timers do not even fire during a step, so that no step is spent on it. */
   readonly loadClock: Clock = { ...this.#createClock(() => !this.isPaused), runSoon: (run) => this.#runOnResume(run) };
   /** The longest time that one step lets pass. */
-  readonly seekMsMax: number;
+  readonly stepMsMax: number;
   readonly #options: PauseOptions;
   readonly #deferredTasks: (() => void)[] = [];
   #lastStep: Promise<unknown> = Promise.resolve();
@@ -57,7 +57,7 @@ export class Pause {
 
   constructor(options: PauseOptions) {
     this.#options = options;
-    this.seekMsMax = SEEK_TIMEOUTS_MAX * 2 * options.electionMs;
+    this.stepMsMax = STEP_TIMEOUTS_MAX * 2 * options.electionMs;
   }
 
   get state(): PauseState {
@@ -71,7 +71,7 @@ export class Pause {
 
   /** Whether there is something to interrupt: a step lets time run, or further steps wait for their turn. */
   get isStepping(): boolean {
-    return this.state === 'seeking' || this.#pendingStepCount > 1;
+    return this.state === 'advancing' || this.#pendingStepCount > 1;
   }
 
   /** Creates a client that sends nothing during a pause, not even a retry. */
@@ -128,7 +128,7 @@ export class Pause {
     const hasWaitingMessages = await this.#settle(signal);
     if (signal.aborted) return 'cancelled';
 
-    const result = hasWaitingMessages ? this.#deliver() : await this.#seek(signal);
+    const result = hasWaitingMessages ? this.#deliver() : await this.#advanceClock(signal);
     await this.#settle(signal);
     return result;
   }
@@ -140,10 +140,10 @@ export class Pause {
   }
 
   /** Lets the clock run until a thread stops it, because it has a message to show. */
-  async #seek(signal: AbortSignal): Promise<StepResult> {
-    const untilMs = this.clock.nowMs() + this.seekMsMax;
-    this.#setState('seeking');
-    while (this.state === 'seeking' && this.clock.nowMs() < untilMs) await sleep(POLL_MS);
+  async #advanceClock(signal: AbortSignal): Promise<StepResult> {
+    const untilMs = this.clock.nowMs() + this.stepMsMax;
+    this.#setState('advancing');
+    while (this.state === 'advancing' && this.clock.nowMs() < untilMs) await sleep(POLL_MS);
 
     if (signal.aborted) return 'cancelled';
     if (this.state === 'paused') return 'sent';

@@ -6,11 +6,11 @@
 import { performance } from 'node:perf_hooks';
 import { at } from '../lib/assert.ts';
 
-const STATES = ['running', 'paused', 'seeking'] as const;
+const STATES = ['running', 'paused', 'advancing'] as const;
 
 /**
- * While the cluster is `paused`, the clock stands still and messages wait. While it is `seeking`, a step lets the clock
- * run until there is a message to show.
+ * While the cluster is `paused`, the clock stands still and messages wait. While it is `advancing`, a step lets the
+ * clock run until there is a message to show.
  */
 export type PauseState = (typeof STATES)[number];
 
@@ -38,7 +38,7 @@ export class SharedClock {
     return at(STATES, Number(Atomics.load(this.#cells, STATE_CELL)));
   }
 
-  /** Only the supervisor may call this. A node's thread can only end a seek. */
+  /** Only the supervisor may call this. A node's thread can only call {@link stopAdvancing}. */
   setState(state: PauseState): void {
     // Reading the clock brings it up to date before it stops.
     const nowUs = this.#readUs();
@@ -47,10 +47,10 @@ export class SharedClock {
   }
 
   /** Stops the clock if a step is letting it run. */
-  endSeek(): void {
-    if (this.state !== 'seeking') return;
+  stopAdvancing(): void {
+    if (this.state !== 'advancing') return;
     this.#readUs();
-    Atomics.compareExchange(this.#cells, STATE_CELL, encodeState('seeking'), encodeState('paused'));
+    Atomics.compareExchange(this.#cells, STATE_CELL, encodeState('advancing'), encodeState('paused'));
   }
 
   /** A message waits until this count has risen. So a step delivers the messages before it, but not their replies. */

@@ -284,7 +284,7 @@ async function makeStep(cluster: InteractiveCluster): Promise<ActionResult> {
   if (result !== 'idle') return { text: '' };
 
   // A leader steps down without sending a message, and a single node needs none to be elected.
-  const duration = formatDuration(pause.seekMsMax);
+  const duration = formatDuration(pause.stepMsMax);
   if (listRoles() !== oldRoles) return { text: `a role has changed, but no message needed a step for ${duration}` };
   return { text: `nothing happened between the nodes in ${duration}, apart from heartbeats and retries` };
 }

@@ -26,12 +26,12 @@ test('a pause of ten minutes is not counted, even by a thread that does not look
 
 test('a thread can stop the clock of a step for all, but not that of a running cluster', () => {
   const { supervisor, node, setRealMs } = createClocks();
-  node.endSeek();
+  node.stopAdvancing();
   expect(supervisor.state).toBe('running');
 
-  supervisor.setState('seeking');
+  supervisor.setState('advancing');
   setRealMs(700);
-  node.endSeek();
+  node.stopAdvancing();
   setRealMs(900);
   expect(supervisor.state).toBe('paused');
   expect(supervisor.nowMs()).toBeCloseTo(700, 2);

@@ -162,7 +162,7 @@ test('a step in a cluster at rest gives up, and a pause interrupts it', async ()
   expect(await demo.run('step')).toMatch(/^nothing happened .* in 3s/);
 
   const steps = Promise.all([demo.pause.step(), demo.pause.step()]);
-  await until('time runs', () => demo.pause.state === 'seeking');
+  await until('time runs', () => demo.pause.state === 'advancing');
   expect(await demo.run('pause')).toBe('');
   expect(await steps).toEqual(['cancelled', 'cancelled']);
   expect(demo.pause.state).toBe('paused');

@@ -54,7 +54,8 @@ export class DemoLinks {
    * that the timer of a second node does not run out while the request is under way.
    */
   observeSent(envelopes: readonly Envelope[]): void {
-    if (envelopes.some((each) => each.kind === 'raft' && each.message.kind === 'vote')) this.#options.clock.endSeek();
+    const hasVoteRequest = envelopes.some((each) => each.kind === 'raft' && each.message.kind === 'vote');
+    if (hasVoteRequest) this.#options.clock.stopAdvancing();
   }
 
   /**
@@ -64,7 +65,7 @@ export class DemoLinks {
   recordLost(from: number, to: number, envelopes: readonly Envelope[]): void {
     const { clock, getTerm } = this.#options;
     const term = getTerm();
-    if (envelopes.some((envelope) => hasRow(envelope, term) && !isProbe(envelope))) clock.endSeek();
+    if (envelopes.some((envelope) => hasRow(envelope, term) && !isProbe(envelope))) clock.stopAdvancing();
     this.#recorder.record({ from, to, isLost: true }, envelopes, term);
   }
 

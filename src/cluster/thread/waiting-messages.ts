@@ -57,7 +57,7 @@ export class WaitingMessages {
     const term = getTerm();
     const heldEnvelopes = envelopes.filter((envelope) => hasRow(envelope, term));
     if (heldEnvelopes.length === 0) return envelopes;
-    clock.endSeek();
+    clock.stopAdvancing();
 
     const newMessages = heldEnvelopes.slice(0, WAITING_MAX - this.count).map((envelope) => ({
       envelope,
