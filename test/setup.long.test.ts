@@ -59,7 +59,8 @@ function readNpmCalls(): readonly string[] {
 async function launchAndHold() {
   writeFileSync(join(clone, 'hold'), '');
   const launcher = launch();
-  await expect.poll(() => existsSync(join(clone, 'log'))).toBe(true);
+  // The shell creates the log before it writes the line, so a signal could otherwise come between the two.
+  await expect.poll(readNpmCalls).toEqual(['ci']);
   return launcher;
 }
 
