@@ -193,6 +193,10 @@ describe('Cluster.replaceNode()', () => {
     expect(addedNode.id).toBe(4);
     const remainingIds = [1, 2, 3, 4].filter((id) => id !== wipedNode?.id);
     await awaitVoters(cluster, remainingIds);
+    // The old nodes can commit the promotion without the new node, which starts no election until it has the entry.
+    await until('the new node knows that it is a voter', () =>
+      cluster.view().nodes.some(({ id, status }) => id === 4 && status?.raft.config.voters.includes(4)),
+    );
     // Link faults apply to the new node as they do to the old ones.
     const laterEvents = collectEvents(cluster);
     cluster.isolate(4);
