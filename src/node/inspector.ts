@@ -5,7 +5,8 @@
 import type { Envelope, NodeStatus } from '../net/protocol.ts';
 import type { Entry, NodeId } from '../raft/entry.ts';
 import type { Config } from '../raft/membership.ts';
-import { type LogPosition, type LostLog, isVoteMessage } from '../raft/messages.ts';
+import type { LogPosition, LostLog } from '../raft/messages.ts';
+import type { DataLossRejection } from './peers/handshakes.ts';
 import type { Replica } from './replica.ts';
 import { type KeyspacePage, type KeyspaceQuery, readKeyspace } from './requests/keyspace-reader.ts';
 import type { Watches } from './requests/watches.ts';
@@ -45,8 +46,12 @@ export class NodeInspector {
    */
   lacksHandshake(from: NodeId, envelope: Envelope): boolean {
     const { handshakes } = this.#replica;
-    const isVote = envelope.kind === 'raft' && isVoteMessage(envelope.message);
-    return !handshakes.isAccepted(from) || (isVote && !handshakes.knowsOurBootId(from));
+    return !handshakes.isAccepted(from) || (envelope.kind === 'raft' && !handshakes.canReceive(envelope.message));
+  }
+
+  /** The rejections for lost data that the node obeys. */
+  get dataLossRejections(): readonly DataLossRejection[] {
+    return this.#replica.handshakes.dataLossRejections;
   }
 
   /** Returns up to `count` of the newest log entries, oldest first. */

@@ -88,6 +88,7 @@ export class TestNode {
       isHelloAccepted: (id) => id !== UNKNOWN_NODE_ID,
       createDuplicateRejection: (_, runId) => ({
         kind: 'rejection',
+        lostVoters: [],
         why: 'duplicate',
         reason: 'another is there',
         configIndex: 0,

@@ -102,7 +102,14 @@ const SITUATIONS: Readonly<Record<string, () => Follower>> = {
   rejected: () => {
     const follower = startHealthy();
     const { runId } = follower.solo.node;
-    return follower.deliver(3, { kind: 'rejection', reason: 'REASON', configIndex: 0, runId, why: 'oldCopy' });
+    return follower.deliver(3, {
+      kind: 'rejection',
+      lostVoters: [],
+      reason: 'REASON',
+      configIndex: 0,
+      runId,
+      why: 'oldCopy',
+    });
   },
   removed: startRemoved,
   'removed and leaderless': () => {

@@ -441,7 +441,7 @@ describe('a node that lost its data directory', () => {
     };
     expect(wipeAndReadFirstProblem(2)).toMatch(/^It refuses n2: .*remove n2 and add it again/);
     expect(wipeAndReadFirstProblem(3)).toMatch(
-      /^Too many voters have lost their data.*: start n2 n3 on their old directories/,
+      /^Too many voters have lost their data.*: start n2 n3 on their newest directories/,
     );
   });
 

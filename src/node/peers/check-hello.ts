@@ -38,6 +38,8 @@ export interface Sender {
   /** The directory that is recorded for the member that was added at `addedAtIndex`. */
   readonly directory: DirectoryIdentity | undefined;
   readonly hasRunAsInitialMember: boolean;
+  /** Whether the sender has rejected the receiver, because it has recorded another directory for the receiver. */
+  readonly callsUsWiped: boolean;
 }
 
 export type Verdict =
@@ -79,6 +81,20 @@ export function getCurrentBootId({ bootIds }: Hello): BootId {
   return defined(bootIds.at(-1), 'current boot id');
 }
 
+export function isDataLoss(why: RejectionCause): boolean {
+  return why === 'wiped' || why === 'wipedInOtherCluster' || why === 'oldCopy';
+}
+
+/**
+ * Recognizes a disk of an earlier cluster with the same name, which claims to have been added later than the receiver
+ * knows. A member that was really replaced has another directory too, but it does not doubt that of the receiver.
+ */
+export function isFromEarlierCluster(own: OwnState, { directory, callsUsWiped }: Sender, hello: Hello): boolean {
+  if (!callsUsWiped || directory === undefined || hello.acceptedRunId !== 0) return false;
+  const wasReceiverReplaced = hello.receiverMembershipIndex > own.addedAtIndex;
+  return directory.dataDirectoryId !== hello.dataDirectoryId && !wasReceiverReplaced;
+}
+
 /** Checks that the two nodes were started as different nodes of one cluster. */
 function checkSettings(own: OwnState, sender: Sender, hello: Hello): RejectionCause | undefined {
   if (sender.id === own.id) return 'self';
@@ -116,6 +132,7 @@ function checkRestoreId(own: OwnState, sender: Sender, hello: Hello): RejectionC
 /** Checks that a member still has the newest state of its data directory. */
 function checkDirectory(own: OwnState, sender: Sender, hello: Hello, hooks: HelloHooks): RejectionCause | undefined {
   const { id, addedAtIndex, directory } = sender;
+  if (isFromEarlierCluster(own, sender, hello)) return 'wiped';
   // Either the sender is a non-member, or it was added again and this node does not know that yet.
   if (addedAtIndex === undefined || hello.addedAtIndex > addedAtIndex) return undefined;
 

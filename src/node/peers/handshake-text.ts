@@ -7,7 +7,11 @@ import { describeListDifference, listExtraAddresses, parseClusterMembers } from 
 import type { NodeOptions } from '../env.ts';
 import type { OwnState } from './check-hello.ts';
 
-type Own = OwnState & { readonly memberAddressPolicy: NodeOptions['memberAddressPolicy'] };
+interface Own extends OwnState {
+  readonly memberAddressPolicy: NodeOptions['memberAddressPolicy'];
+  /** Whether so many voters have lost their data that the members cannot be changed. */
+  readonly isMajorityLost: boolean;
+}
 type Peer = EnvelopeOf<'hello'> & { readonly id: NodeId };
 /** What one of the two nodes of a handshake says about its cluster. */
 type Claim = Pick<Peer, 'id' | 'cluster' | 'initialMembers' | 'addedAtIndex'>;
@@ -52,11 +56,10 @@ export function describeRejection(why: RejectionCause, peer: Peer, own: Own): st
     }
     case 'wiped':
     case 'wipedInOtherCluster':
-      return `n${id} is on a new data directory, so it has lost its votes and acknowledgements: ${describeReplacement(id, own)}`;
+      return `n${id} is on a new data directory, so it has lost its votes and acknowledgements: ${describeDataLossRemedy(peer, own)}`;
     case 'oldCopy': {
       const problem = `n${id} runs on an old copy of its data directory, or two processes use its id`;
-      const remedy = `stop it, and if there is no newer copy, ${describeReplacement(id, own)}`;
-      return `${problem}. An old copy lacks its latest votes and acknowledgements: ${remedy}`;
+      return `${problem}. An old copy lacks its latest votes and acknowledgements: stop it, and ${describeDataLossRemedy(peer, own)}`;
     }
     case 'removed':
       return `n${id} is no longer a member of this cluster`;
@@ -69,12 +72,26 @@ export function describeDuplicate(id: NodeId): string {
   return `n${id} is used by two processes. Stop the one that has a copy of the data directory, or give it an id of its own`;
 }
 
-export function describeMajorityLoss(wipedVoters: readonly NodeId[]): string {
+/** The refusing node and the refused ones all report this text, so that `status` prints it once. */
+export function describeMajorityLoss(refuser: NodeId, lostVoters: readonly NodeId[]): string {
+  const names = formatNodeNames(lostVoters);
   const problem = 'Too many voters have lost their data, so members cannot be changed';
-  const remedy = `start ${formatNodeNames(wipedVoters)} on their old directories`;
-  const ownKeys = `the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of this node`;
-  const lastResort = `if those directories are lost, start a new cluster from a backup, or from ${ownKeys}`;
-  return `${problem}: ${remedy}; ${lastResort}`;
+  const keys = `the keys that "oxide-kv inspect DIR --keys ''" finds in the directory of n${refuser}`;
+  const lastResort = `start a new cluster from a backup, or from ${keys}`;
+  // One of two voters is no majority either, and so could not replace the other.
+  if (lostVoters.length === 1) return `${problem}: start ${names} on its newest directory, or else ${lastResort}`;
+
+  const remedy = `start ${names} on their newest directories; if those are lost, ${lastResort}`;
+  const otherCause = `If they already run on those, n${refuser} has seen only their copies, or is on a wrong disk itself`;
+  const otherRemedy = `stop n${refuser}, restart ${names}, and replace n${refuser} like a node that has lost its disk`;
+  return `${problem}: ${remedy}. ${otherCause}: ${otherRemedy}`;
+}
+
+/** A node cannot tell a member that it has forgotten from a stray, so the operator must decide. */
+export function describeStranger(id: NodeId): string {
+  const problem = `It does not know n${id} as a member. If n${id} is one, this node has forgotten it, and n${id} is right`;
+  const otherCause = `But if n${id} was removed, or belongs to an earlier cluster, ignore its advice`;
+  return `${problem}. ${otherCause}: stop n${id} for good, and restart the nodes that it refuses`;
 }
 
 /** Explains why a node with an empty store serves no keys while a restored member runs. */
@@ -131,6 +148,16 @@ export function describeClusterMismatch(peer: Claim, own: Claim): string {
 /** Returns whether a node was started to join a cluster, and has not been added yet. */
 function isWaitingToJoin({ initialMembers, addedAtIndex }: Claim): boolean {
   return initialMembers.length === 0 && addedAtIndex === 0;
+}
+
+function describeDataLossRemedy({ id, isLogEmpty }: Peer, own: Own): string {
+  const firstChoice = `start n${id} on its newest directory`;
+  if (own.isMajorityLost) return firstChoice;
+  if (isLogEmpty) return describeReplacement(id, own);
+
+  // The node must not bring its log along, which may be that of another cluster.
+  const option = own.memberAddressPolicy === 'none' ? '' : ' with --join';
+  return `${firstChoice}. If that is lost, start it${option} on an empty one, then ${describeReplacement(id, own)}`;
 }
 
 /** Names the commands that replace a member that has lost its data. */

@@ -1,10 +1,12 @@
 /**
  * Keeps the state of the handshake with each peer, schedules hellos, and carries out the verdict on each hello that
- * arrives. The verdicts come from check-hello.ts, and all sentences from handshake-text.ts.
+ * arrives. The verdicts come from check-hello.ts, and all sentences from handshake-text.ts. "A node on a wrong disk" in
+ * ../README.md states when a node obeys a rejection for lost data.
  */
 import type { EngineKind, EnvelopeOf, RejectionCause } from '../../net/protocol.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import { type Config, bootstrapConfig, listMembers } from '../../raft/membership.ts';
+import { type Message, isVoteMessage } from '../../raft/messages.ts';
 import { majority } from '../../raft/quorum.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { SAFETY_HOOKS } from '../safety-hooks.ts';
@@ -18,8 +20,16 @@ import {
   checkDuplicateHello,
   checkHello,
   getCurrentBootId,
+  isDataLoss,
+  isFromEarlierCluster,
 } from './check-hello.ts';
-import { PEER_PROBLEMS, describeDuplicate, describeMajorityLoss, describeRejection } from './handshake-text.ts';
+import {
+  PEER_PROBLEMS,
+  describeDuplicate,
+  describeMajorityLoss,
+  describeRejection,
+  describeStranger,
+} from './handshake-text.ts';
 import { type DirectoryIdentity, PeerStore } from './peer-store.ts';
 import { canAdoptRestoreId } from './restore-id.ts';
 
@@ -28,7 +38,7 @@ type Rejection = EnvelopeOf<'rejection'>;
 /** Why a node is rejected, as a value and as a sentence. */
 export type Explanation = Pick<Rejection, 'why' | 'reason'>;
 
-/** The maximum number of non-members that are tracked. A new one replaces the oldest. */
+/** The maximum number of non-members that are tracked. A new one replaces the oldest that is not obeyed. */
 const NON_MEMBERS_MAX = 64;
 /** While a peer does not respond, the interval between hellos doubles, from the heartbeat interval up to this limit. */
 const HELLO_INTERVAL_MS_MAX = 200;
@@ -59,13 +69,17 @@ interface Peer {
    * store takes no write before the next hello arrives.
    */
   isRestored: boolean;
-  /** A rejection of this node for lost data. It is kept so that an empty store takes no write before the next one. */
-  dataLossRejection?: Rejection | undefined;
+  /** Whether this node has rejected the peer for lost data, and has not seen it on a right disk since. */
+  hasLostData: boolean;
+  /** The index of the configuration with which this node has committed the peer's removal since it last started. */
+  removedAtIndex?: LogIndex;
+  /** The peer's rejection of this node, and the handshake of the connection that brought it. */
+  receivedRejection?: (Rejection & { readonly handshake: Handshake }) | undefined;
   /** The last reason in each direction that was logged. It is logged once, however often the connection breaks. */
   loggedSentReason?: string | undefined;
   loggedReceivedReason?: string | undefined;
-  /** The reason that the peer reported when it stopped permanently. */
-  failureReason?: string | undefined;
+  /** The message with which the peer's last process has reported that it stopped permanently. */
+  alarm?: EnvelopeOf<'alarm'> | undefined;
   /** When a duplicate process last connected as this peer, and why it was rejected. */
   duplicate?: { readonly atMs: number; readonly reason: string };
 }
@@ -74,6 +88,11 @@ interface Peer {
 interface Handshake {
   /** Whether the peer's hello was accepted. */
   isAccepted: boolean;
+  /**
+   * Whether this node obeys a rejection from the peer. It does so if the peer is accepted, unless the peer is still on
+   * a wrong disk, and is accepted only because it was removed.
+   */
+  isTrusted: boolean;
   /** Whether the peer's hello is valid, but one of the two nodes has yet to adopt the restore id of the other. */
   isAdoptionPending: boolean;
   /** Whether the process that sent the last hello has ended, or is out of reach. */
@@ -84,9 +103,15 @@ interface Handshake {
   nextHelloMs: number;
   helloIntervalMs: number;
   helloAttempts: number;
-  /** The messages with which this node has rejected the peer, and the peer has rejected this node. */
+  /** The message with which this node has rejected the peer. */
   sentRejection?: Rejection | undefined;
-  receivedRejection?: Rejection | undefined;
+}
+
+/** A rejection for lost data that this node obeys, with the facts that decide on its remedy. */
+export interface DataLossRejection extends Pick<Rejection, 'lostVoters'> {
+  readonly by: NodeId;
+  /** Whether this node knows the members, and the sender is none of them. */
+  readonly isByStranger: boolean;
 }
 
 interface HelloResult {
@@ -172,7 +197,11 @@ export class Handshakes {
     if (!isCommitted) return;
     this.#peerStore.keepOnly(members);
     for (const [id, peer] of this.#peers) {
-      if (peer.addedAtIndex !== undefined && !members.includes(id)) this.#resetPeer(id, undefined);
+      // The rejection of an earlier membership must not come back when this node is removed once more.
+      if ((peer.receivedRejection?.configIndex ?? 0) < this.#ownAddedAtIndex) peer.receivedRejection = undefined;
+      if (peer.addedAtIndex === undefined || members.includes(id)) continue;
+      peer.removedAtIndex = index;
+      this.#resetPeer(id, undefined);
     }
   }
 
@@ -204,7 +233,6 @@ export class Handshakes {
     if (peer === undefined) return;
     peer.isRestored = false;
     peer.handshake.isGone = true;
-    if (!peer.handshake.isAccepted) peer.handshake.receivedRejection = undefined;
   }
 
   /**
@@ -235,12 +263,17 @@ export class Handshakes {
   }
 
   /**
-   * Returns whether the peer has accepted a hello with this node's current boot id. Only then may the two nodes vote
-   * for each other. Otherwise the peer may have accepted only a delayed hello from an earlier boot, and this node's
-   * directory may have been wiped since. This node could then vote twice in one term (§5.2).
+   * Returns whether the Raft core may see a message from an accepted peer. Only elections are restricted:
+   *
+   * - A node that is rejected for lost data takes no part, because it could elect a leader that lacks that data too.
+   * - Two nodes exchange votes only once the peer has accepted a hello with this node's current boot id. Otherwise the
+   *   peer may have accepted only a delayed hello from an earlier boot, and this node's directory may have been wiped
+   *   since. This node could then vote twice in one term (§5.2).
    */
-  knowsOurBootId(id: NodeId): boolean {
-    return this.#peers.get(id)?.knowsOurBootId ?? false;
+  canReceive(message: Message): boolean {
+    if (message.kind === 'timeoutNow') return this.dataLossRejections.length === 0;
+    if (!isVoteMessage(message)) return true;
+    return this.dataLossRejections.length === 0 && this.#peers.get(message.from)?.knowsOurBootId === true;
   }
 
   /** Returns the last valid hello of a node, which need not be a member yet, or undefined if there is none. */
@@ -332,28 +365,35 @@ export class Handshakes {
 
   /** Returns one sentence for each current problem between this node and others. */
   listProblems(nowMs: number): readonly string[] {
-    const problems = [...this.#describeMajorityLoss()];
-    for (const [id, { failureReason, duplicate }] of this.#peers) {
+    const problems = [...this.#describeRemedies()];
+    for (const [id, { addedAtIndex, alarm, duplicate }] of this.#peers) {
       problems.push(...this.#describeRejections(id));
-      if (failureReason !== undefined) problems.push(PEER_PROBLEMS.hasStopped(id, failureReason));
+      const isFailedMember = alarm !== undefined && addedAtIndex !== undefined;
+      if (isFailedMember) problems.push(PEER_PROBLEMS.hasStopped(id, alarm.reason));
       const hasDuplicate = duplicate !== undefined && nowMs - duplicate.atMs < DUPLICATE_TIMEOUT_MS;
       if (hasDuplicate) problems.push(PEER_PROBLEMS.rejectsDuplicate(id, duplicate.reason));
     }
     return problems;
   }
 
-  /**
-   * Reports a problem if so many voters have lost their data that the remaining voters are not a majority, and
-   * therefore cannot remove and re-add the wiped voters.
-   */
-  #describeMajorityLoss(): readonly string[] {
-    const { voters } = this.#config;
-    const wipedVoters = voters.filter((id) => {
-      const why = this.#getSentRejection(id)?.why;
-      return why === 'wiped' || why === 'wipedInOtherCluster';
-    });
-    if (wipedVoters.length === 0 || voters.length - wipedVoters.length >= majority(voters.length)) return [];
-    return [describeMajorityLoss(wipedVoters)];
+  /** Says what to do about lost data in the cases in which it does not help to replace the rejected node. */
+  #describeRemedies(): readonly string[] {
+    const remedies: string[] = [];
+    for (const { by, isByStranger, lostVoters } of this.dataLossRejections) {
+      if (isByStranger) remedies.push(describeStranger(by));
+      if (lostVoters.length > 0) remedies.push(describeMajorityLoss(by, lostVoters));
+    }
+    if (this.#lostVoters.length > 0) remedies.push(describeMajorityLoss(this.#options.id, this.#lostVoters));
+    return remedies;
+  }
+
+  /** The voters that have lost their data, if the others are no majority. A voter counts even while it is stopped. */
+  get #lostVoters(): readonly NodeId[] {
+    for (const voters of [this.#config.voters, this.#config.outgoing]) {
+      const lostVoters = voters.filter((id) => this.#peers.get(id)?.hasLostData === true);
+      if (voters.length - lostVoters.length < majority(voters.length)) return lostVoters;
+    }
+    return [];
   }
 
   /**
@@ -367,12 +407,11 @@ export class Handshakes {
 
   /** Returns one sentence for each rejection between this node and a peer, in either direction. */
   #describeRejections(id: NodeId): readonly string[] {
-    const rejection = this.#peers.get(id)?.handshake.receivedRejection;
+    const rejection = this.#getReceivedRejection(id);
     const reason = this.getRejectReason(id);
-    const isRejected = rejection !== undefined && this.#isCurrent(id, rejection);
     return [
       ...(reason === undefined ? [] : [PEER_PROBLEMS.rejects(id, reason)]),
-      ...(isRejected ? [PEER_PROBLEMS.isRejectedBy(id, rejection.reason)] : []),
+      ...(rejection === undefined ? [] : [PEER_PROBLEMS.isRejectedBy(id, rejection.reason)]),
     ];
   }
 
@@ -398,12 +437,12 @@ export class Handshakes {
     const verdict = checkHello(this.#getOwnState(from), this.#getSender(from), hello, this.#safetyHooks);
     if (verdict.kind === 'ignore') return { rejection: undefined, isAccepted: false, isNew: false };
 
-    if ('directory' in verdict && verdict.directory !== undefined) this.#recordDirectory(from, peer, verdict.directory);
+    if ('directory' in verdict && verdict.directory !== undefined) this.#recordDirectory(from, verdict.directory);
     if (verdict.kind === 'adoptRestoreId') {
       this.#adoptRestoreId(hello.restoreId);
       return this.handleHello(from, hello);
     }
-    this.#recordHello(peer, hello, verdict);
+    this.#recordHello(from, peer, hello, verdict);
 
     const { runId } = getCurrentBootId(hello);
     const rejection =
@@ -421,30 +460,37 @@ export class Handshakes {
       isAccepted: this.isAccepted(id),
       directory: this.#getRecordedDirectory(id),
       hasRunAsInitialMember: this.#peerStore.getDirectory(id, 0) !== undefined,
+      callsUsWiped: this.#peers.get(id)?.receivedRejection?.why === 'wiped',
     };
   }
 
-  #recordDirectory(id: NodeId, peer: Peer, directory: DirectoryIdentity): void {
-    const previousDirectory = this.#getRecordedDirectory(id);
-    if (previousDirectory === undefined) this.#peerStore.record(id, directory);
+  #recordDirectory(id: NodeId, directory: DirectoryIdentity): void {
+    if (this.#getRecordedDirectory(id) === undefined) this.#peerStore.record(id, directory);
     else this.#peerStore.update(id, directory);
-    if (previousDirectory?.runId !== directory.runId) peer.failureReason = undefined;
   }
 
-  #recordHello(peer: Peer, hello: Hello, { kind }: Verdict): void {
+  #recordHello(id: NodeId, peer: Peer, hello: Hello, verdict: Verdict): void {
     const { handshake } = peer;
+    const { kind } = verdict;
     handshake.isAccepted = kind === 'accept' || kind === 'acceptRemoved';
     handshake.isAdoptionPending = kind === 'awaitAdoption';
     handshake.isGone = false;
     peer.isRestored = hello.restoreId !== '';
     if (kind !== 'reject') peer.hello = hello;
+    if (peer.alarm?.runId !== getCurrentBootId(hello).runId) peer.alarm = undefined;
 
+    // A non-member has no recorded directory, and is accepted on any disk. So that alone does not clear it.
     const hasAcceptedOurHello = hello.acceptedRunId === this.#options.runId;
-    if (hasAcceptedOurHello) peer.dataLossRejection = undefined;
+    if (kind === 'reject') peer.hasLostData ||= isDataLoss(verdict.why);
+    else if (hasAcceptedOurHello || this.#getRecordedDirectory(id) !== undefined) peer.hasLostData = false;
+    handshake.isTrusted = handshake.isAccepted && !peer.hasLostData;
+
+    // The peer may have rejected a late hello, from before this node was added. A removed node is accepted too.
+    if (hasAcceptedOurHello && peer.receivedRejection?.why !== 'removed') peer.receivedRejection = undefined;
     if (!handshake.isAccepted) return;
     handshake.hasAcceptedOurHello = hasAcceptedOurHello;
     peer.knowsOurBootId ||= hasAcceptedOurHello;
-    if (hasAcceptedOurHello && handshake.receivedRejection === undefined) peer.loggedReceivedReason = undefined;
+    if (hasAcceptedOurHello && this.#getReceivedRejection(id) === undefined) peer.loggedReceivedReason = undefined;
   }
 
   /** Records the restore id durably. All handshakes so far were made with the old id, so they begin again. */
@@ -453,11 +499,12 @@ export class Handshakes {
     for (const [id, { addedAtIndex }] of Array.from(this.#peers)) this.#resetPeer(id, addedAtIndex);
   }
 
-  /** Records that a peer has stopped permanently. Returns false if this was already known. */
-  recordAlarm(from: NodeId, reason: string): boolean {
+  /** Records that a peer has stopped permanently. Returns false if this was known, or concerns an earlier process. */
+  recordAlarm(from: NodeId, alarm: EnvelopeOf<'alarm'>): boolean {
     const peer = this.#peers.get(from);
-    if (peer === undefined || peer.failureReason === reason) return false;
-    peer.failureReason = reason;
+    if (peer?.hello === undefined || peer.alarm?.reason === alarm.reason) return false;
+    if (getCurrentBootId(peer.hello).runId !== alarm.runId) return false;
+    peer.alarm = alarm;
     return true;
   }
 
@@ -490,12 +537,58 @@ export class Handshakes {
   recordRejection(from: NodeId, rejection: Rejection): boolean {
     const peer = this.#peers.get(from);
     if (peer === undefined || rejection.runId !== this.#options.runId) return false;
-    peer.dataLossRejection = rejection.why === 'wiped' ? rejection : undefined;
+
+    // A rejection for lost data gives way only to another that counts, or to a removal, which is an acceptance. One that
+    // does not count still has the newer advice.
+    const { handshake, hello, receivedRejection: earlier } = peer;
+    const { why, reason, lostVoters } = rejection;
+    const canReplace = why === 'removed' || (handshake.isTrusted && isDataLoss(why));
+    if (earlier !== undefined && this.#isRejectedForDataLossBy(from) && !canReplace) {
+      if (why === earlier.why) peer.receivedRejection = { ...earlier, reason, lostVoters };
+      return false;
+    }
+
+    peer.receivedRejection = { ...rejection, handshake };
     if (!this.#isCurrent(from, rejection)) return false;
-    const isNew = peer.loggedReceivedReason !== rejection.reason;
-    peer.handshake.receivedRejection = rejection;
-    peer.loggedReceivedReason = rejection.reason;
+
+    // The peer's acceptance of a later hello may have overtaken this rejection, so this node asks again.
+    if (isDataLoss(why)) handshake.hasAcceptedOurHello = false;
+    const isForeign =
+      hello !== undefined && isFromEarlierCluster(this.#getOwnState(from), this.#getSender(from), hello);
+    if (isForeign) handshake.isTrusted = false;
+
+    const isNew = peer.loggedReceivedReason !== reason;
+    peer.loggedReceivedReason = reason;
     return isNew;
+  }
+
+  /** Returns a peer's rejection of this node, whether this node obeys it or only reports it. */
+  #getReceivedRejection(id: NodeId): Peer['receivedRejection'] {
+    const peer = this.#peers.get(id);
+    const rejection = peer?.receivedRejection;
+    if (rejection === undefined || !this.#isCurrent(id, rejection)) return undefined;
+
+    const { isTrusted, isGone } = rejection.handshake;
+    const isOfThisConnection = rejection.handshake === peer?.handshake && (isTrusted || !isGone);
+    return isOfThisConnection || this.#isRejectedForDataLossBy(id) ? rejection : undefined;
+  }
+
+  /** Only a rejection for lost data outlasts its connection, because a silent peer does not bring the data back. */
+  #isRejectedForDataLossBy(id: NodeId): boolean {
+    const rejection = this.#peers.get(id)?.receivedRejection;
+    if (rejection === undefined) return false;
+    return isDataLoss(rejection.why) && rejection.handshake.isTrusted && this.#isCurrent(id, rejection);
+  }
+
+  get dataLossRejections(): readonly DataLossRejection[] {
+    const knowsMembers = this.#config.voters.length > 0;
+    return [...this.#peers]
+      .filter(([id]) => this.#isRejectedForDataLossBy(id))
+      .map(([by, { addedAtIndex, receivedRejection }]) => ({
+        by,
+        isByStranger: knowsMembers && addedAtIndex === undefined,
+        lostVoters: receivedRejection?.lostVoters ?? [],
+      }));
   }
 
   /**
@@ -505,11 +598,13 @@ export class Handshakes {
    *
    * The rejection of a node that was removed ends with its removal. But a node that has lost data may have forgotten
    * that the sender was ever added, and may since have written a log of its own beyond that index. So it obeys every
-   * node that is no initial member, even if that one was in fact removed.
+   * node that is no initial member, unless it has seen the removal being committed since its start.
    */
   #isCurrent(from: NodeId, { why, configIndex }: Rejection): boolean {
     const peer = this.#peers.get(from);
-    const mayBeForgottenMember = (why === 'oldCopy' || why === 'wiped') && (peer?.hello?.addedAtIndex ?? 0) > 0;
+    if (peer?.removedAtIndex !== undefined && configIndex <= peer.removedAtIndex) return false;
+
+    const mayBeForgottenMember = isDataLoss(why) && (peer?.hello?.addedAtIndex ?? 0) > 0;
     const mayBeMember = peer?.addedAtIndex !== undefined || mayBeForgottenMember;
     return configIndex >= (mayBeMember ? this.#ownAddedAtIndex : this.#configIndex);
   }
@@ -525,31 +620,37 @@ export class Handshakes {
    * elect a leader, and serve an empty store in place of the restored one.
    */
   get receivedRejectionText(): string | undefined {
-    for (const [id, { addedAtIndex, isRestored, handshake }] of this.#peers) {
-      const { isAccepted, receivedRejection } = handshake;
-      if (receivedRejection === undefined || !this.#isCurrent(id, receivedRejection)) continue;
+    for (const [id, { addedAtIndex, isRestored }] of this.#peers) {
+      const rejection = this.#getReceivedRejection(id);
+      if (rejection === undefined) continue;
       const mustYield = isRestored && addedAtIndex !== undefined && canAdoptRestoreId(this.#getOwnState(id));
-      if (isAccepted || mustYield) return PEER_PROBLEMS.isRejectedBy(id, receivedRejection.reason);
+      if (rejection.handshake.isTrusted || mustYield) return PEER_PROBLEMS.isRejectedBy(id, rejection.reason);
     }
     return undefined;
   }
 
-  /** Says which member rejects this node for lost data, until it is removed or this node is added again. */
+  /**
+   * Says which member rejects this node for being on a new directory, even if this node does not accept that member. An
+   * empty store has no users to protect, and so follows this stricter rule.
+   */
   get dataLossText(): string | undefined {
-    for (const [id, { dataLossRejection: rejection }] of this.#peers) {
-      const isCurrent = rejection !== undefined && this.#isCurrent(id, rejection);
+    for (const [id, { receivedRejection: rejection }] of this.#peers) {
+      const isCurrent = rejection?.why === 'wiped' && this.#isCurrent(id, rejection);
       if (isCurrent) return PEER_PROBLEMS.isRejectedBy(id, rejection.reason);
     }
     return undefined;
   }
 
   #explain(why: RejectionCause, from: NodeId, hello: Hello): Explanation {
-    const own = { ...this.#getOwnState(from), memberAddressPolicy: this.#options.memberAddressPolicy };
+    // An old copy rejects a wiped peer too, but only the member that rejects both knows that they are a majority.
+    const hasHeardOfLoss = this.dataLossRejections.some(({ lostVoters }) => lostVoters.length > 0);
+    const isMajorityLost = hasHeardOfLoss || this.#lostVoters.length > 0;
+    const own = { ...this.#getOwnState(from), memberAddressPolicy: this.#options.memberAddressPolicy, isMajorityLost };
     return { why, reason: describeRejection(why, { id: from, ...hello }, own) };
   }
 
   #createRejection({ why, reason }: Explanation, runId: number): Rejection {
-    return { kind: 'rejection', reason, configIndex: this.#configIndex, runId, why };
+    return { kind: 'rejection', reason, configIndex: this.#configIndex, runId, why, lostVoters: this.#lostVoters };
   }
 
   /** Returns the state of a peer. An unknown node is tracked as a non-member from now on. */
@@ -561,6 +662,7 @@ export class Handshakes {
   #resetPeer(id: NodeId, addedAtIndex: LogIndex | undefined): Peer {
     const handshake: Handshake = {
       isAccepted: false,
+      isTrusted: false,
       isAdoptionPending: false,
       isGone: false,
       hasAcceptedOurHello: false,
@@ -568,7 +670,7 @@ export class Handshakes {
       helloIntervalMs: this.#options.heartbeatMs,
       helloAttempts: 0,
     };
-    const keptState = this.#peers.get(id) ?? { knowsOurBootId: false, isRestored: false };
+    const keptState = this.#peers.get(id) ?? { knowsOurBootId: false, isRestored: false, hasLostData: false };
     const peer: Peer = { ...keptState, addedAtIndex, handshake };
 
     // The deletion moves the peer to the end of the map, which keeps the oldest non-member first.
@@ -577,7 +679,7 @@ export class Handshakes {
     if (addedAtIndex !== undefined) return peer;
 
     const nonMembers = [...this.#peers].filter(([, each]) => each.addedAtIndex === undefined);
-    const [oldestNonMember] = nonMembers;
+    const oldestNonMember = nonMembers.find(([each]) => !this.#isRejectedForDataLossBy(each));
     if (nonMembers.length > NON_MEMBERS_MAX && oldestNonMember !== undefined) this.#peers.delete(oldestNonMember[0]);
     return peer;
   }

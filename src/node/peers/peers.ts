@@ -23,6 +23,7 @@ const REJECTED_CONNECTION_MS = 10_000;
 
 interface PeersContext extends EventSink {
   readonly options: Pick<NodeOptions, 'id' | 'memoryBytesMax' | 'clientAddresses'>;
+  readonly runId: number;
   readonly outbox: Pick<Outbox, 'add' | 'drop'>;
   readonly handshakes: Handshakes;
   readonly machine: Readonly<StateMachine>;
@@ -50,8 +51,8 @@ export class Peers {
    */
   readonly stoppedPeers: Set<NodeId> = new Set();
   #clientAddress = '';
-  /** The reason why this node has stopped permanently. It is undefined while the node works. */
-  #failureReason: string | undefined;
+  /** The message that says why this node has stopped permanently. It is undefined while the node works. */
+  #alarm: EnvelopeOf<'alarm'> | undefined;
   /** A description of the last connection that was rejected because it did not present the cluster's secret. */
   #rejectedConnection = { text: '', atMs: -Infinity };
   /** The configuration as of the last {@link syncConfig}. */
@@ -230,14 +231,14 @@ export class Peers {
 
   /** Tells all peers that this node has stopped permanently, now and with every later hello. */
   announceFailure(reason: string): void {
-    this.#failureReason = reason;
+    this.#alarm = { kind: 'alarm', reason, runId: this.#node.runId };
     this.#sendHello(this.#node.handshakes.members);
   }
 
   /** Handles a message in which a peer reports that it has stopped permanently. */
-  onAlarm(from: NodeId, reason: string): void {
-    if (this.#node.handshakes.recordAlarm(from, reason)) {
-      this.#node.logEvent('notice', 'alarm', `hears that n${from} has stopped: ${reason}`);
+  onAlarm(from: NodeId, alarm: EnvelopeOf<'alarm'>): void {
+    if (this.#node.handshakes.recordAlarm(from, alarm)) {
+      this.#node.logEvent('notice', 'alarm', `hears that n${from} has stopped: ${alarm.reason}`);
     }
   }
 
@@ -270,7 +271,7 @@ export class Peers {
     for (const id of ids) {
       const hello = this.#node.handshakes.createHello(id, this.#clientAddress);
       this.#node.outbox.add(id, memoryBytesMax === undefined ? hello : { ...hello, memoryBytesMax });
-      if (this.#failureReason !== undefined) this.#node.outbox.add(id, { kind: 'alarm', reason: this.#failureReason });
+      if (this.#alarm !== undefined) this.#node.outbox.add(id, this.#alarm);
     }
   }
 }

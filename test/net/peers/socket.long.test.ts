@@ -226,6 +226,7 @@ describe('SocketTransport with untrusted connections', () => {
     await closed;
     const rejection: Envelope = {
       kind: 'rejection',
+      lostVoters: [],
       why: 'duplicate',
       reason: 'another is there',
       configIndex: 0,

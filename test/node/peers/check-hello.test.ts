@@ -28,7 +28,14 @@ const EARLIER_BOOT = { bootCount: 1, progressCounter: 0, runId: 6 };
 const NEXT_BOOT = { bootCount: 3, progressCounter: 0, runId: 8 };
 const DIRECTORY = { addedAtIndex: 0, dataDirectoryId: 'n2', ...BOOT, clientAddress: 'b:1' };
 const HELLO: Hello = { ...createHello(2), bootIds: [BOOT], clientAddress: 'b:1', isLogEmpty: false };
-const SENDER: Sender = { id: 2, addedAtIndex: 0, isAccepted: false, directory: DIRECTORY, hasRunAsInitialMember: true };
+const SENDER: Sender = {
+  id: 2,
+  addedAtIndex: 0,
+  isAccepted: false,
+  directory: DIRECTORY,
+  hasRunAsInitialMember: true,
+  callsUsWiped: false,
+};
 const OWN: OwnState = {
   id: 1,
   cluster: 'test',

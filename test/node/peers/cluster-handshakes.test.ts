@@ -199,6 +199,23 @@ describe.each(STARTS)('$nodes', ({ hasSnapshot }) => {
     for (const id of [1, 2]) expect(listProblems(cluster, id)).toContain(`refused by n3: n${id} runs on an old copy`);
   });
 
+  // The operations guide states these two limits.
+  test('serve on if they have elected a leader before the refusal', () => {
+    const cluster = createOldCopies();
+    for (const id of [1, 2, 3]) startAndSettle(cluster, id);
+    const { id } = cluster.runUntilElected();
+    expect(listProblems(cluster, id)).toContain('refused by n3');
+    expect(cluster.submitAndWait(id, WRITE).kind).toBe('done');
+  });
+
+  test('forget a refusal when they restart', () => {
+    const cluster = createOldCopies();
+    for (const id of [3, 1, 2]) startAndSettle(cluster, id);
+    for (const id of [3, 1, 2]) cluster.crash(id);
+    for (const id of [1, 2]) startAndSettle(cluster, id);
+    expect(cluster.submitAndWait(cluster.runUntilElected().id, WRITE).kind).toBe('done');
+  });
+
   test('ignore the refusal of a member that they have removed since', () => {
     const cluster = createOldCopies();
     for (const id of [1, 2]) startAndSettle(cluster, id);

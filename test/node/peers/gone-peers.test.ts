@@ -16,7 +16,13 @@ const WRONG_HELLOS: readonly WrongHello[] = [
   ['other initial members', { initialMembers: [1, 2, 4] }],
   ['a restored directory', { restoreId: 'restore' }],
 ];
-const REJECTION = { kind: 'rejection', why: 'otherCluster', reason: 'it is wrong', configIndex: 0 } as const;
+const REJECTION = {
+  kind: 'rejection',
+  lostVoters: [],
+  why: 'otherCluster',
+  reason: 'it is wrong',
+  configIndex: 0,
+} as const;
 
 /** Starts the only voter of a cluster that holds some data. */
 function startLeader(): SoloNode {

@@ -213,14 +213,14 @@ describe('Handshakes', () => {
     const disk = crashWorstCase(fs);
     for (let boot = 0; boot < 3; boot++) {
       const handshakes = openHandshakes(disk);
-      expect(getRejectReason(handshakes, 2, createHello(2, 'second'))).toBe(
+      expect(getRejectReason(handshakes, 2, { ...createHello(2, 'second'), isLogEmpty: true })).toBe(
         'n2 is on a new data directory, so it has lost its votes and acknowledgements: remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
       );
       expect(handshakes.isAccepted(2)).toBe(false);
     }
     const config = bootstrapConfig([1, 2, 3], new Map([[2, '10.0.0.2:8001']]));
     expect(getRejectReason(openHandshakes(disk, { config }), 2, createHello(2, 'second'))).toContain(
-      ': remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 10.0.0.2:8001"',
+      'on an empty one, then remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 10.0.0.2:8001"',
     );
     const handshakes = openHandshakes(disk);
     expect(getRejectReason(handshakes, 2, createHello(2, 'first'))).toBeUndefined();
@@ -243,7 +243,8 @@ describe('Handshakes', () => {
         instance.onConnected(2);
         expect(getRejectReason(instance, 2, { ...createHello(2), bootIds })).toBe(
           'n2 runs on an old copy of its data directory, or two processes use its id. An old copy lacks its latest votes and acknowledgements: ' +
-            'stop it, and if there is no newer copy, remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
+            'stop it, and start n2 on its newest directory. If that is lost, start it with --join on an empty one, then ' +
+            'remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
         expect(instance.isAccepted(2)).toBe(false);
         expect(instance.listProblems(0)).toEqual([expect.stringMatching(/^It refuses n2: n2 runs on an old copy/)]);
@@ -476,6 +477,7 @@ describe('Handshakes during membership changes', () => {
     expect(handshakes.members).toEqual([3]);
     const rejection = {
       kind: 'rejection',
+      lostVoters: [],
       why: 'removed',
       reason: 'n2 is no longer a member of this cluster',
       configIndex: 11,
@@ -517,7 +519,7 @@ describe('Handshakes during membership changes', () => {
   test.each(['removed', 'wiped', 'oldCopy', 'duplicate'] as const)(
     'considers itself rejected (%s) until it is added again, whatever the index of its snapshot',
     (why) => {
-      const rejection = { kind: 'rejection', why, reason: 'go', configIndex: 5, runId: 5 } as const;
+      const rejection = { kind: 'rejection', lostVoters: [], why, reason: 'go', configIndex: 5, runId: 5 } as const;
       for (const index of [4, 6]) {
         const handshakes = openHandshakes(createDurableDisk(), { index });
         expect(handshakes.recordRejection(2, rejection)).toBe(true);
@@ -543,7 +545,14 @@ describe('Handshakes during membership changes', () => {
   ] as const)('with a later snapshot, weighs the rejection of a node that it does not list: %j', (row) => {
     const handshakes = openHandshakes(createDurableDisk(), { index: 120 });
     handshakes.handleHello(4, { ...createHello(4), addedAtIndex: row.addedAtIndex });
-    handshakes.recordRejection(4, { kind: 'rejection', why: row.why, reason: 'go', configIndex: 5, runId: 5 });
+    handshakes.recordRejection(4, {
+      kind: 'rejection',
+      lostVoters: [],
+      why: row.why,
+      reason: 'go',
+      configIndex: 5,
+      runId: 5,
+    });
     expect(handshakes.isRejected).toBe(row.isRejected);
   });
 
