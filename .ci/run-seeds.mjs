@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 const SEED_COUNTS = {
   core: 400,
   full: 40,
-  membership: 8,
+  membership: 40,
   disk: 20,
   lease: 20,
   damage: 20,

@@ -1,5 +1,6 @@
 /** Formats the progress and the results of a fuzz run, as text and as JSON. */
 import { formatCount } from '../../lib/units.ts';
+import { OPERATOR_PATH } from '../../sim/fuzz/mistakes.ts';
 import { LOSS_PATH, OUTAGE_PATH } from '../../sim/fuzz/outage.ts';
 import type { ProfileName } from '../../sim/fuzz/report.ts';
 import type { SeedRange } from '../../sim/fuzz/seeds.ts';
@@ -56,7 +57,7 @@ export function describeTotals(
     `  vacuous     ${formatCount(totals.vacuous, 'seed')} (${vacuousPercent} %) made too little progress to test anything`,
   ];
 
-  const prefixes = { 'lost logs': LOSS_PATH, outages: OUTAGE_PATH, adversity: ADVERSITY_PATH };
+  const prefixes = { 'lost logs': LOSS_PATH, outages: OUTAGE_PATH, adversity: ADVERSITY_PATH, operator: OPERATOR_PATH };
   for (const [label, prefix] of Object.entries(prefixes)) {
     const paths = [...totals.paths].filter(([path]) => path.startsWith(prefix)).toSorted((a, b) => b[1] - a[1]);
     for (const [path, count] of paths) {

@@ -50,6 +50,11 @@ export class ResponseChecker {
     this.#requests.delete(id);
   }
 
+  /** Forgets the acknowledged writes, because the cluster has gone back in time, and will use their indexes again. */
+  forgetWrites(): void {
+    this.#writesByIndex.clear();
+  }
+
   /** Checks a node's response to a request. */
   checkResponse(id: number, reply: Reply): void {
     const request = this.#requests.get(id);

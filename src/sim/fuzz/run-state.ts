@@ -24,6 +24,8 @@ export interface RunState {
   readonly uncheckedNodes: Set<NodeId>;
   /** Records that a node has lost durable data, and cannot detect the loss. */
   recordDataLoss(id: NodeId): void;
+  /** Records that all members have gone back to an earlier state on purpose. */
+  recordReset(): void;
   /** Makes the clients send requests only to these nodes, and stops them from beginning new operations. */
   restrictClientsTo(nodes: readonly NodeId[]): void;
   /**

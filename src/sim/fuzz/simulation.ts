@@ -18,6 +18,7 @@ import { mutantRegistry } from '../mutants/index.ts';
 import { InvariantChecker } from './invariants.ts';
 import { LeaderChecker } from './leadership.ts';
 import { checkRecovery, healAll } from './liveness.ts';
+import { OperatorMistakes } from './mistakes.ts';
 import { Nemesis } from './nemesis.ts';
 import { LOSS_PATH, OUTAGE_PATH, listLossSituations } from './outage.ts';
 import { PathCoverage, type NodeProfile, type RunOptions, type RunResult, executeRun } from './report.ts';
@@ -149,6 +150,7 @@ export class Simulation implements RunState, SchedulerObserver {
       if (profile === 'full' || profile === 'damage') corruptColdTable(this, this.#host);
       if (profile === 'damage') corruptDeposedLeader(this);
       if (profile === 'disk' || profile === 'damage') checkMissingSegments(this);
+      if (profile === 'membership') new OperatorMistakes(this, this.#host, this.#paths).play();
       return workload.checkLinearizable();
     });
   }
@@ -162,6 +164,10 @@ export class Simulation implements RunState, SchedulerObserver {
   recordDataLoss(id: NodeId): void {
     this.#hasLostData = true;
     this.#invariants.recordWipe(id);
+  }
+
+  recordReset(): void {
+    this.#responses.forgetWrites();
   }
 
   /** Whether the invariants apply to this node. */
