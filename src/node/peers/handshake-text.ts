@@ -157,7 +157,7 @@ function describeDataLossRemedy({ id, isLogEmpty }: Peer, own: Own): string {
 
   // The node must not bring its log along, which may be that of another cluster.
   const option = own.memberAddressPolicy === 'none' ? '' : ' with --join';
-  return `${firstChoice}. If that is lost, start it${option} on an empty one, then ${describeReplacement(id, own)}`;
+  return `${firstChoice}. If there is no newer one, start it${option} on an empty one, then ${describeReplacement(id, own)}`;
 }
 
 /** Names the commands that replace a member that has lost its data. */

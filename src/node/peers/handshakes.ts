@@ -73,8 +73,7 @@ interface Peer {
   hasLostData: boolean;
   /** The index of the configuration with which this node has committed the peer's removal since it last started. */
   removedAtIndex?: LogIndex;
-  /** The peer's rejection of this node, and the handshake of the connection that brought it. */
-  receivedRejection?: (Rejection & { readonly handshake: Handshake }) | undefined;
+  receivedRejection?: ReceivedRejection | undefined;
   /** The last reason in each direction that was logged. It is logged once, however often the connection breaks. */
   loggedSentReason?: string | undefined;
   loggedReceivedReason?: string | undefined;
@@ -105,6 +104,14 @@ interface Handshake {
   helloAttempts: number;
   /** The message with which this node has rejected the peer. */
   sentRejection?: Rejection | undefined;
+}
+
+/** A peer's rejection of this node. */
+interface ReceivedRejection extends Rejection {
+  /** The handshake of the connection that brought the rejection. */
+  readonly handshake: Handshake;
+  /** This stays set if the peer goes on to remove this node, because a removal does not bring the data back. */
+  readonly isForDataLoss: boolean;
 }
 
 /** A rejection for lost data that this node obeys, with the facts that decide on its remedy. */
@@ -273,7 +280,19 @@ export class Handshakes {
   canReceive(message: Message): boolean {
     if (message.kind === 'timeoutNow') return this.dataLossRejections.length === 0;
     if (!isVoteMessage(message)) return true;
-    return this.dataLossRejections.length === 0 && this.#peers.get(message.from)?.knowsOurBootId === true;
+    const mayVote = this.dataLossRejections.every(({ by }) => this.#isDoubtful(by));
+    return mayVote && this.#peers.get(message.from)?.knowsOurBootId === true;
+  }
+
+  /**
+   * Whether a peer calls this node's directory new, although it has a log, and this node was not replaced since. It is
+   * then more likely that the peer has read a late hello, or is on a wrong disk that this node cannot recognize. A
+   * healthy majority may need this node's vote.
+   */
+  #isDoubtful(id: NodeId): boolean {
+    const { hello, receivedRejection } = this.#peers.get(id) ?? {};
+    const wasReplaced = (hello?.receiverMembershipIndex ?? 0) > this.#ownAddedAtIndex;
+    return receivedRejection?.why === 'wiped' && !this.#options.isLogEmpty() && !wasReplaced;
   }
 
   /** Returns the last valid hello of a node, which need not be a member yet, or undefined if there is none. */
@@ -378,9 +397,8 @@ export class Handshakes {
 
   /** Says what to do about lost data in the cases in which it does not help to replace the rejected node. */
   #describeRemedies(): readonly string[] {
-    const remedies: string[] = [];
-    for (const { by, isByStranger, lostVoters } of this.dataLossRejections) {
-      if (isByStranger) remedies.push(describeStranger(by));
+    const remedies = [...this.#peers.keys()].filter((id) => this.#isRejectingStranger(id)).map(describeStranger);
+    for (const { by, lostVoters } of this.dataLossRejections) {
       if (lostVoters.length > 0) remedies.push(describeMajorityLoss(by, lostVoters));
     }
     if (this.#lostVoters.length > 0) remedies.push(describeMajorityLoss(this.#options.id, this.#lostVoters));
@@ -538,18 +556,18 @@ export class Handshakes {
     const peer = this.#peers.get(from);
     if (peer === undefined || rejection.runId !== this.#options.runId) return false;
 
-    // A rejection for lost data gives way only to another that counts, or to a removal, which is an acceptance. One that
-    // does not count still has the newer advice.
-    const { handshake, hello, receivedRejection: earlier } = peer;
+    const { handshake, hello } = peer;
     const { why, reason, lostVoters } = rejection;
-    const canReplace = why === 'removed' || (handshake.isTrusted && isDataLoss(why));
-    if (earlier !== undefined && this.#isRejectedForDataLossBy(from) && !canReplace) {
-      if (why === earlier.why) peer.receivedRejection = { ...earlier, reason, lostVoters };
+    const obeyed = this.#isRejectedForDataLossBy(from) ? peer.receivedRejection : undefined;
+    if (obeyed === undefined || (handshake.isTrusted && isDataLoss(why))) {
+      peer.receivedRejection = { ...rejection, handshake, isForDataLoss: isDataLoss(why) };
+    } else if (why === obeyed.why || why === 'removed') {
+      // A rejection for lost data gives way only to another that counts. But it takes over the newer advice.
+      peer.receivedRejection = { ...obeyed, why, reason, lostVoters };
+    } else {
       return false;
     }
-
-    peer.receivedRejection = { ...rejection, handshake };
-    if (!this.#isCurrent(from, rejection)) return false;
+    if (!this.#isCurrent(from, peer.receivedRejection)) return false;
 
     // The peer's acceptance of a later hello may have overtaken this rejection, so this node asks again.
     if (isDataLoss(why)) handshake.hasAcceptedOurHello = false;
@@ -563,7 +581,7 @@ export class Handshakes {
   }
 
   /** Returns a peer's rejection of this node, whether this node obeys it or only reports it. */
-  #getReceivedRejection(id: NodeId): Peer['receivedRejection'] {
+  #getReceivedRejection(id: NodeId): ReceivedRejection | undefined {
     const peer = this.#peers.get(id);
     const rejection = peer?.receivedRejection;
     if (rejection === undefined || !this.#isCurrent(id, rejection)) return undefined;
@@ -577,18 +595,22 @@ export class Handshakes {
   #isRejectedForDataLossBy(id: NodeId): boolean {
     const rejection = this.#peers.get(id)?.receivedRejection;
     if (rejection === undefined) return false;
-    return isDataLoss(rejection.why) && rejection.handshake.isTrusted && this.#isCurrent(id, rejection);
+    return rejection.isForDataLoss && rejection.handshake.isTrusted && this.#isCurrent(id, rejection);
   }
 
   get dataLossRejections(): readonly DataLossRejection[] {
-    const knowsMembers = this.#config.voters.length > 0;
     return [...this.#peers]
       .filter(([id]) => this.#isRejectedForDataLossBy(id))
-      .map(([by, { addedAtIndex, receivedRejection }]) => ({
+      .map(([by, { receivedRejection }]) => ({
         by,
-        isByStranger: knowsMembers && addedAtIndex === undefined,
+        isByStranger: this.#isRejectingStranger(by),
         lostVoters: receivedRejection?.lostVoters ?? [],
       }));
+  }
+
+  #isRejectingStranger(id: NodeId): boolean {
+    const isStranger = this.#config.voters.length > 0 && this.#peers.get(id)?.addedAtIndex === undefined;
+    return isStranger && this.#getReceivedRejection(id)?.isForDataLoss === true;
   }
 
   /**
@@ -600,11 +622,11 @@ export class Handshakes {
    * that the sender was ever added, and may since have written a log of its own beyond that index. So it obeys every
    * node that is no initial member, unless it has seen the removal being committed since its start.
    */
-  #isCurrent(from: NodeId, { why, configIndex }: Rejection): boolean {
+  #isCurrent(from: NodeId, { isForDataLoss, configIndex }: ReceivedRejection): boolean {
     const peer = this.#peers.get(from);
     if (peer?.removedAtIndex !== undefined && configIndex <= peer.removedAtIndex) return false;
 
-    const mayBeForgottenMember = isDataLoss(why) && (peer?.hello?.addedAtIndex ?? 0) > 0;
+    const mayBeForgottenMember = isForDataLoss && (peer?.hello?.addedAtIndex ?? 0) > 0;
     const mayBeMember = peer?.addedAtIndex !== undefined || mayBeForgottenMember;
     return configIndex >= (mayBeMember ? this.#ownAddedAtIndex : this.#configIndex);
   }
@@ -672,6 +694,9 @@ export class Handshakes {
     };
     const keptState = this.#peers.get(id) ?? { knowsOurBootId: false, isRestored: false, hasLostData: false };
     const peer: Peer = { ...keptState, addedAtIndex, handshake };
+    // An outdated rejection must not come into force because its sender's id is added again.
+    const rejection = peer.receivedRejection;
+    if (rejection !== undefined && !this.#isCurrent(id, rejection)) peer.receivedRejection = undefined;
 
     // The deletion moves the peer to the end of the map, which keeps the oldest non-member first.
     this.#peers.delete(id);

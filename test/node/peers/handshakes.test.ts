@@ -243,7 +243,7 @@ describe('Handshakes', () => {
         instance.onConnected(2);
         expect(getRejectReason(instance, 2, { ...createHello(2), bootIds })).toBe(
           'n2 runs on an old copy of its data directory, or two processes use its id. An old copy lacks its latest votes and acknowledgements: ' +
-            'stop it, and start n2 on its newest directory. If that is lost, start it with --join on an empty one, then ' +
+            'stop it, and start n2 on its newest directory. If there is no newer one, start it with --join on an empty one, then ' +
             'remove n2 and add it again, with "oxide-kv member remove 2" and "oxide-kv member add 2 ADDR"',
         );
         expect(instance.isAccepted(2)).toBe(false);

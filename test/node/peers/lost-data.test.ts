@@ -59,7 +59,8 @@ const FREE = { isRefused: false, votes: true };
 describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
   function startRefused(): SoloNode {
     const solo = startFollower();
-    solo.deliver(4, createRejection(solo, why), HELLO);
+    // A node with a log is on a new directory for a peer that has since seen it being replaced.
+    solo.deliver(4, createRejection(solo, why), { ...HELLO, receiverMembershipIndex: why === 'wiped' ? 1 : 0 });
     solo.runTurns();
     return solo;
   }
@@ -70,6 +71,14 @@ describe.each(['oldCopy', 'wiped'] as const)('a rejection (%s)', (why) => {
     ['the peer ends', (solo) => solo.node.onRefused(4)],
     ['another peer accepts the node', (solo) => solo.deliver(3, createHello(3))],
     ['the removal of the peer is not committed', (solo) => appendConfig(solo, [1, 2, 3], [], false)],
+    [
+      'the peer removes the node, and reconnects',
+      (solo) => {
+        solo.deliver(4, createRejection(solo, 'removed'), { ...HELLO, acceptedRunId: solo.node.runId });
+        solo.runTurns();
+        solo.node.onConnected(4);
+      },
+    ],
     [
       'the peer returns with wrong options',
       (solo) => {
@@ -166,7 +175,21 @@ describe.each([2, 50])('a member on a disk of an earlier cluster, which added it
     appendConfig(solo, [1, 2, 3], []);
     solo.deliver(4, hello, createRejection(solo, 'wiped', 60));
     expect(observe(solo)).toEqual(FREE);
+    expect(solo.node.status().problems.join()).toContain('stop n4 for good');
   });
+});
+
+test.each([true, false])('a node whose directory a peer calls new votes only if it has a log (%s)', (hasLog) => {
+  const solo = hasLog ? startFollower() : new SoloNode().completeHandshakes();
+  solo.deliver(4, HELLO, createRejection(solo, 'wiped'));
+  expect(observe(solo)).toEqual({ isRefused: true, votes: hasLog });
+});
+
+test('the ignored rejection of a removed node stays ignored when its id is added again', () => {
+  const solo = startFollower();
+  solo.deliver(5, { ...HELLO, addedAtIndex: 0 }, createRejection(solo, 'oldCopy', 0));
+  appendConfig(solo, [1, 2, 3, 5], [[5, 3]]);
+  expect(observe(solo)).toEqual(FREE);
 });
 
 test('an old copy obeys a member that was replaced after the copy was made', () => {
