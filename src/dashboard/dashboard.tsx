@@ -36,7 +36,7 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
   if (hasLoad) void session.run(`load ${LOAD_RATES[0]}`);
 
   const app = render(<Dashboard session={session} />, {
-    stdin: createInkInput(process.stdin),
+    stdin: createInkInput(process.stdin, () => session.isTyping),
     stdout: createInkOutput(),
     patchConsole: false,
     exitOnCtrlC: false,
@@ -64,7 +64,7 @@ function Dashboard({ session }: { readonly session: DashboardSession }): ReactNo
   const { write } = useStdout();
   const [decodeKeys] = useState(createKeyDecoder);
   useInput((input, key) => {
-    const keys = decodeKeys(input, key, session.getState().uiState.input !== undefined);
+    const keys = decodeKeys(input, key, session.isTyping);
     if (keys.includes('ctrl+l')) write(ERASE_SCREEN + CURSOR_HOME);
     // Nobody would see the effect of a hotkey in a terminal that is too small.
     session.handleKeys(

@@ -48,6 +48,11 @@ export class DashboardSession {
 
   readonly getState = (): DashboardState => this.#dashboard;
 
+  /** Whether the prompt or the filter is open. */
+  get isTyping(): boolean {
+    return this.#uiState.input !== undefined;
+  }
+
   /** Handles key presses in order. Each one is handled in the state that the previous ones have produced. */
   handleKeys(keys: readonly string[]): void {
     for (const key of keys) {

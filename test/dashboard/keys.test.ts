@@ -3,23 +3,24 @@ import { PassThrough } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import { render, useInput } from 'ink';
 import { createElement } from 'react';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createKeyDecoder, editInput } from '../../src/dashboard/input/keys.ts';
+import type { Input } from '../../src/dashboard/state/dashboard-state.ts';
 import { createInkInput } from '../../src/dashboard/terminal/terminal-input.ts';
 import { LONG } from '../support/tags.ts';
 import { until } from '../support/until.ts';
 import { ESC, SEQUENCES } from './terminal-sequences.ts';
 
 /** Starts the real Ink. The returned function sends it chunks of bytes, and returns the keys that they press. */
-async function openKeyboard(): Promise<(...chunks: string[]) => Promise<string[]>> {
+async function openKeyboard(isTyping = false): Promise<(...chunks: string[]) => Promise<string[]>> {
   const keys: string[] = [];
   const decodeKeys = createKeyDecoder();
   function Keyboard(): undefined {
-    useInput((input, key) => void keys.push(...decodeKeys(input, key, false)));
+    useInput((input, key) => void keys.push(...decodeKeys(input, key, isTyping)));
   }
 
   const stdin = createTerminalStream();
-  const streams = { stdin: createInkInput(stdin), stdout: createTerminalStream() };
+  const streams = { stdin: createInkInput(stdin, () => isTyping), stdout: createTerminalStream() };
   const app = render(createElement(Keyboard), { ...streams, exitOnCtrlC: false, patchConsole: false });
   onTestFinished(() => app.unmount());
   await until(() => stdin.listenerCount('readable') > 0);
@@ -149,4 +150,71 @@ test('keys work after something that only began like a sequence', async () => {
   await send(`${ESC}[`);
   holdClock()(1000);
   expect(await send('q')).toEqual(['q']);
+});
+
+/** Opens a keyboard at an open line. No time passes, so an ESC that is held back stays so until the test lets it go. */
+async function openLine(): ReturnType<typeof openKeyboard> {
+  const send = await openKeyboard(true);
+  vi.useFakeTimers({ toFake: ['setTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  return send;
+}
+
+/** Lists the ways to send bytes in one or two pieces. */
+function listCuts(bytes: string): readonly string[][] {
+  return Array.from(bytes, (_, i) => [bytes.slice(0, i), bytes.slice(i)].filter((piece) => piece !== ''));
+}
+
+describe.each(['command', 'filter'] as const)('the line of a %s', (kind) => {
+  /** Returns the line after the keys, or undefined if one has closed it. A `|` marks the cursor. */
+  function edit(line: string, keys: readonly string[]): string | undefined {
+    let input: Input | undefined = { kind, text: line.replace('|', ''), cursor: line.indexOf('|') };
+    for (const key of keys) {
+      ({ input } = { input, ...editInput(key, input) });
+      if (input === undefined) return undefined;
+    }
+    const { text, cursor = text.length } = input;
+    return `${text.slice(0, cursor)}|${text.slice(cursor)}`;
+  }
+
+  test('is closed by no key but Enter and Escape, with or without Alt, wherever it is cut', LONG, async () => {
+    const send = await openLine();
+    const characters = Array.from({ length: 128 }, (_, code) => String.fromCharCode(code)).filter(
+      (each) => each !== ESC,
+    );
+    const sequences = Object.values(SEQUENCES).flatMap((list) => list.map(([bytes]) => bytes));
+
+    const closingKeys = new Set<string>();
+    for (const bytes of [...characters, '\u00c3\u00a9', ...sequences].flatMap((each) => [each, ESC + each])) {
+      for (const pieces of listCuts(bytes).slice(0, 3)) {
+        const keys = await send(...pieces, '\u0003');
+        expect(keys.at(-1), JSON.stringify(pieces)).toBe('ctrl+c');
+        if (edit('set x|', keys) === undefined) closingKeys.add(bytes);
+      }
+    }
+    expect([...closingKeys]).toEqual(['\n', '\r', `${ESC}[27u`, `${ESC}${ESC}[27u`]);
+  });
+
+  test('is closed by an ESC that nothing follows', async () => {
+    const send = await openKeyboard(true);
+    const keys = await send(`a${ESC}`);
+    await until(async () => keys.push(...(await send())) > 1);
+    expect([...keys, ...(await send('b'))]).toEqual(['a', 'escape', 'b']);
+    expect(edit('|', keys)).toBeUndefined();
+  });
+
+  test.each([
+    ['Delete', `${ESC}[3~`, 'set a/b12|é/e f'],
+    ['Ctrl-D', '\u0004', 'set a/b12|é/e f'],
+    ['Ctrl-K', '\v', 'set a/b12|'],
+    ['Ctrl-W', '\u0017', 'set 2|cé/e f'],
+    ['Ctrl-A', '\u0001', '2|set a/b1cé/e f'],
+    ['Alt-B', `${ESC}b`, 'set a/2|b1cé/e f'],
+    ['Alt-F', `${ESC}f`, 'set a/b1cé2|/e f'],
+  ])('is edited by %s as in a shell, however the bytes are grouped', async (_, bytes, line) => {
+    const send = await openLine();
+    for (const pieces of [...listCuts(`1${bytes}2`), `1${bytes}2`.split('')]) {
+      expect(edit('set a/b|cé/e f', await send(...pieces)), JSON.stringify(pieces)).toBe(line);
+    }
+  });
 });

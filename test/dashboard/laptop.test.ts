@@ -1,7 +1,7 @@
 /** Tests the dashboard with a laptop's small terminal, its keyboard without PgUp, and an input method. */
 import { describe, expect, test, vi } from 'vitest';
 import { HOTKEYS } from '../../src/dashboard/input/actions.ts';
-import { createKeyDecoder, handleKey } from '../../src/dashboard/input/keys.ts';
+import { createKeyDecoder, editInput, handleKey } from '../../src/dashboard/input/keys.ts';
 import type { DashboardState } from '../../src/dashboard/state/dashboard-state.ts';
 import { LONG } from '../support/tags.ts';
 import { expectWellFormed } from './frames.ts';
@@ -123,6 +123,19 @@ async function openPrompt(): Promise<(...keys: string[]) => string> {
 }
 
 describe('the prompt', () => {
+  test('is opened by a command without its colon, unless that begins with a hotkey', async () => {
+    const press = await openPrompt();
+    for (const command of ['set x 1', 'get x', 'del x', 'Set x 1']) {
+      expect(press(`=${command}`)).toBe(`${command.toLowerCase()}█`);
+      press('escape');
+    }
+    for (const key of ['b', 'C', 'c']) expect(press(key)).toBe('');
+  });
+
+  test.each([':set x 1', ' : set x 1', '：set x 1'])('accepts the colon in %j', (text) => {
+    expect(editInput('return', { kind: 'command', text }).commands).toEqual(['set x 1']);
+  });
+
   test('recalls earlier commands, and returns to the line that was being typed', async () => {
     const press = await openPrompt();
     press('=:get a', 'return', '=:get b', 'return', '=:get b', 'return');

@@ -18,7 +18,7 @@ function readPage(screen: string): { readonly topBorder: string; readonly text: 
 /** Returns the keys that a page asks for, or undefined while the tour waits for the cluster. */
 function chooseKeys({ topBorder, text }: ReturnType<typeof readPage>): readonly string[] | undefined {
   if (/t (next|finish)/.test(topBorder)) return ['t'];
-  const [, command] = /Press : and enter "(.*)"\.$/.exec(text) ?? [];
+  const [, command] = /Type ":(.*)" and Enter\.$/.exec(text) ?? [];
   if (command !== undefined) return [':', command, 'Enter'];
   // This test presses "." faster than a busy machine steps, and Space would then only interrupt the steps.
   if (text.includes('Resume it')) return [':', 'resume', 'Enter'];

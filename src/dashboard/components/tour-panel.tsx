@@ -36,6 +36,6 @@ export function TourPanel({ dashboard: { tour }, ...size }: FixedSizeProps): Rea
  * to press.
  */
 export function wrapPage({ text, command, hotkeys }: TourPage, width: number): readonly string[] {
-  const keyHint = command === undefined ? '' : ` Press ${hotkeys ?? `: and enter "${command}"`}.`;
-  return wrap(text + keyHint, width - 4, Infinity);
+  const keyHint = hotkeys === undefined ? `Type ":${command}" and Enter.` : `Press ${hotkeys}.`;
+  return wrap(command === undefined ? text : `${text} ${keyHint}`, width - 4, Infinity);
 }
