@@ -131,6 +131,9 @@ export function outlineMessage(route: Route, envelope: ShownEnvelope): RecordedM
 }
 
 function outlineEntry(entry: Entry): EntryOutline {
+  // A bare list of nodes would run into the indexes and the other entries of its row.
+  if (entry.kind === 'config') return { text: `members (${summarizeEntry(entry)})`, key: undefined };
+
   const command = entry.kind === 'command' ? decodeCommand(entry.payload) : undefined;
   const operation = command?.kind === 'operation' ? command.operation : undefined;
   return { text: summarizeEntry(entry), key: operation?.kind === 'put' ? operation.key : undefined };

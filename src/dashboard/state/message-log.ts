@@ -115,7 +115,7 @@ export class MessageLog {
     const acknowledgedIndex = this.#acknowledgedIndexes.get(node) ?? 0;
     this.#commitIndexes.set(node, index);
     if (previousIndex < acknowledgedIndex && acknowledgedIndex <= index) {
-      this.#rows.addNote(atMs, node, { text, tone: 'good' });
+      this.#rows.addNote(atMs, node, { text, tone: 'good', isCommit: true });
     }
   }
 
