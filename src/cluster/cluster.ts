@@ -594,7 +594,11 @@ export class Cluster implements ClusterHandle {
   }
 
   #emitEvents(): void {
-    if (this.#refreshTimer !== undefined) this.#events.emit(this.#nodes, performance.timeOrigin + performance.now());
+    if (this.#refreshTimer === undefined) return;
+    // A step does not wait for a frozen thread, so its rows must not wait for the last report of that thread either.
+    const isPaused = this.pause?.isPaused === true;
+    const reporters = this.#nodes.filter(({ state }) => !isPaused || state !== 'frozen');
+    this.#events.emit(reporters, performance.timeOrigin + performance.now());
   }
 
   async #stop(): Promise<void> {

@@ -1,6 +1,7 @@
 /** Pauses the real cluster of the demo, and steps through its elections and writes. */
 import { PassThrough } from 'node:stream';
 import { describe, expect, onTestFinished, test } from 'vitest';
+import { connect } from '../../src/client/connect.ts';
 import { runScreenReader } from '../../src/dashboard/plain/screen-reader.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
@@ -261,6 +262,50 @@ test('the keys pause and step, and the screen shows the pause, the timers and wh
   await expect.poll(draw).not.toMatch(/PAUSED|next |timer/);
 });
 
+test('the rows of a step are there when it ends, also right after a freeze', async () => {
+  const demo = await PausedDemo.start({ nodes: 3 });
+  const follower = demo.cluster.node((demo.cluster.view().leader % 3) + 1);
+  follower.freeze();
+
+  for (let round = 0; round < 20; round++) {
+    const write = demo.run(`set x ${round}`);
+    await demo.awaitNext(/entries=/);
+    // The thread may not wake up in between, and then sends no report.
+    follower.thaw();
+    follower.freeze();
+    await demo.run('step');
+    expect(demo.listNextRows()).toEqual([expect.stringContaining('success=true')]);
+
+    await demo.run('step');
+    expect(demo.listNextRows()).toEqual([]);
+    await write;
+  }
+});
+
+test('over TCP, the message of a frozen node still arrives after a long pause', async () => {
+  const demo = await PausedDemo.start({ nodes: 3, transport: 'tcp' });
+  const leader = demo.cluster.node(demo.cluster.view().leader);
+  void demo.run('set x 1');
+  await demo.awaitNext(/>n\d,n\d .*x=1/);
+  leader.freeze();
+
+  // A silent connection would be replaced after five and a half seconds.
+  await demo.awaitViews(70);
+  await demo.run('step');
+  expect(demo.cluster.view().nodes.map(({ status }) => status?.local.log.at(-1)?.summary)).toEqual([
+    'x=1',
+    'x=1',
+    'x=1',
+  ]);
+});
+
+test('the write of another program times out without suggesting an election', async () => {
+  const { cluster } = await PausedDemo.start({ nodes: 3, clientPorts: true });
+  const client = await connect(cluster.node((cluster.view().leader % 3) + 1).client, { timeoutMs: 3000 });
+  onTestFinished(() => client.close());
+  await expect(client.set('x', '1')).rejects.toThrow(/^(?!.*chosen)No answer in time/);
+});
+
 test('the screen reader steps by commands, and reads what waits', async () => {
   const { cluster } = await PausedDemo.start({ nodes: 3 });
   const input = new PassThrough();
@@ -272,6 +317,11 @@ test('the screen reader steps by commands, and reads what waits', async () => {
     await completion;
   });
 
+  input.write(':set y 2\nstep\nstep\n');
+  await expect.poll(() => output).toContain('No message waits');
+  expect(output.match(/y=2]|^Next|commits up to/gm)).toEqual(['y=2]', 'Next', 'commits up to']);
+
+  output = '';
   input.write('status\nset x 1\nstep\n');
   await expect.poll(() => output).toMatch(/^Next, n\d n\d to n\d: AppendEntries reply /m);
   expect(output).toMatch(/election timeout in \d+ ms[^]*^set x 1: The cluster is paused\. Type step or resume\.$/m);
