@@ -16,11 +16,12 @@ import { findFreePorts } from '../support/ports.ts';
 import { openPty, pollScreen, PROMPT, type Pty } from '../support/pty.ts';
 import { readPage, ROOT } from '../support/readme.ts';
 import { requirePrograms } from '../support/requirements.ts';
-import { sampleRows } from '../support/tags.ts';
+import { DEEP, sampleRows } from '../support/tags.ts';
 import {
   type Action,
   type Experiment,
   EXPERIMENTS,
+  EXTRA_PREPARATION,
   OPENING,
   PREPARATION,
   REQUIRED_SIZE,
@@ -35,9 +36,11 @@ const SLOW_ROUND = 1;
 /** The smallest terminal shows a table of the nodes, and the larger one their cards. */
 const SIZES: readonly Size[] = sampleRows([REQUIRED_SIZE, { width: 120, height: 40 }], 2);
 /** An election takes five steps, and each split vote adds about as many. */
-const PRESSES_MAX = 40;
+const PRESSES_MAX = 60;
+/** A frame may show half of a step. The step has ended if the screen stays the same for several frames. */
+const STILL_MS = 800;
 /** These keys change the rows of the messages: they make a step, scroll, or inject or repair a fault. */
-const KEYS_WITH_ROWS = /^(?:\.|↑|\d?[chrxz])$/;
+const KEYS_WITH_ROWS = /^(?:\.|↑|(?:\d?[chprxz])+)$/;
 const BUILD_INPUTS = [
   'bin',
   'src',
@@ -55,6 +58,8 @@ interface Student {
   /** The position of the first leader among the nodes. It wraps around. */
   readonly leaderPosition: number;
   readonly pauseMs: number;
+  /** Whether one step too many would spoil the experiment, so that each must be seen to have ended. */
+  readonly isCareful?: boolean;
 }
 
 /** An experiment that starts no demo is played after the one before it, in the same cluster. */
@@ -71,17 +76,20 @@ test('every experiment is played, and every step but the undoing of the edit has
   expect(SITTINGS.flat()).toEqual(EXPERIMENTS);
   const steps = EXPERIMENTS.flatMap((experiment) => experiment.steps);
   expect(steps.filter(({ actions }) => actions.length === 0)).toEqual([]);
-  expect(steps.filter(({ quotes }) => quotes.length === 0)).toEqual([steps.at(-1)]);
-  expect(EXPERIMENTS.at(-1)?.edit).toBeDefined();
+  expect(steps.filter(({ quotes }) => quotes.length === 0)).toEqual([
+    EXPERIMENTS.find(({ edit }) => edit !== undefined)?.steps.at(-1),
+  ]);
+  expect(EXTRA_PREPARATION).toEqual(PREPARATION);
 });
 
 describe.each(SIZES)('at $width×$height', (size) => {
   for (const round of size === REQUIRED_SIZE ? ROUNDS : ROUNDS.slice(0, 1)) {
     for (const [i, experiments] of SITTINGS.entries()) {
-      const { edit } = at(experiments, 0);
+      const { edit, isExtra } = at(experiments, 0);
+      const options = { ...(edit !== undefined && requirePrograms('git')), ...(isExtra && DEEP) };
       const titles = experiments.map(({ title }) => title).join(' and ');
 
-      test(`round ${round}: ${titles}`, edit === undefined ? {} : requirePrograms('git'), async () => {
+      test(`round ${round}: ${titles}`, options, async () => {
         const folder = temporaryDirectory();
         if (edit !== undefined) createEditedClone(folder, edit);
         const student = {
@@ -89,6 +97,7 @@ describe.each(SIZES)('at $width×$height', (size) => {
           program: `node ${edit === undefined ? BIN : 'bin/oxide-kv.mjs'}`,
           leaderPosition: round + i,
           pauseMs: round === SLOW_ROUND ? SLOW_PAUSE_MS : 0,
+          isCareful: isExtra,
         };
 
         for (const step of experiments.flatMap(({ steps }) => steps)) await playStep(student, step);
@@ -146,7 +155,9 @@ async function perform(student: Student, { kind, text, until }: Action): Promise
     case 'command':
       return await typeCommand(student, text);
     case 'keys':
-      return await (until === undefined ? pressKeys(student, text) : pressUntil(student, text, until));
+      if (until !== undefined) return await pressUntil(student, text, until);
+      for (const keys of text.split(/(?<=\.)/)) await pressKeys(student, keys);
+      return;
     case 'wait':
       return await waitForQuotes(student, 'the next action', [text]);
     default:
@@ -179,7 +190,7 @@ async function runInShell(pty: Pty, command: string): Promise<void> {
 }
 
 /** Presses hotkeys, and waits for the effect of the last one if the next action could otherwise overtake it. */
-async function pressKeys({ pty }: Student, keys: string): Promise<void> {
+async function pressKeys({ pty, isCareful }: Student, keys: string): Promise<void> {
   const before = pty.screen();
   pty.sendKeys(keys === '↑' ? 'Up' : keys);
 
@@ -188,12 +199,19 @@ async function pressKeys({ pty }: Student, keys: string): Promise<void> {
   } else if (keys === 'Space') {
     await pollScreen(pty, 'the effect of Space', (screen) => isPaused(screen) !== isPaused(before));
   } else if (KEYS_WITH_ROWS.test(keys)) {
-    await pollScreen(
-      pty,
-      `the effect of ${keys}`,
-      (screen) => readRows(screen) !== readRows(before) && hasSettled(screen),
-    );
+    const hasChanged = (screen: string): boolean =>
+      readRows(screen) !== readRows(before) || (keys === '.' && screen.includes('nothing happened'));
+    await pollScreen(pty, `the effect of ${keys}`, (screen) => hasChanged(screen) && hasSettled(screen));
+    if (isCareful === true && keys === '.') await waitUntilStill(pty);
   }
+}
+
+async function waitUntilStill(pty: Pty): Promise<void> {
+  let last = { screen: '', sinceMs: 0 };
+  await pollScreen(pty, 'the end of the step', (screen) => {
+    if (screen !== last.screen) last = { screen, sinceMs: performance.now() };
+    return hasSettled(screen) && performance.now() - last.sinceMs > STILL_MS;
+  });
 }
 
 async function pressUntil(student: Student, key: string, quote: string): Promise<void> {
@@ -211,7 +229,9 @@ async function typeCommand({ pty }: Student, command: string): Promise<void> {
   // In a pause, a write goes no further than the leader's log, and its AppendEntries wait for a step.
   const hasEnded = (screen: string): boolean =>
     !screen.includes('Esc cancel') &&
-    (isPaused(screen) ? showsQuotes(screen, ['next … entries=']) : !screen.includes(`${command} …`));
+    (isPaused(screen) && command.startsWith('set ')
+      ? showsQuotes(screen, ['next … entries='])
+      : !screen.includes(`${command} …`));
   await pollScreen(pty, `the effect of ${command}`, (screen) => hasEnded(screen) && hasSettled(screen));
   expect(pty.screen()).not.toMatch(/ failed: |There is no command|Type it like this|(?<!transfer n\d) changes nothing/);
 }
