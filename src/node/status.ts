@@ -3,7 +3,7 @@ import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { ElectionTimer, LogEntrySummary, MemberStatus, NodeStatus } from '../net/protocol.ts';
-import { resolveRaftConfig } from '../raft/config.ts';
+import { resolveRaftConfig } from '../raft/settings.ts';
 import type { Entry } from '../raft/entry.ts';
 import { decodeConfig, describeConfig, getMemberRole, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';

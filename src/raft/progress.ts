@@ -8,7 +8,7 @@
  * ```
  */
 import { assert, defined } from '../lib/assert.ts';
-import type { RaftConfig } from './config.ts';
+import type { RaftConfig } from './settings.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 import type { PeerProgress, ProgressMode, Round } from './messages.ts';
 

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { SERVER_TIMING } from '../../src/raft/config.ts';
+import { SERVER_TIMING } from '../../src/raft/settings.ts';
 import { NodeNetwork } from '../support/node-network.ts';
 
 test.each([1, 3, 5])('the first of %i initial members leads as soon as a majority is connected', (nodes) => {

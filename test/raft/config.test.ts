@@ -1,6 +1,6 @@
 /** Tests the intervals that are derived from the election timeout. */
 import { expect, test } from 'vitest';
-import { computeResendMs } from '../../src/raft/config.ts';
+import { computeResendMs } from '../../src/raft/settings.ts';
 
 test.each([
   [50, 500],

@@ -7,7 +7,7 @@ import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type MessageBody, withHeader } from '../../src/raft/core.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { LogPosition, Message, Write } from '../../src/raft/messages.ts';
-import type { RaftOptions } from '../../src/raft/config.ts';
+import type { RaftOptions } from '../../src/raft/settings.ts';
 import { Raft } from '../../src/raft/raft.ts';
 
 function createFollower(options: Partial<RaftOptions> = {}): Raft {

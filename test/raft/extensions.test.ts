@@ -1,7 +1,7 @@
 /** The settings for pre-vote, check-quorum and leader stickiness each work independently of the other two. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
+import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/settings.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
 import type { Input, Message } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';

@@ -5,7 +5,7 @@
  */
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
+import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/settings.ts';
 import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';

@@ -1,6 +1,6 @@
 /** Parses the parts of test scripts: blocks of commands, options, disk faults and membership changes. */
 import { assert, at, defined } from '../../src/lib/assert.ts';
-import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/config.ts';
+import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/settings.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { RaftStatus } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';

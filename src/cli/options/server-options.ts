@@ -1,7 +1,7 @@
 /** The options that are shared by the commands that start nodes. */
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import { tryParseAddress } from '../../net/address.ts';
-import { SERVER_TIMING } from '../../raft/config.ts';
+import { SERVER_TIMING } from '../../raft/settings.ts';
 import { type FlagsOf, HEADINGS, createIntegerParser, parsePort } from './options.ts';
 
 const HISTORY_REVISIONS_MAX = 1_000_000_000;

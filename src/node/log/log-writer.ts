@@ -4,7 +4,7 @@
  * retried.
  */
 import { IncompleteFileChangeError, StorageError } from '../../lib/errors.ts';
-import { RAFT_CONFIG } from '../../raft/config.ts';
+import { RAFT_CONFIG } from '../../raft/settings.ts';
 import type { SnapshotToInstall, Write } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { BLOCK_REASON_TEXTS, type DiskGuard } from './disk-guard.ts';

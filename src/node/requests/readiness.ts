@@ -1,7 +1,7 @@
 /** The readiness check, which tells scripts, health checks and load balancers whether a node can serve clients. */
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { type Reply, createErrorReply } from '../../net/protocol.ts';
-import { computeResendMs } from '../../raft/config.ts';
+import { computeResendMs } from '../../raft/settings.ts';
 import type { Conditions } from '../conditions.ts';
 import type { NodeOptions } from '../env.ts';
 import { READ_NEWEST_REVISION, type RequestTracker } from './requests.ts';

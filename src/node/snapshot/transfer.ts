@@ -7,7 +7,7 @@ import { defined, unreachable } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, SnapshotDamageError, isUnreadable } from '../../lib/errors.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { EnvelopeOf } from '../../net/protocol.ts';
-import { computeResendMs } from '../../raft/config.ts';
+import { computeResendMs } from '../../raft/settings.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { SnapshotToInstall } from '../../raft/messages.ts';

@@ -5,7 +5,7 @@
 import { expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { SERVER_TIMING } from '../../../src/raft/config.ts';
+import { SERVER_TIMING } from '../../../src/raft/settings.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 
 const PUT = createWriteRequest(createPut('key', 'value'));

@@ -4,7 +4,7 @@ import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
 import { runToEnd } from '../../../src/lib/run-to-end.ts';
 import type { NodeId } from '../../../src/raft/entry.ts';
 import type { MemberChange } from '../../../src/raft/membership.ts';
-import { SERVER_TIMING } from '../../../src/raft/config.ts';
+import { SERVER_TIMING } from '../../../src/raft/settings.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { KEY_VALUES, RESTORE_TIME_MS, buildEtcdBackup } from '../../cli/offline/backups.ts';
 import { NodeNetwork } from '../../support/node-network.ts';

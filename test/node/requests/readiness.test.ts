@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import type { Reply } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { READ_NEWEST_REVISION } from '../../../src/node/requests/requests.ts';
-import { SERVER_TIMING } from '../../../src/raft/config.ts';
+import { SERVER_TIMING } from '../../../src/raft/settings.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { SoloNode, createHello } from '../solo.ts';
 

@@ -10,7 +10,7 @@ import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
 
 type Replacement = readonly [file: string, text: string, replacement: string];
 
-const SHORT_TIMEOUT: readonly Replacement[] = [['raft/config.js', 'electionMs: 1000', 'electionMs: 250']];
+const SHORT_TIMEOUT: readonly Replacement[] = [['raft/settings.js', 'electionMs: 1000', 'electionMs: 250']];
 /** Writes wait for the whole log, to which the leader adds 128 revocations in every turn. */
 const WAITS_FOR_THE_WHOLE_LOG: readonly Replacement[] = [
   ['node/space/back-pressure.js', 'appliedIndex < this.#awaitedIndex', 'appliedIndex < lastIndex'],

@@ -6,7 +6,7 @@
  * or leases.
  */
 import { Random } from '../../../lib/random.ts';
-import { WITHOUT_EXTENSIONS } from '../../../raft/config.ts';
+import { WITHOUT_EXTENSIONS } from '../../../raft/settings.ts';
 import { FaultSchedule, addRefusals } from '../fault-schedule.ts';
 import { mutantRegistry } from '../../mutants/index.ts';
 import { type CoreProfile, type RunOptions, type RunResult, executeRun } from '../report.ts';
