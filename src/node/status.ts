@@ -3,7 +3,7 @@ import { VERSION } from '../lib/version.ts';
 import { describeCommand } from '../kv/describe.ts';
 import type { StateMachine } from '../kv/state-machine.ts';
 import type { ElectionTimer, LogEntrySummary, MemberStatus, NodeStatus } from '../net/protocol.ts';
-import { resolveRaftConfig } from '../raft/settings.ts';
+import { resolveRaftSettings } from '../raft/settings.ts';
 import type { Entry } from '../raft/entry.ts';
 import { decodeConfig, describeConfig, getMemberRole, isVoter, listMembers } from '../raft/membership.ts';
 import type { Raft } from '../raft/raft.ts';
@@ -109,7 +109,7 @@ function readElectionTimer(node: StatusContext, deadlineMs: number): ElectionTim
   const { id, role } = raft.status;
   const canCampaign = isVoter(raft.log.config, id) && !conditions.has('abstaining') && !conditions.has('failed');
   if (role === 'leader' || !canCampaign || deadlineMs === Infinity) return undefined;
-  const { electionMs } = resolveRaftConfig(options.raft ?? {});
+  const { electionMs } = resolveRaftSettings(options.raft ?? {});
   return { remainingMs: Math.max(0, deadlineMs - env.nowMs()), longestMs: 2 * electionMs };
 }
 

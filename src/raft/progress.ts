@@ -8,11 +8,11 @@
  * ```
  */
 import { assert, defined } from '../lib/assert.ts';
-import type { RaftConfig } from './settings.ts';
+import type { RaftSettings } from './settings.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 import type { PeerProgress, ProgressMode, Round } from './messages.ts';
 
-type InflightLimits = Pick<RaftConfig, 'inflightMessagesMax' | 'inflightBytesMax'>;
+type InflightLimits = Pick<RaftSettings, 'inflightMessagesMax' | 'inflightBytesMax'>;
 
 interface InflightAppend {
   readonly lastIndex: LogIndex;

@@ -188,7 +188,7 @@ const EXTENDED_RULES = {
    * it received the heartbeat round. So the leader counts from when it sent the round, and allows for clock drift
    * (thesis §6.4.1).
    *
-   * @param state `confirmedMs` is when a majority had replied, and `drift` is `RaftConfig.leaseDrift`
+   * @param state `confirmedMs` is when a majority had replied, and `drift` is `RaftSettings.leaseDrift`
    */
   leaseExpiry: (state: { sentMs: number; confirmedMs: number; electionMs: number; drift: number }): number =>
     state.sentMs + state.electionMs * (1 - state.drift),

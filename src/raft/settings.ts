@@ -29,13 +29,13 @@ export interface RaftOptions {
   readonly random: DelayRandomSource;
   /** The source of random ids, such as the first id of a follower's read requests. */
   readonly ids: IdRandomSource;
-  readonly config?: Partial<RaftConfig> | undefined;
+  readonly settings?: Partial<RaftSettings> | undefined;
   /** Overrides Raft's safety rules (see rules.ts). Only lessons and tests set this. */
   readonly rules?: Rules | undefined;
 }
 
 /** Settings of a replica. All nodes of a cluster should have the same timeouts. */
-export interface RaftConfig {
+export interface RaftSettings {
   /** Election timeouts are chosen at random from [electionMs, 2 × electionMs) (§5.2). */
   readonly electionMs: number;
   /** The interval between heartbeats. It must be at most half of `electionMs`. */
@@ -108,7 +108,7 @@ export const WITHOUT_EXTENSIONS = {
 } as const;
 
 /** Defaults for three to seven nodes on one machine or one local network. */
-export const RAFT_CONFIG: RaftConfig = {
+export const RAFT_SETTINGS: RaftSettings = {
   electionMs: 250,
   heartbeatMs: 50,
   appendBytesMax: 1_048_576,
@@ -137,12 +137,12 @@ export const SERVER_TIMING = { electionMs: 1000, startupTimeoutFactor: 0.2 } as 
  * because the response also depends on disks. The wait is at most half of the 10 s after which requests and idle
  * transfers are given up.
  */
-export function computeResendMs({ electionMs = 0 }: Partial<RaftConfig> = {}): number {
-  return Math.min(2 * Math.max(electionMs, RAFT_CONFIG.electionMs), 5000);
+export function computeResendMs({ electionMs = 0 }: Partial<RaftSettings> = {}): number {
+  return Math.min(2 * Math.max(electionMs, RAFT_SETTINGS.electionMs), 5000);
 }
 
 /** Fills in the defaults for the settings that are not overridden. */
-export function resolveRaftConfig(overrides: Partial<RaftConfig>): RaftConfig {
-  const electionMs = overrides.electionMs ?? RAFT_CONFIG.electionMs;
-  return { ...RAFT_CONFIG, storageStallMs: 2 * electionMs, ...overrides };
+export function resolveRaftSettings(overrides: Partial<RaftSettings>): RaftSettings {
+  const electionMs = overrides.electionMs ?? RAFT_SETTINGS.electionMs;
+  return { ...RAFT_SETTINGS, storageStallMs: 2 * electionMs, ...overrides };
 }

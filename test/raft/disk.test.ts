@@ -134,7 +134,7 @@ function collectRepliesAfterHang(
 ): Message[] {
   const raft = createFollower({
     hardState: { term: 0, vote: 0, commit: 0 },
-    config: { leaseReads, storageStallMs: Infinity },
+    settings: { leaseReads, storageStallMs: Infinity },
   });
   const sent: Message[] = [];
   const receive = (nowMs: number, body: MessageBody): void => {

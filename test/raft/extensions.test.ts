@@ -1,7 +1,7 @@
 /** The settings for pre-vote, check-quorum and leader stickiness each work independently of the other two. */
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/settings.ts';
+import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
 import type { Input, Message } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
@@ -18,7 +18,7 @@ class Server {
   readonly sentMessages: Message[] = [];
   nowMs = 0;
 
-  constructor(config: Partial<RaftConfig>) {
+  constructor(settings: Partial<RaftSettings>) {
     const random = new Random(1);
     const hardState = { term: 0, vote: 0, commit: 0 };
     this.raft = new Raft({
@@ -30,7 +30,7 @@ class Server {
       entries: [],
       random,
       ids: random,
-      config,
+      settings,
     });
   }
 
@@ -58,57 +58,57 @@ class Server {
   }
 }
 
-describe.each(SETTINGS)('%j', (config) => {
+describe.each(SETTINGS)('%j', (settings) => {
   test('every election timeout increments the term, unless pre-vote is on', () => {
-    const server = new Server(config);
+    const server = new Server(settings);
     server.fireNextTimer();
     server.fireNextTimer();
     server.step({ kind: 'timeout' });
     expect(server.raft.status).toMatchObject(
-      config.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
+      settings.preVote ? { role: 'preCandidate', term: 0, vote: 0 } : { role: 'candidate', term: 3, vote: 1 },
     );
     // Each of the three timeouts sends a request to both peers.
     expect(
-      server.sentMessages.filter((message) => message.kind === 'vote' && message.isPreVote === config.preVote),
+      server.sentMessages.filter((message) => message.kind === 'vote' && message.isPreVote === settings.preVote),
     ).toHaveLength(6);
   });
 
   test('a candidate that a majority rejects stays a candidate, unless pre-vote is on', () => {
-    const server = new Server(config);
+    const server = new Server(settings);
     server.fireNextTimer();
     for (const from of [2, 3]) {
-      server.receive(from, server.raft.term, { kind: 'voteReply', isPreVote: config.preVote, granted: false });
+      server.receive(from, server.raft.term, { kind: 'voteReply', isPreVote: settings.preVote, granted: false });
     }
-    expect(server.raft.status.role).toBe(config.preVote ? 'follower' : 'candidate');
+    expect(server.raft.status.role).toBe(settings.preVote ? 'follower' : 'candidate');
   });
 
   test('an isolated leader stays leader, unless check-quorum is on', () => {
-    const server = new Server(config);
+    const server = new Server(settings);
     server.becomeLeader();
-    while (server.nowMs < 100 * RAFT_CONFIG.electionMs) server.fireNextTimer();
-    expect(server.raft.isLeader).toBe(!config.checkQuorum);
+    while (server.nowMs < 100 * RAFT_SETTINGS.electionMs) server.fireNextTimer();
+    expect(server.raft.isLeader).toBe(!settings.checkQuorum);
     server.receive(2, 999, { kind: 'heartbeatReply', round: 0 });
     expect(server.raft.status).toMatchObject({ role: 'follower', term: 999 });
   });
 
   test('a follower of a live leader grants its vote in a higher term, unless stickiness is on', () => {
-    const server = new Server(config);
+    const server = new Server(settings);
     server.receive(2, 1, HEARTBEAT);
     server.receive(3, 2, { kind: 'vote', isPreVote: false, last: EMPTY_LOG });
-    expect(server.raft.status).toMatchObject(config.stickiness ? { term: 1, vote: 0 } : { term: 2, vote: 3 });
+    expect(server.raft.status).toMatchObject(settings.stickiness ? { term: 1, vote: 0 } : { term: 2, vote: 3 });
   });
 
   test('a RequestVote with a stale log gets no vote, and deposes the leader only if stickiness is off', () => {
-    const server = new Server(config);
+    const server = new Server(settings);
     server.becomeLeader();
     server.receive(3, 2, { kind: 'vote', isPreVote: false, last: EMPTY_LOG });
     expect(server.raft.status).toMatchObject(
-      config.stickiness ? { role: 'leader', term: 1 } : { role: 'follower', term: 2, vote: 0 },
+      settings.stickiness ? { role: 'leader', term: 1 } : { role: 'follower', term: 2, vote: 0 },
     );
   });
 
   test('a follower of a live leader rejects a pre-vote', () => {
-    const server = new Server(config);
+    const server = new Server(settings);
     server.receive(2, 1, HEARTBEAT);
     server.receive(3, 2, { kind: 'vote', isPreVote: true, last: EMPTY_LOG });
     expect(server.sentMessages.at(-1)).toMatchObject({ kind: 'voteReply', granted: false, term: 1 });

@@ -90,7 +90,7 @@ describe('Progress', () => {
 
 describe('replication', () => {
   it('limits the number of appends in flight to the window', () => {
-    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { inflightMessagesMax: 4 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, settings: { inflightMessagesMax: 4 } });
     for (let i = 0; i < 20; i++) network.propose(1, `x${i}`);
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(4);
     network.deliverAll();
@@ -98,7 +98,7 @@ describe('replication', () => {
   });
 
   it('limits the bytes in flight to the window', () => {
-    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { inflightBytesMax: 115 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, settings: { inflightBytesMax: 115 } });
     for (let i = 10; i < 30; i++) network.propose(1, `x${i}`);
     // Each entry has 28 bytes, so the fifth exceeds the window of 115 bytes and is the last to be sent.
     expect(filterAppends(network.messages.heldMessages, 2)).toHaveLength(5);
@@ -107,7 +107,7 @@ describe('replication', () => {
   });
 
   it('splits a long log into appends of bounded size', () => {
-    const network = createNetworkWithLeader({ nodes: 3, seed: 1, config: { appendBytesMax: 115 } });
+    const network = createNetworkWithLeader({ nodes: 3, seed: 1, settings: { appendBytesMax: 115 } });
     // Each entry has 28 bytes, so four entries fit into an append of 115 bytes.
     network.propose(1, ...Array.from({ length: 40 }, (_, i) => `x${i + 10}`));
     const appends = filterAppends(network.messages.heldMessages, 2);

@@ -6,7 +6,7 @@ import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { describeEvent } from '../../src/node/event-text.ts';
-import { RAFT_CONFIG } from '../../src/raft/settings.ts';
+import { RAFT_SETTINGS } from '../../src/raft/settings.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
 import { type Entry, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Input, Message, Output, Role } from '../../src/raft/messages.ts';
@@ -14,7 +14,7 @@ import { Raft } from '../../src/raft/raft.ts';
 import { type InitialDisk, RaftNetwork } from '../support/raft-network.ts';
 import { scaleIterations } from '../support/iterations.ts';
 
-const { electionMs, heartbeatMs } = RAFT_CONFIG;
+const { electionMs, heartbeatMs } = RAFT_SETTINGS;
 
 /** A single Raft instance whose writes are durable immediately. The messages that it sends are collected. */
 class SingleNode {

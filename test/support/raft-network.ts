@@ -5,7 +5,7 @@
  */
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/settings.ts';
+import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
 import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
@@ -39,10 +39,10 @@ export interface InitialDisk {
 export interface NetworkOptions {
   readonly nodes: number;
   readonly seed: number | string;
-  readonly config?: Partial<RaftConfig>;
+  readonly settings?: Partial<RaftSettings>;
   /** The speed of each node's clock, 1 by default. */
   readonly clockRates?: ReadonlyMap<NodeId, number>;
-  /** The election timeout offset of each node. The default comes from `config`. */
+  /** The election timeout offset of each node. The default comes from `settings`. */
   readonly timeoutOffsets?: ReadonlyMap<NodeId, number>;
   readonly rules?: Rules;
   /** The number of initial voters. By default all nodes are voters. */
@@ -369,17 +369,17 @@ function setUpReplica({ id, clock, disk }: Replica, { disks, clockRates }: Netwo
 function createPlan({
   nodes: nodeCount,
   seed,
-  config,
+  settings,
   timeoutOffsets,
   voters: voterCount = nodeCount,
 }: NetworkOptions): CorePlan {
-  const getTimeoutOffset = (id: NodeId): number => timeoutOffsets?.get(id) ?? config?.timeoutOffset ?? 0;
+  const getTimeoutOffset = (id: NodeId): number => timeoutOffsets?.get(id) ?? settings?.timeoutOffset ?? 0;
   return {
     seed: 0,
     seedPrefix: String(seed),
     nodeCount,
     voterCount,
-    raft: { ...RAFT_CONFIG, ...config },
+    raft: { ...RAFT_SETTINGS, ...settings },
     timeoutOffsets: Array.from({ length: nodeCount }, (_, i) => getTimeoutOffset(i + 1)),
     clockDriftMax: 0,
     snapshotEntries: Infinity,

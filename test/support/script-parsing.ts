@@ -1,6 +1,6 @@
 /** Parses the parts of test scripts: blocks of commands, options, disk faults and membership changes. */
 import { assert, at, defined } from '../../src/lib/assert.ts';
-import { RAFT_CONFIG, type RaftConfig } from '../../src/raft/settings.ts';
+import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { RaftStatus } from '../../src/raft/messages.ts';
 import type { MemberChange } from '../../src/raft/membership.ts';
@@ -122,9 +122,9 @@ export function parseMilliseconds(arg: string | undefined): number {
 }
 
 /** Parses fields of the core's configuration, such as `electionMs=300` or `leaseReads=on`. */
-export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
-  const config: { -readonly [K in keyof RaftConfig]?: RaftConfig[K] } = {};
-  const names = Object.keys(RAFT_CONFIG).filter((name): name is keyof RaftConfig => name in RAFT_CONFIG);
+export function parseRaftSettings(args: readonly string[]): Partial<RaftSettings> {
+  const settings: { -readonly [K in keyof RaftSettings]?: RaftSettings[K] } = {};
+  const names = Object.keys(RAFT_SETTINGS).filter((name): name is keyof RaftSettings => name in RAFT_SETTINGS);
   for (const name of names) {
     const value = getOption(args, name);
     if (value === undefined) continue;
@@ -136,12 +136,12 @@ export function parseRaftConfig(args: readonly string[]): Partial<RaftConfig> {
       name === 'noop' ||
       name === 'restoresCommit'
     ) {
-      config[name] = value === 'on';
+      settings[name] = value === 'on';
     } else {
-      config[name] = Number(value);
+      settings[name] = Number(value);
     }
   }
-  return config;
+  return settings;
 }
 
 type Fields = Readonly<Record<string, string | number | boolean | readonly (string | number)[]>>;

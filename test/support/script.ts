@@ -3,7 +3,7 @@
  * commands and conditions for Raft cores are in raft-script.ts, and those for whole nodes are in node-script.ts.
  *
  * ```text
- * cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftConfig field>=<number>|on]   creates the cluster
+ * cluster nodes=3 [voters=1,2,3] [seed=1] [<RaftSettings field>=<number>|on]   creates the cluster
  * crash 2 · restart 2
  * elect 1                    makes n1 the leader, without printing the election
  * partition 1 2 | 3          cuts every link between the groups

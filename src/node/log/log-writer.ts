@@ -4,7 +4,7 @@
  * retried.
  */
 import { IncompleteFileChangeError, StorageError } from '../../lib/errors.ts';
-import { RAFT_CONFIG } from '../../raft/settings.ts';
+import { RAFT_SETTINGS } from '../../raft/settings.ts';
 import type { SnapshotToInstall, Write } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { BLOCK_REASON_TEXTS, type DiskGuard } from './disk-guard.ts';
@@ -77,7 +77,7 @@ export class LogWriter {
    */
   get slowSyncProblem(): string | undefined {
     const { raft, options } = this.#node;
-    const electionMs = options.raft?.electionMs ?? RAFT_CONFIG.electionMs;
+    const electionMs = options.raft?.electionMs ?? RAFT_SETTINGS.electionMs;
     if (raft.leader !== 0 || 2 * this.#lastSyncMs < electionMs || options.slowDiskRemedy === undefined) {
       return undefined;
     }

@@ -6,7 +6,7 @@
  * This module also tells the Raft core how long a computation took, because the followers are then busy with the same
  * entry, and may be unable to respond for as long.
  */
-import { RAFT_CONFIG } from '../../raft/settings.ts';
+import { RAFT_SETTINGS } from '../../raft/settings.ts';
 import type { Raft } from '../../raft/raft.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { Outbox } from './outbox.ts';
@@ -32,7 +32,7 @@ export class BusyHeartbeat {
   }
 
   get #heartbeatMs(): number {
-    return this.#node.options.raft?.heartbeatMs ?? RAFT_CONFIG.heartbeatMs;
+    return this.#node.options.raft?.heartbeatMs ?? RAFT_SETTINGS.heartbeatMs;
   }
 
   /**

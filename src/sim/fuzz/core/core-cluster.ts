@@ -149,7 +149,7 @@ export class CoreCluster {
       entries: disk.realLog?.recoveredState.entries ?? disk.log.entries,
       random,
       ids: random,
-      config: { ...this.plan.raft, timeoutOffset: at(this.plan.timeoutOffsets, node.id - 1) },
+      settings: { ...this.plan.raft, timeoutOffset: at(this.plan.timeoutOffsets, node.id - 1) },
       rules: this.#implementation.rules,
     });
 
