@@ -129,7 +129,7 @@ export const RAFT_SETTINGS: RaftSettings = {
 };
 
 /** The defaults of `oxide-kv node` and `serve`, with which a leader outlasts a slow sync or a pause of its process. */
-export const SERVER_TIMING = { electionMs: 1000, startupTimeoutFactor: 0.2 } as const;
+export const SERVER_TIMING = { electionMs: 1000, heartbeatMs: 100, startupTimeoutFactor: 0.2 } as const;
 
 /**
  * Returns how long a node waits for a response before it sends a forwarded request or a snapshot probe again. The
