@@ -1,6 +1,6 @@
 /** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
 import { once } from 'node:events';
-import { readFileSync, rmSync, statSync } from 'node:fs';
+import { cpSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
@@ -13,7 +13,7 @@ import { runInProcess } from './cli/fake-context.ts';
 import { BIN, CliProcess } from './cli/processes.ts';
 import { temporaryDirectory } from './support/directories.ts';
 import { findFreePorts } from './support/ports.ts';
-import { findCodeBlocks, readPage } from './support/readme.ts';
+import { ROOT, findCodeBlocks, readPage } from './support/readme.ts';
 import { requireLinux, requirePrograms } from './support/requirements.ts';
 import { startEtcd } from './support/transports.ts';
 
@@ -136,6 +136,13 @@ test('every block of the guide is run here, or listed with a reason', () => {
   expect(new Set(guideTags)).toEqual(new Set([...runTags, ...Object.keys(OTHER_BLOCKS)]));
 });
 
+test('every section about an emergency has a block that is run here', () => {
+  const [list = ''] = /\*\*Something is wrong.*?\n- /s.exec(GUIDE) ?? [];
+  const sections = GUIDE.split(/^## /m).filter((section) => section.startsWith('When '));
+  expect(list.match(/#when-/g)).toHaveLength(sections.length);
+  expect(sections.filter((section) => !/```sh \w/.test(section))).toEqual([]);
+});
+
 test('a replaced machine and a fourth one get all data', requireLinux('bash'), async () => {
   const machines = await runWithServers(readBlock('machines'));
   const data = await fill(storeAddress);
@@ -212,6 +219,147 @@ describe('after a loss of files', requireLinux('bash'), () => {
     // A rejected follower forwards nothing, so the client needs both addresses.
     const endpoints = `${storeAddress},127.0.0.1:${firstPort + 1}`;
     expect(await runInProcess(['set', 'x', '2', '-e', endpoints])).toMatchObject({ code: 0 });
+  });
+});
+
+/** Restores a backup as a second store, and returns its data. */
+async function readBackupData(file: string): Promise<readonly string[]> {
+  const directory = join(folder, `${file}.restored`);
+  const restoring = await runInProcess([
+    'snapshot',
+    'restore',
+    join(folder, file),
+    '--data',
+    directory,
+    '--nodes',
+    '1',
+  ]);
+  expect(restoring.code, restoring.err).toBe(0);
+  await runWithServers(`${readBlock('serve', firstPort + 10).trim()} --data ${directory}`);
+  return await readData(`127.0.0.1:${firstPort + 10}`);
+}
+
+async function startServe(options: string, environment = ''): Promise<CliProcess> {
+  return at(await runWithServers(`env ${environment} ${readBlock('serve').trim()} ${options}`), 0);
+}
+
+/** Starts three machines, fills the store, and kills all but the first. */
+async function loseMajority(): Promise<{ data: readonly string[]; survivor: CliProcess }> {
+  const machines = await runWithServers(readBlock('machines'));
+  const data = await fill(storeAddress);
+  expect(await run('status', '--wait', '60s')).toMatchObject({ code: 0 });
+  await Promise.all(machines.slice(1).map((machine) => machine.stop('SIGKILL')));
+  await expect.poll(() => run('status')).toMatchObject({ code: 1, err: expect.stringContaining('No leader') });
+  return { data, survivor: at(machines, 0) };
+}
+
+/** Changes one byte of a value in the tables of a stopped node of `serve`. */
+function damageTables(id: number, value: string): void {
+  const directory = join(folder, `oxide-kv-data/node-${id}/lsm`);
+  for (const name of readdirSync(directory).filter((each) => each.endsWith('.sst'))) {
+    const text = readFileSync(join(directory, name), 'latin1');
+    writeFileSync(join(directory, name), text.replace(value, `#${value.slice(1)}`), 'latin1');
+  }
+}
+
+describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
+  test('a store without a leader serves again', async () => {
+    const { data } = await loseMajority();
+    await runWithServers(readBlock('no-leader'));
+    expect(await readData(storeAddress)).toEqual(data);
+  });
+
+  test('the only survivor gives its data to a new cluster, and to the command that snapshot save names', async () => {
+    const { data, survivor } = await loseMajority();
+    const { err } = await run('snapshot', 'save', join(folder, 'refused.db'));
+    expect(err).toContain('If a majority is lost for good');
+    await runShell(at(err.split('`'), 1).replace('FILE', 'survivor.db'));
+    expect(await readBackupData('survivor.db')).toEqual(data);
+
+    await runShell(readBlock('rescue-keys').replace(' DIR ', ` ${getMachineDirectory(1)} `));
+    await survivor.stop();
+    await startServe('');
+    await runShell(readBlock('rescue-import'));
+    expect(await readData(storeAddress)).toEqual(data);
+  });
+
+  test('a leader with a slow disk is found and relieved', async () => {
+    const environment = `SLOW_SYNCS_FILE=sync-ms NODE_OPTIONS='--require "${ROOT}test/support/slow-syncs.cjs"'`;
+    await runWithServers(readBlock('machines').replace('\n', `\nenv ${environment} `));
+    await expect.poll(() => run('transfer', '1')).toMatchObject({ code: 0 });
+    writeFileSync(join(folder, 'sync-ms'), '100');
+    for (const key of ['a', 'b', 'c']) expect(await run('set', key, '1')).toMatchObject({ code: 0 });
+
+    const [, sumSeconds] = /_sum (\S+)\n\w+_count \d+\n$/.exec(await runShell(readBlock('slow-disk'))) ?? [];
+    expect(Number(sumSeconds)).toBeGreaterThan(0.3);
+    await runShell(readBlock('slow-leader'));
+    expect(JSON.parse((await run('status', '--json')).out)).toMatchObject({ leader: 2 });
+  });
+
+  test('replicas that differ are saved, and the one that is kept serves again', async () => {
+    const original = await startServe('--nodes 1');
+    const data = await fill(storeAddress);
+    const backup = join(folder, 'original.db');
+    await run('snapshot', 'save', backup);
+    await original.stop();
+
+    // Two restores of one backup have different revisions.
+    for (const name of ['a', 'b']) {
+      await runInProcess(['snapshot', 'restore', backup, '--data', join(folder, name), '--nodes', '2']);
+    }
+    cpSync(join(folder, 'b/node-2/snapshots'), join(folder, 'a/node-2/snapshots'), { recursive: true });
+    await startServe('--data a');
+    // As a follower, n2 learns of its removal in time to be outvoted and stop, which must not end `serve`.
+    await expect.poll(() => run('transfer', '1')).toMatchObject({ code: 0 });
+    const wait = { timeout: 60_000, interval: 250 };
+    await expect.poll(async () => (await run('status')).out.match(/, disputed/g), wait).toHaveLength(2);
+
+    await runShell(readBlock('dispute-backup') + readBlock('dispute-remove'));
+    expect(await readData(storeAddress)).toEqual(data);
+    expect(await readBackupData('node-1.db')).toEqual(data);
+  });
+
+  test('a cluster with two damaged nodes is restored from the third', async () => {
+    const healthy = await startServe('--engine lsm');
+    const data = await fill(storeAddress, 1000);
+    for (const port of [firstPort + 1, firstPort + 2]) {
+      await runInProcess(['status', '--wait', '60s', '-e', `127.0.0.1:${port}`]);
+      await runInProcess(['snapshot', '-e', `127.0.0.1:${port}`]);
+    }
+    await healthy.stop();
+    for (const id of [2, 3]) damageTables(id, '500 of 1000');
+    const damaged = await startServe('');
+    await expect
+      .poll(async () => (await run('status')).out, { timeout: 60_000, interval: 250 })
+      .toContain('so restore a backup');
+
+    await runShell(readBlock('damage'));
+    await damaged.stop();
+    await startServe('--data restored');
+    expect(await readData(storeAddress)).toEqual(data);
+  });
+
+  test('a full store is saved, and takes writes again', async () => {
+    await startServe('', 'NODE_OPTIONS=--max-old-space-size=128');
+    const data = await fill(storeAddress);
+    await using client = await connect(storeAddress);
+    const value = 'v'.repeat(1_000_000);
+    let oldKeyCount = 0;
+    const writeOldKeys = async (): Promise<void> => {
+      for (; oldKeyCount < 200; oldKeyCount++) await client.set(`old/${oldKeyCount}`, value);
+    };
+    await expect(writeOldKeys()).rejects.toMatchObject({ code: 'storage_full' });
+
+    expect(await runShell(readBlock('full'))).toContain('quota');
+    expect(await readData(storeAddress)).toEqual(data);
+    expect(await readBackupData('before-deletion.db')).toHaveLength(data.length + oldKeyCount);
+    await expect.poll(() => run('set', 'new', value)).toMatchObject({ code: 0 });
+
+    const { revision } = JSON.parse((await run('status', '--json')).out).nodes[0];
+    const [compact = '', defragment = ''] = readBlock('full-defrag').replace('REVISION', revision).split('\n');
+    const { out, err } = await startShell(compact).finished;
+    expect(out + err).toMatch(/^compacted revision|required revision has been compacted/);
+    expect((await runShell(defragment)).match(/Finished defragmenting/g)).toHaveLength(3);
   });
 });
 

@@ -10,6 +10,7 @@ import { equalBytes } from '../../lib/bytes.ts';
 import { createProtobufCodec } from '../../lib/codec/protobuf.ts';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { tryParseAddress, describeConnectFailure, splitEndpoint } from '../../net/address.ts';
+import { STATUS_CODES } from '../../net/grpc/etcd-errors.ts';
 import { RangeRequest, SnapshotResponse } from '../../net/grpc/etcd-messages.ts';
 import { type CallFailure, parseFailure, encodeWithPrefix } from '../../net/grpc/grpc-call.ts';
 import { MessageSplitter } from '../../net/grpc/grpc-frames.ts';
@@ -47,6 +48,7 @@ export async function* downloadBackup(
   options: DownloadOptions,
 ): AsyncGenerator<BoltPart> {
   const reasons: string[] = [];
+  let remedy = '';
   let hasReceivedData = false;
   for (const endpoint of endpoints) {
     // The caller has already written the first parts, and the file of another node would not continue them.
@@ -61,15 +63,23 @@ export async function* downloadBackup(
     } catch (error) {
       const reason = describeConnectFailure(error) ?? getErrorMessage(error).replace(/^etcdserver: /, '');
       reasons.push(`${endpoint}: ${reason}`);
+      if (connection.mayLackLeader) remedy = describeLocalBackup(endpoint);
     } finally {
       connection.close();
     }
   }
 
-  throw new OxideError('unavailable', `Cannot get a backup from ${reasons.join('; nor from ')}`);
+  throw new OxideError('unavailable', `Cannot get a backup from ${reasons.join('; nor from ')}${remedy}`);
+}
+
+function describeLocalBackup(endpoint: string): string {
+  const command = `etcdctl --endpoints ${splitEndpoint(endpoint).address} snapshot save FILE`;
+  return `. If a majority is lost for good, \`${command}\` saves what that node has, which may lack the last writes`;
 }
 
 class BackupConnection {
+  /** Whether the node has answered that it cannot serve a linearizable read now. */
+  mayLackLeader = false;
   readonly #socket: GrpcSocket;
   readonly #signal: AbortSignal;
   readonly #keepAliveTimer: NodeJS.Timeout;
@@ -107,9 +117,14 @@ class BackupConnection {
     while (this.#calls === undefined) await this.#waitForEvent();
     for (const outcome of [await this.#calls.renewToken(), await this.#calls.invoke(CATCH_UP_READ)]) {
       // A node whose state is disputed serves no reads. Its backup is what the operator needs to decide who is right.
-      if (outcome.kind === 'failed' && isDispute(outcome)) onWarning(DISPUTE_WARNING);
-      else if (outcome.kind === 'failed') throw new Error(outcome.message);
-      else if (outcome.kind !== 'responded') throw this.#failure ?? new Error('the call was cut off');
+      if (outcome.kind === 'failed' && isDispute(outcome)) {
+        onWarning(DISPUTE_WARNING);
+      } else if (outcome.kind === 'failed') {
+        this.mayLackLeader = outcome.code === STATUS_CODES.unavailable.grpc;
+        throw new Error(outcome.message);
+      } else if (outcome.kind !== 'responded') {
+        throw this.#failure ?? new Error('the call was cut off');
+      }
     }
     // The last message is the SHA-256 of all earlier messages.
     const hash = createHash('sha256');
