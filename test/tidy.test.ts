@@ -66,6 +66,7 @@ const sources: ReadonlyMap<string, string> = new Map(
 const markdownPaths = [
   'README.md',
   'CHANGELOG.md',
+  '.ci/README.md',
   '.github/CONTRIBUTING.md',
   '.github/SECURITY.md',
   ...paths.filter((path) => path.endsWith('.md')),

@@ -1,5 +1,5 @@
 # A tag such as v0.1.0 stages the package on npm, where the owner then approves it. This needs no secret, but the package
-# must name this file as its trusted publisher. CONTRIBUTING.md lists the steps.
+# must name this file as its trusted publisher. .ci/README.md lists the steps.
 name: release
 on:
   push:
