@@ -174,7 +174,7 @@ async function install() {
     '--no-global --location=project --no-dry-run --no-package-lock-only --no-engine-strict',
     ...Object.entries(describeSystem()).map(([key, value]) => `--${key}=${value}`),
   ].join(' ');
-  await run('Installing the dependencies of Oxide-KV', command);
+  await run('Installing the dependencies of Oxide-KV (only once)', command);
   // Native parts are optional packages, so npm succeeds even if it cannot download them.
   const missing = findMissing();
   if (missing === undefined) return;
