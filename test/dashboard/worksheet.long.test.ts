@@ -33,6 +33,8 @@ const SLOW_PAUSE_MS = REQUEST_TIMEOUT_MS + 1000;
 /** The first leader differs between the experiments of a round, and five rounds give each experiment every leader. */
 const ROUNDS = sampleRows([0, 1, 2, 3, 4], 5);
 const SLOW_ROUND = 1;
+/** A slow student needs almost four minutes for the many keys of Figure 8. */
+const EXTRA_OPTIONS = { ...DEEP, timeout: 600_000 };
 /** The smallest terminal shows a table of the nodes, and the larger one their cards. */
 const SIZES: readonly Size[] = sampleRows([REQUIRED_SIZE, { width: 120, height: 40 }], 2);
 /** An election takes five steps, and each split vote adds about as many. */
@@ -86,7 +88,7 @@ describe.each(SIZES)('at $width×$height', (size) => {
   for (const round of size === REQUIRED_SIZE ? ROUNDS : ROUNDS.slice(0, 1)) {
     for (const [i, experiments] of SITTINGS.entries()) {
       const { edit, isExtra } = at(experiments, 0);
-      const options = { ...(edit !== undefined && requirePrograms('git')), ...(isExtra && DEEP) };
+      const options = { ...(edit !== undefined && requirePrograms('git')), ...(isExtra && EXTRA_OPTIONS) };
       const titles = experiments.map(({ title }) => title).join(' and ');
 
       test(`round ${round}: ${titles}`, options, async () => {
