@@ -317,6 +317,10 @@ test('the screen reader steps by commands, and reads what waits', async () => {
     await completion;
   });
 
+  input.write('get a\n');
+  await expect.poll(() => output).toContain('get a: 0');
+  expect(output).not.toContain('Type step');
+
   input.write(':set y 2\nstep\nstep\n');
   await expect.poll(() => output).toContain('No message waits');
   expect(output.match(/y=2]|^Next|commits up to/gm)).toEqual(['y=2]', 'Next', 'commits up to']);
