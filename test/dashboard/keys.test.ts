@@ -12,15 +12,16 @@ import { until } from '../support/until.ts';
 import { ESC, SEQUENCES } from './terminal-sequences.ts';
 
 /** Starts the real Ink. The returned function sends it chunks of bytes, and returns the keys that they press. */
-async function openKeyboard(isTyping = false): Promise<(...chunks: string[]) => Promise<string[]>> {
+async function openKeyboard(isLineOpen = false): Promise<(...chunks: string[]) => Promise<string[]>> {
   const keys: string[] = [];
+  const isTyping = (): boolean => isLineOpen || keys.includes(':');
   const decodeKeys = createKeyDecoder();
   function Keyboard(): undefined {
-    useInput((input, key) => void keys.push(...decodeKeys(input, key, isTyping)));
+    useInput((input, key) => void keys.push(...decodeKeys(input, key, isTyping())));
   }
 
   const stdin = createTerminalStream();
-  const streams = { stdin: createInkInput(stdin, () => isTyping), stdout: createTerminalStream() };
+  const streams = { stdin: createInkInput(stdin, isTyping), stdout: createTerminalStream() };
   const app = render(createElement(Keyboard), { ...streams, exitOnCtrlC: false, patchConsole: false });
   onTestFinished(() => app.unmount());
   await until(() => stdin.listenerCount('readable') > 0);
@@ -153,12 +154,17 @@ test('keys work after something that only began like a sequence', async () => {
 });
 
 /** Opens a keyboard at an open line. No time passes, so an ESC that is held back stays so until the test lets it go. */
-async function openLine(): ReturnType<typeof openKeyboard> {
-  const send = await openKeyboard(true);
+async function openLine(isLineOpen = true): ReturnType<typeof openKeyboard> {
+  const send = await openKeyboard(isLineOpen);
   vi.useFakeTimers({ toFake: ['setTimeout'] });
   onTestFinished(() => void vi.useRealTimers());
   return send;
 }
+
+test('the ESC of Alt-B is no Escape even if it arrives together with the colon', async () => {
+  const send = await openLine(false);
+  expect(await send(`:a${ESC}`, 'b')).toEqual([':', 'a', 'alt+b']);
+});
 
 /** Lists the ways to send bytes in one or two pieces. */
 function listCuts(bytes: string): readonly string[][] {

@@ -132,6 +132,11 @@ describe('the prompt', () => {
     for (const key of ['b', 'C', 'c']) expect(press(key)).toBe('');
   });
 
+  test('is opened by a paste that begins with a colon', async () => {
+    const press = await openPrompt();
+    expect(press('paste::set ', 'paste:x 1')).toBe('set x 1█');
+  });
+
   test.each([':set x 1', ' : set x 1', '：set x 1'])('accepts the colon in %j', (text) => {
     expect(editInput('return', { kind: 'command', text }).commands).toEqual(['set x 1']);
   });
