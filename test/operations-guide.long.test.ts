@@ -350,7 +350,7 @@ describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
     };
     await expect(writeOldKeys()).rejects.toMatchObject({ code: 'storage_full' });
 
-    expect(await runShell(readBlock('full'))).toContain('quota');
+    expect(await runShell(readBlock('full').replace('/mnt/spare', folder))).toContain('quota');
     expect(await readData(storeAddress)).toEqual(data);
     expect(await readBackupData('before-deletion.db')).toHaveLength(data.length + oldKeyCount);
     await expect.poll(() => run('set', 'new', value)).toMatchObject({ code: 0 });
