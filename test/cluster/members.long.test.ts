@@ -80,6 +80,16 @@ describe('Cluster.addNode()', () => {
     expect(await catchErrorCode(cluster.client({ timeoutMs: 500 }).set('a', '3'))).toMatch(/unknown|unavailable/);
   });
 
+  test.each([2, 3, 4, 5, 6])('leaves no node behind if the cluster is stopped %i microtasks later', async (count) => {
+    const cluster = await startCluster({ nodes: 1, clientPorts: true });
+    const adding = catchErrorCode(cluster.addNode());
+    for (let i = 0; i < count; i++) await Promise.resolve();
+    await cluster.stop();
+    expect(await adding).toBe('closed');
+    expect(cluster.nodes.map(({ state }) => state)).toEqual(['stopped']);
+    expect(existsSync(cluster.dataDir)).toBe(false);
+  });
+
   test('rejects after the cluster has stopped', async () => {
     const cluster = await startCluster({ nodes: 1 });
     const adding = catchErrorCode(cluster.addNode());

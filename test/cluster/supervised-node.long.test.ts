@@ -1,7 +1,8 @@
 /** Tests the supervisor's calls to the thread of a node. */
+import { once } from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
 import threads from 'node:worker_threads';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { collectGarbage } from '../support/garbage.ts';
 import { until } from '../support/until.ts';
@@ -67,3 +68,37 @@ test.each(['a restart after a crash', 'a restart while it runs', 'an automatic r
     expect(events.filter(({ detail }) => detail.kind === 'restart')).toHaveLength(1);
   },
 );
+
+describe('with autoRestart', () => {
+  const options = { nodes: 1, autoRestart: true };
+
+  test('clean restarts do not count as crashes', async () => {
+    const node = (await startCluster(options)).node(1);
+    for (let i = 0; i < 3; i++) await node.restart();
+    await node.crash();
+    await until(() => node.state === 'running');
+  });
+
+  test('the crashes before a reset() do not count after it', async () => {
+    const cluster = await startCluster(options);
+    for (let i = 0; i < 4; i++) {
+      await cluster.node(1).crash();
+      await until(() => cluster.node(1).state === 'running');
+      await cluster.reset();
+    }
+  });
+
+  test('a node that is crashed during its start comes back, and is not said to be unable to start', async () => {
+    const cluster = await startCluster(options);
+    const events = collectEvents(cluster);
+    const node = cluster.node(1);
+    await node.crash();
+    await once(process, 'worker');
+    expect(node.state).toBe('starting');
+    await node.crash();
+
+    await cluster.client().set('x', '1');
+    await until(() => events.filter(({ detail }) => detail.kind === 'down').length === 2);
+    expect(events.filter(({ text }) => text.includes('cannot start'))).toEqual([]);
+  });
+});

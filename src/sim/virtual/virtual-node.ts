@@ -101,6 +101,11 @@ export class VirtualNode implements ClusterNode {
     this.#log('wipe');
   }
 
+  /** Records that the node's new directory belongs to a new cluster, in which no peer rejects it. */
+  forgetWipe(): void {
+    this.#isWiped = false;
+  }
+
   setDisk(state: Hardware['disk']): void {
     this.#checkNotRemoved();
     this.#context.run.perform({ kind: 'disk', node: this.id, disk: checkDiskState(state) });

@@ -82,6 +82,7 @@ export class VirtualNodes {
       return callback();
     };
     const members: MembershipManager = new MembershipManager({
+      listNodes: () => callInSameRun(() => this.#nodes),
       startNode: () => callInSameRun(() => this.#startNode()),
       discardNode: (id, keepData) => callInSameRun(() => this.#discardNode(id, keepData)),
       createClient: (timeoutMs) => callInSameRun(() => clients.open({ timeoutMs }, true)),
