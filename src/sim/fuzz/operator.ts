@@ -10,7 +10,8 @@ import { createPut } from '../../kv/operation.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { isVoter, listMembers } from '../../raft/membership.ts';
+import { isConfigSettled } from '../../cluster/members.ts';
+import { type Config, isVoter, listMembers } from '../../raft/membership.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { RunPlan } from './generate.ts';
 import type { RunState } from './run-state.ts';
@@ -86,8 +87,8 @@ export class Operator {
     this.wait(0.1);
 
     this.#submitUntil({ kind: 'changeMembers', changes: [{ kind: 'add', node: id, address: '' }] }, () => {
-      const { config } = scheduler;
-      return scheduler.leader !== 0 && config !== undefined && isVoter(config, id);
+      const config = this.#committedConfig;
+      return config !== undefined && isVoter(config, id);
     });
     this.members = [...this.members, id];
     this.wait(3);
@@ -97,11 +98,18 @@ export class Operator {
   remove(id: NodeId): void {
     this.announce(`n${id} is removed`);
     this.#submitUntil({ kind: 'changeMembers', changes: [{ kind: 'remove', node: id }] }, () => {
-      const { leader, config } = this.#scheduler;
-      return leader !== 0 && config !== undefined && !listMembers(config).includes(id);
+      const config = this.#committedConfig;
+      return config !== undefined && !listMembers(config).includes(id);
     });
     this.members = exclude(this.members, [id]);
     this.wait(1);
+  }
+
+  /** The leader's configuration, unless a change is in progress. */
+  get #committedConfig(): Config | undefined {
+    const { leader } = this.#scheduler;
+    const raft = leader === 0 ? undefined : this.#scheduler.node(leader).observation?.raft;
+    return raft !== undefined && isConfigSettled(raft) ? raft.config : undefined;
   }
 
   replace(ids: readonly NodeId[]): void {

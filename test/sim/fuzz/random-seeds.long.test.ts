@@ -2,6 +2,7 @@
 import { expect, test } from 'vitest';
 import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
+import { runInProcess } from '../../cli/fake-context.ts';
 import { listSeeds } from '../../support/seed.ts';
 import { DEEP } from '../../support/tags.ts';
 
@@ -29,4 +30,16 @@ test('finds no violation with continuous membership changes', () => {
   const seeds = listSeeds(300).filter(hasMemberChurn);
   expect(seeds.length).toBeGreaterThan(10);
   for (const seed of seeds) expect(simulate('core', { seed }).failure, `seed ${seed}`).toBeUndefined();
+});
+
+test('the operator also restarts a member that a stray refuses as removed', async () => {
+  const omittedFaults = Array.from({ length: 22 }, (_, i) => i + 1).filter((number) => number !== 19);
+  const options = ['--seed', '1500144', '--profile', 'membership', '--omit', omittedFaults.join(), '--trace'];
+  const { code, out } = await runInProcess(['sim', ...options]);
+  const situation = ['is refused by n8: n4 is no longer a member', 'the strays are stopped'];
+  expect(
+    situation.filter((text) => !out.includes(text)),
+    'the run has changed: find another seed',
+  ).toEqual([]);
+  expect(code).toBe(0);
 });
