@@ -42,6 +42,17 @@ export function isLocalOnly({ address, client }: MemberEntry, status: StatusDocu
   return isLoopback(clientHost) && !isLoopback(host) && host !== ownHost;
 }
 
+/**
+ * Whether the node is to become a voter, but its promotion may not be committed yet. A status does not say what its
+ * newest configuration has changed, so this holds for any voter until that configuration is committed.
+ */
+export function isBeingPromoted(status: StatusDocument): boolean {
+  const readNumber = (field: string): number => Number(getValueAtPath(status, 'raft', field));
+  const role = parseStatusMembers(status).find(({ id }) => id === readNumber('id'))?.role;
+  if (role === 'voter') return readNumber('config_index') > readNumber('commit');
+  return role === 'promoting' || role === 'joining';
+}
+
 export function getClusterName({ cluster }: StatusDocument): string {
   return toText(cluster);
 }

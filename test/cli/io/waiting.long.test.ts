@@ -95,7 +95,7 @@ test.concurrent('a membership change waits for the one in progress, and reports 
     ]);
     expect(addResult).toMatchObject({
       code: 0,
-      out: 'Node 3 is a member and becomes a voter once it has caught up\n',
+      out: 'Node 3 is a member and becomes a voter once it has caught up. Stop no other node until `oxide-kv status --wait 10m` has succeeded at node 3\n',
       err: 'Waiting: The membership change at index 7 is not complete yet\n',
     });
     expect(promoteResult).toMatchObject({
@@ -117,3 +117,18 @@ test.concurrent('adding an existing member prints what to do if the node has cha
       `oxide-kv: Node 3 is a member already. ${remedy}\n`,
     );
   }));
+
+test.each([
+  ['promoting', 'committed', 1],
+  ['joining', 'committed', 1],
+  ['voter', 'uncommitted', 1],
+  ['voter', 'committed', 0],
+  ['learner', 'uncommitted', 0],
+] as const)('status --wait at a ready node that is %s, %s, exits with %i', (role, state, code) =>
+  withServer(async ({ service, run }) => {
+    const raft = { ...STATUS.raft, configIndex: STATUS.raft.commit + (state === 'committed' ? 0 : 1) };
+    service.status = { ...STATUS, raft, members: [{ id: raft.id, role, address: '', client: '' }] };
+    expect(await run('status', '--wait', code === 0 ? '20s' : '100ms')).toMatchObject({ code });
+    expect(await run('status', '--node', '--timeout', '20s')).toMatchObject({ code: 0 });
+  }),
+);
