@@ -143,14 +143,65 @@ test('every section about an emergency has a block that is run here', () => {
   expect(sections.filter((section) => !/```sh \w/.test(section))).toEqual([]);
 });
 
+function runOnMachine(id: number, script: string): Promise<string> {
+  return runShell(`export OXIDE_KV_ENDPOINT=127.0.0.1:${firstPort + id - 1}\n${script}`);
+}
+
+/** Follows the recipe for a new disk, whose example is node 2. */
+async function renewDisk(id: number): Promise<void> {
+  const block = readBlock('new-disk')
+    .replace(getMachineCommand(2), getMachineCommand(id))
+    .replace('remove 2', `remove ${id}`)
+    .replace(/add 2 .*/, `add ${id} 127.0.0.1:${firstPort + 3 + id}`);
+  await runWithServers(block);
+  await runOnMachine(id, readBlock('renewed-voter'));
+}
+
+test('two machines get new disks, one right after the other', requireLinux('bash'), async () => {
+  const machines = await runWithServers(readBlock('machines'));
+  await using client = await connect(storeAddress);
+  // With these values, a new node is still catching up when `member add` has ended.
+  for (let i = 0; i < 40; i++) await client.set('large', 'v'.repeat(1_000_000));
+  await client.delete('large');
+  const data = await fill(storeAddress);
+
+  for (const id of [2, 3]) {
+    await at(machines, id - 1).stop('SIGKILL');
+    rmSync(getMachineDirectory(id), { recursive: true });
+    await renewDisk(id);
+  }
+
+  await at(machines, 0).stop('SIGKILL');
+  expect(await readData(`127.0.0.1:${firstPort + 2}`)).toEqual(data);
+});
+
+test('each recipe that adds a voter goes on to wait for it', () => {
+  const recipes = GUIDE.split(/^(?:#+|-) /m).filter((recipe) => recipe.includes('member add'));
+  expect(recipes.length).toBeGreaterThanOrEqual(4);
+  for (const recipe of recipes) expect(recipe.split('member add').at(-1)).toContain('status --wait');
+});
+
+test.each([
+  ['## When a disk damages data', '```sh'],
+  ['If you need all the data', '--engine'],
+  ['**To move a live store**', 'save'],
+  ['## Export and import', '```sh'],
+  ['To change the engine', 'snapshot save'],
+  ['For millions of keys', 'backup'],
+])('the writers are stopped first in "%s"', (start, move) => {
+  const recipe = at(GUIDE.split(start), 1);
+  expect(at(recipe.split(move), 0)).toMatch(/stop the (?:writers|programs)/);
+});
+
 test('a replaced machine and a fourth one get all data', requireLinux('bash'), async () => {
   const machines = await runWithServers(readBlock('machines'));
   const data = await fill(storeAddress);
 
   await at(machines, 1).stop('SIGKILL');
   rmSync(join(folder, `oxide-kv-node-127.0.0.1-${firstPort + 5}`), { recursive: true });
-  await runWithServers(readBlock('new-disk'));
+  await renewDisk(2);
   await runWithServers(readBlock('fourth-machine'));
+  await runOnMachine(4, readBlock('fourth-voter'));
 
   // Without the first machine, a majority needs both new ones. Each node reads from its own state.
   await at(machines, 0).stop();
@@ -179,7 +230,8 @@ describe('after a loss of files', requireLinux('bash'), () => {
     const remedy = 'with "oxide-kv member remove 1" and "oxide-kv member add 1"';
     await expect.poll(() => run('status')).toMatchObject({ code: 0, out: expect.stringContaining(remedy) });
     for (const action of ['remove', 'add']) expect(await run('member', action, '1')).toMatchObject({ code: 0 });
-    await expect.poll(async () => (await run('member', 'list')).out).toMatch(/^1 +voter/m);
+    expect(await run('status', '--wait', '10m')).toMatchObject({ code: 0 });
+    expect((await run('member', 'list')).out).toMatch(/^1 +voter/m);
     expect(await readData(storeAddress)).toEqual(data);
   });
 
@@ -201,7 +253,7 @@ describe('after a loss of files', requireLinux('bash'), () => {
     await at(machines, 1).stop();
     await loseLog(getMachineDirectory(2), getMachineCommand(2));
 
-    await runWithServers(readBlock('new-disk'));
+    await renewDisk(2);
     expect(await readData(`127.0.0.1:${firstPort + 1}`)).toEqual(data);
   });
 

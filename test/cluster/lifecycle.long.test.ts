@@ -477,6 +477,6 @@ test('damaged data that no peer can restore is reported with advice on how to re
   bytes[bytes.length >> 1] = (bytes[bytes.length >> 1] ?? 0) ^ 1;
   writeFileSync(segment, bytes);
   await expect(Cluster.start({ dataDir })).rejects.toThrow(
-    /damaged at offset \d+: .*; if other nodes have the data, remove this one .*; otherwise, restore a backup$/,
+    /damaged at offset \d+: .*; if other nodes have the data, remove this one .*; otherwise, restore a backup\. Keep the old directory/,
   );
 });

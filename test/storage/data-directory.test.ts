@@ -106,7 +106,7 @@ describe('DataDirectory', () => {
     const fs = new CrashFileSystem();
     open(fs, { nodeId: 1, cluster: '1=b:1,2=x:1' });
     expect(() => open(fs, { nodeId: 2, cluster: '1=a:1,2=b:1' })).toThrow(
-      /: this command lists a:1 where the directory lists x:1\. If .* never joined .* new --data .* Otherwise keep this/,
+      /: this command lists a:1 where the directory lists x:1\. If .* never joined .* new --data .* Keep the old directory/,
     );
   });
 

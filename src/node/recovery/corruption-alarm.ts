@@ -7,7 +7,7 @@
  *
  * The alarm is the file `corruption-alarm.json`, which holds the reason.
  */
-import { CorruptionAlarmError } from '../../lib/errors.ts';
+import { CorruptionAlarmError, KEEP_DIRECTORY_ADVICE } from '../../lib/errors.ts';
 import { expectFields, expectText } from '../../lib/validate.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../../storage/checksummed-json.ts';
@@ -38,7 +38,7 @@ export function checkCorruptionAlarm(fs: FileSystem, directory: string): void {
   const keepOthersAdvice =
     'To keep the data of the other nodes, save the keys that only this node has ' +
     `("oxide-kv inspect DIR --keys ''" shows them), remove this node from the cluster, ` +
-    'and add it again on an empty directory';
-  const keepOwnAdvice = `To keep the data of this node, stop the other nodes and delete "${directory}/${ALARM_FILE}"`;
+    `and add it again on an empty directory. ${KEEP_DIRECTORY_ADVICE}`;
+  const keepOwnAdvice = `To keep the data of this node, stop the other nodes, keep their directories, and delete "${directory}/${ALARM_FILE}"`;
   throw new CorruptionAlarmError(`${problem}. ${keepOthersAdvice}. ${keepOwnAdvice}`);
 }

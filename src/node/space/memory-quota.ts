@@ -65,7 +65,10 @@ export class MemoryQuota {
     // A machine that is off never refuses a connection, so only its removal ends its quota.
     const memberRemedy = `n${id}, stop n${id} if a majority remains, run "oxide-kv member remove ${id}" if its machine is off`;
     const heapRemedy = `raise --max-old-space-size in NODE_OPTIONS on ${id === undefined ? 'every node' : memberRemedy}`;
-    const engineRemedy = this.spareBytes < Infinity ? 'restore a backup with --engine lsm' : 'use fewer leases';
+    const engineRemedy =
+      this.spareBytes < Infinity
+        ? 'stop the writers, then save and restore a backup with --engine lsm'
+        : 'use fewer leases';
     const remedies = `delete keys, ${heapRemedy}, or ${engineRemedy}`;
     return `the data ${share} the memory quota of ${formatMebibytes(limitBytes)}${owner}: ${remedies}`;
   }

@@ -1,12 +1,12 @@
 /** Checks what nodes say and log when they were started with different addresses. */
 import { describe, expect, test } from 'vitest';
-import { describeClusterMismatch } from '../../../src/node/peers/handshake-text.ts';
+import { describeClusterMismatch, describeMajorityLoss } from '../../../src/node/peers/handshake-text.ts';
 import { RejectionLog } from '../../../src/node/peers/rejection-log.ts';
 
 describe('the refusal of a node with other addresses', () => {
   const own = { id: 1, cluster: '1=a:1,2=b:1,3=c:1', initialMembers: [1, 2, 3], addedAtIndex: 0 };
   const remedy =
-    'Correct --peers or --addr on the wrong node; if it never joined a cluster, give it a new --data directory';
+    'Correct --peers or --addr on the wrong node; if it never joined a cluster, give it a new --data directory. Keep the old directory until you have checked the keys';
 
   test.each([
     ['a typo', 2, '1=a:1,2=b:1,3=x:1', 'n2 at b:1 lists x:1 where n1 lists c:1.'],
@@ -40,6 +40,12 @@ describe('the refusal of a node with other addresses', () => {
       /^n4 does not list c:1, but n1 does; a node that joins needs/,
     );
   });
+});
+
+test.each([[[1]], [[1, 2]]])('the advice after the loss of the voters %j keeps the survivor’s directory', (lostIds) => {
+  const advice = describeMajorityLoss(3, lostIds);
+  expect(advice).toContain('Keep the directory of n3 until you have checked the keys');
+  expect(advice).not.toMatch(/replace n3(?! only if they serve all your keys)/);
 });
 
 function createLog(): { readonly log: RejectionLog; readonly lines: readonly string[] } {

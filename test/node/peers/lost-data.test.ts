@@ -224,7 +224,9 @@ describe('the status', () => {
     for (const id of [4, 5]) solo.deliver(id, HELLO, createRejection(solo, 'oldCopy'));
     solo.runTurns();
     expect(solo.node.status().problems.filter((problem) => problem.includes('for good'))).toEqual([
-      expect.stringMatching(/has forgotten it.* if n5 was removed.* stop n5 for good, and restart/),
+      expect.stringMatching(
+        /has forgotten it.* if n5 was removed.* stop n5 for good, keep its directory .*, and restart/,
+      ),
     ]);
   });
 
@@ -249,7 +251,9 @@ describe('the status', () => {
     restartAfter(2, secondLoss);
     for (const id of [1, 2, 3]) {
       expect(listProblems(cluster, id)).not.toContain('member remove');
-      expect(listProblems(cluster, id)).toMatch(/start n1 n2 on their newest dir.* backup.* stop n3, restart n1 n2/);
+      expect(listProblems(cluster, id)).toMatch(
+        /start n1 n2 on their newest dir.* backup.* stop n3, keep its directory, restart n1 n2/,
+      );
     }
   });
 });

@@ -81,7 +81,7 @@ describe('nodes that begin from different states', () => {
     const cluster = startRestoredNodes([1, 2, 3]);
     expect(cluster.leader).toBeUndefined();
     expect(cluster.submitAndWait(1, { kind: 'ready' })).toMatchObject({
-      message: `It refuses n2: n2 and n1 come from separate restores, so their data differ: ${RESTORE_REMEDY} to their machines`,
+      message: `It refuses n2: n2 and n1 come from separate restores, so their data differ: ${RESTORE_REMEDY} to their machines. Keep the old ones until you have checked the keys`,
     });
   });
 

@@ -52,7 +52,9 @@ test.for([
   expect(cluster.emptiedIds).toEqual([]);
   for (const id of damaged) {
     const problems = [
-      expect.stringMatching(/^It has a damaged file: .*too few other voters are intact .*, so restore a backup$/),
+      expect.stringMatching(
+        /^It has a damaged file: .*too few other voters are intact .*, so restore a backup; stop the writers .* Keep the old directory/,
+      ),
     ];
     expect(cluster.status(id)).toMatchObject({ problems, hasLastingDamage: true, scrubAgeMs: undefined });
     expect(cluster.submitAndWait(id, { kind: 'ready' }).kind).toBe('ok');

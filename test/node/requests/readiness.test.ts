@@ -106,7 +106,7 @@ test('a storage engine mismatch is reported by the joining node, and by the lead
   joiningNode.deliver(2, { ...createHello(2), engine: 'lsm' });
   joiningNode.runTurns();
   const problem =
-    'It refuses n2: n2 uses the storage engine "lsm", but n1 uses "memory": start n1 with --engine lsm on an empty directory';
+    'It refuses n2: n2 uses the storage engine "lsm", but n1 uses "memory": start n1 with --engine lsm on an empty directory. Keep the old directory until you have checked the keys';
   expect(joiningNode.submit(READINESS_CHECK)).toMatchObject([{ code: 'unavailable', message: problem }]);
   expect(joiningNode.node.status().problems).toEqual([problem]);
 
@@ -115,7 +115,7 @@ test('a storage engine mismatch is reported by the joining node, and by the lead
   leader.deliver(4, { ...createHello(4), initialMembers: [], engine: 'lsm' });
   leader.runTurns();
   const reason =
-    'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory';
+    'n4 uses the storage engine "lsm", but n1 uses "memory": start n4 with --engine memory on an empty directory. Keep the old directory until you have checked the keys';
   // No peer has acknowledged the first entry of this leader.
   expect(leader.node.status().problems).toEqual([
     `It refuses n4: ${reason}`,
