@@ -37,6 +37,21 @@ const WRONG_NODES: readonly Variant[] = [
   },
 ];
 
+const TIMEOUT_DRAWN_ONCE: Readonly<Record<Language, readonly Edit[]>> = {
+  typescript: [['this.io.random()', '(this.drawn ??= this.io.random())']],
+  python: [
+    ['random.uniform(150, 300)', 'self.timeout'],
+    ['self.io = io', 'self.io = io; self.timeout = random.uniform(150, 300)'],
+  ],
+  go: [
+    ['type Raft struct {', 'type Raft struct {\ntimeout float64'],
+    [
+      'r.io.SetTimer("election", 150+150*r.io.Random())',
+      'if r.timeout == 0 { r.timeout = 150+150*r.io.Random() }; r.io.SetTimer("election", r.timeout)',
+    ],
+  ],
+};
+
 /** Leaves out what each language spells in its own way: the JSON of messages, and the texts. */
 function describeResult({ attempted, passed, untested, notes, outcome }: LabResult): unknown {
   if (outcome.kind !== 'failed') return { attempted, passed, untested, noteCount: notes.length, outcome };
@@ -64,6 +79,14 @@ describe('in TypeScript, Python and Go', NEEDS_LANGUAGES, () => {
     expect(passed[0]?.stage).toBe(6);
     expect(expected.passed).toEqual(expect.arrayContaining([...passed]));
   });
+
+  test.for(['typescript', ...ADAPTED_LANGUAGES] as const)(
+    'a timeout that is drawn once gets a note: %s',
+    async (language) => {
+      const { notes } = await runLab(writeNode(language, TIMEOUT_DRAWN_ONCE[language]), { seed: 1, lastStage: 1 });
+      expect(notes.map(({ text }) => text)).toEqual([expect.stringContaining('a new timeout for each election')]);
+    },
+  );
 
   test.for(sampleRows(WRONG_NODES, 3))(
     'a node that $name fails in the same steps',

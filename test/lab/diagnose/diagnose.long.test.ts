@@ -15,8 +15,9 @@ import { checkProgram } from '../../../src/lab/search/search.ts';
 import { LabSimulation, type Step } from '../../../src/lab/search/simulation.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { IS_DEEP_RUN } from '../../support/tags.ts';
-import { BUGS } from '../bugs.ts';
+import { BUGS, UNCONVENTIONAL_NODES } from '../bugs.ts';
 import { type Edit, SOLUTIONS, applyEdit, createOutboxEdits, readSource, withFixture } from '../fixtures.ts';
+import { SHAPES } from '../shapes.ts';
 import { writeFiles } from '../student-files.ts';
 import { checkFixture } from '../verdicts.ts';
 
@@ -183,6 +184,8 @@ test.for<[RegExp, string, Edit]>([
     'reference.ts',
     ['(m.term > this.currentTerm)', "(m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
   ],
+  [/a new timeout for each/, 'reference.ts', ['this.io.random()', '(this.drawn ??= this.io.random())']],
+  [/a new timeout for each/, 'ticking.ts', ['this.io.random()', '(this.drawn ??= this.io.random())']],
   [/when it grants a vote/, 'zero-based.ts', ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;']],
   [/of an earlier term/, 'reference.ts', ['if (m.term < this', 'this.resetTimer(); if (m.term < this']],
   [
@@ -204,6 +207,14 @@ test.for(SOLUTIONS.filter(({ name }) => ['reference', 'ticking', 'batching', 'ze
   'reports no note for the solution $name',
   async (solution) => {
     expect(await withFixture(solution, (path) => findNotes(loadProgram(path)))).toEqual([]);
+  },
+);
+
+test.for([...SOLUTIONS, ...SHAPES, ...UNCONVENTIONAL_NODES])(
+  'does not say of the correct node $name that it draws its timeout only once',
+  async (node) => {
+    const notes = await withFixture(node, (path) => findNotes(loadProgram(path)));
+    expect(notes.filter(({ reread }) => reread === RULES.splitVote)).toEqual([]);
   },
 );
 
