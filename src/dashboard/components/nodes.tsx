@@ -15,7 +15,12 @@ const THREAD_HEADING = ' thr';
 const QUOTA_HEADING = ' quota';
 const HOST_HEADING = 'host';
 const HOST_WIDTH_MAX = 10;
-const TIMER_HEADING = 'timer       ';
+const VOTE_HEADING = ' vote';
+/** A tight table leaves more room to the logs: its timers have no bars, and it names only the first fault of a node. */
+const TIMER_WIDTHS = { usual: 12, tight: 7 };
+const TIGHT_STATE_WIDTH = 11;
+/** With less room, the logs could not show both an old commitIndex and the newest entry. */
+const LOGS_WIDTH_MIN = 20;
 
 /** A row of cards, one for each node. */
 export function NodeCards({ dashboard, width }: FixedWidthProps): ReactNode {
@@ -137,23 +142,55 @@ function drawField(name: string, value: string | number): ReactNode {
   );
 }
 
-/** Draws the logs, aligned by index. If the layout has no cards, each row also shows the fields of the node's card. */
-export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { readonly layout: Layout }): ReactNode {
-  const { nodes, selectedNodeId } = dashboard;
+/** The column after the commitIndex. */
+interface DetailColumn {
+  readonly heading: string;
+  readonly format: (node: NodeSummary) => string | number;
+  readonly tone: Tone;
+}
+
+type TableProps = FixedWidthProps & { readonly layout: Layout };
+
+/** Divides the width of the table among its columns. */
+function planTable({ dashboard, width, layout }: TableProps, fit: keyof typeof TIMER_WIDTHS) {
+  const { nodes, summary, messages } = dashboard;
   const nameWidth = Math.max(...nodes.map(({ id }) => formatNode(id).length)) + 2;
   const faultsWidth = Math.max(8, ...nodes.map(({ faults }) => faults.join(', ').length));
-  const stateWidth = Math.min(faultsWidth, Math.floor(width / 5));
-  const hasTimers = !layout.hasCards && hasVisibleTimers(dashboard.summary);
-
-  const threadHeading = dashboard.summary.isRemote === true ? QUOTA_HEADING : THREAD_HEADING;
-  const timerHeading = hasTimers ? TIMER_HEADING : '';
+  const stateWidth = Math.min(faultsWidth, fit === 'tight' ? TIGHT_STATE_WIDTH : Math.floor(width / 5));
+  const timerWidth = !layout.hasCards && hasVisibleTimers(summary) ? TIMER_WIDTHS[fit] : 0;
   const hosts = abbreviateHosts(nodes);
   const hostWidth = hosts.length === 0 ? 0 : Math.max(HOST_HEADING.length, ...hosts.map(measureWidth)) + 1;
+
+  // Beside the messages of an election, a node's vote says more than its thread.
+  const threadHeading = summary.isRemote === true ? QUOTA_HEADING : THREAD_HEADING;
+  const detail: DetailColumn =
+    messages === undefined
+      ? { heading: threadHeading, format: formatThreadOrQuota, tone: 'muted' }
+      : { heading: VOTE_HEADING, format: ({ votedFor }) => formatNode(votedFor), tone: 'plain' };
+
+  const timerHeading = timerWidth === 0 ? '' : alignLeft('timer', timerWidth);
   const hostHeading = hostWidth === 0 ? '' : alignLeft(HOST_HEADING, hostWidth);
-  const stateHeadings = `role       term commit${threadHeading} ${alignLeft('state', stateWidth)} ${hostHeading}${timerHeading}`;
+  const stateHeadings = `role       term commit${detail.heading} ${alignLeft('state', stateWidth)} ${hostHeading}${timerHeading}`;
   const headings = layout.hasCards ? alignLeft('index', nameWidth + 3) : ' '.repeat(nameWidth) + stateHeadings;
-  const hasProgress = dashboard.summary.hasProgress && (layout.hasCards || width >= 115);
+  const hasProgress = summary.hasProgress && (layout.hasCards || width >= 115);
   const logLayout = layOutLogs(nodes, width - 4 - headings.length - (hasProgress ? PROGRESS_HEADING.length : 0));
+  return { nameWidth, detail, stateWidth, hosts, hostWidth, timerWidth, headings, hasProgress, logLayout };
+}
+
+/** The table is tight if the logs need the room, or can name more writes with it. */
+function chooseTable(props: TableProps): ReturnType<typeof planTable> {
+  const usual = planTable(props, 'usual');
+  const tight = planTable(props, 'tight');
+  const gainsNames = tight.logLayout.nameWidths.size > usual.logLayout.nameWidths.size;
+  return gainsNames || usual.logLayout.width < LOGS_WIDTH_MIN ? tight : usual;
+}
+
+/** Draws the logs, aligned by index. If the layout has no cards, each row also shows the fields of the node's card. */
+export function NodeTable(props: TableProps): ReactNode {
+  const { dashboard, width, layout } = props;
+  const { nodes, selectedNodeId } = dashboard;
+  const { nameWidth, detail, stateWidth, hosts, hostWidth, timerWidth, headings, hasProgress, logLayout } =
+    chooseTable(props);
 
   return (
     <Panel
@@ -174,9 +211,9 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
             <Span tone={ROLE_STYLES[node.role].tone}>
               {alignLeft(ROLE_STYLES[node.role].symbol, layout.hasCards ? 3 : 2)}
             </Span>
-            {!layout.hasCards && drawStateColumns(node, threadHeading.length, stateWidth)}
+            {!layout.hasCards && drawStateColumns(node, detail, stateWidth)}
             {!layout.hasCards && hostWidth > 0 && <Span>{alignLeft(hosts[i] ?? '', hostWidth)}</Span>}
-            {hasTimers && <Span>{formatTimer(node, TIMER_HEADING.length - 1)} </Span>}
+            {timerWidth > 0 && <Span>{formatTimer(node, timerWidth - 1)} </Span>}
             <LogRow node={node} logs={logLayout} />
             {hasProgress && <Span>{formatProgress(node)}</Span>}
           </Box>
@@ -186,7 +223,7 @@ export function NodeTable({ dashboard, width, layout }: FixedWidthProps & { read
   );
 }
 
-function drawStateColumns(node: NodeSummary, threadWidth: number, stateWidth: number): ReactNode {
+function drawStateColumns(node: NodeSummary, detail: DetailColumn, stateWidth: number): ReactNode {
   const { name, tone } = ROLE_STYLES[node.role];
   return (
     <>
@@ -195,7 +232,7 @@ function drawStateColumns(node: NodeSummary, threadWidth: number, stateWidth: nu
       </Span>
       <Span>{alignRight(markIfStale(node, node.term), 4)}</Span>
       <Span bold>{alignRight(isUp(node) ? node.commitIndex : '–', 7)}</Span>
-      {threadWidth > 0 && <Muted>{alignRight(formatThreadOrQuota(node), threadWidth)}</Muted>}
+      <Span tone={detail.tone}>{alignRight(detail.format(node), detail.heading.length)}</Span>
       <Span tone={pickStateTone(node)}> {alignLeft(formatFaults(node.faults, stateWidth), stateWidth)} </Span>
     </>
   );

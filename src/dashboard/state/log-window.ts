@@ -1,4 +1,5 @@
 /** Chooses which log indexes to show when the logs do not fit on the screen. */
+import { findTerm } from '../queries.ts';
 import type { NodeSummary } from './dashboard-state.ts';
 
 /** A column shows one index of all logs. A `gap` stands for the indexes that are left out. */
@@ -28,6 +29,26 @@ export function chooseColumns(nodes: readonly NodeSummary[], count: number): rea
     ...listIndexes(focusStartIndex, focusCount),
   ];
   return [...olderColumns, 'gap', ...newestIndexes.slice(olderColumns.length + 1)];
+}
+
+/** Whether an index must stay in sight: it is a commitIndex, the newest index, or the first at which two logs differ. */
+export function isLandmark(nodes: readonly NodeSummary[], index: number): boolean {
+  const newestIndex = Math.max(...nodes.map(({ lastIndex }) => lastIndex));
+  if (index === newestIndex || nodes.some(({ commitIndex }) => commitIndex === index)) return true;
+  const beginToDiffer = (a: NodeSummary, b: NodeSummary): boolean =>
+    findLogTerm(a, index) !== findLogTerm(b, index) && findLogTerm(a, index - 1) === findLogTerm(b, index - 1);
+  return nodes.some((a) => nodes.some((b) => beginToDiffer(a, b)));
+}
+
+/** Returns 0 beyond the end of the log. */
+function findLogTerm({ terms, lastIndex }: NodeSummary, index: number): number | undefined {
+  return index > lastIndex ? 0 : findTerm(terms, index);
+}
+
+/** Lets a gap stand for an index. Gaps that then meet become one, and a gap at the end is dropped. */
+export function hideColumn(columns: readonly LogColumn[], index: number): readonly LogColumn[] {
+  const replaced = columns.map((column) => (column === index ? 'gap' : column));
+  return replaced.filter((column, i) => column !== 'gap' || typeof replaced[i + 1] === 'number');
 }
 
 function listIndexes(from: number, count: number): readonly number[] {
