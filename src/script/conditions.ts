@@ -38,6 +38,8 @@ export interface Condition {
    * The read that the condition makes through {@link ConditionContext.readKeyspace}, if any. The node 0 is the leader.
    */
   readonly read?: { readonly node: number; readonly query: KeyspaceQuery };
+  /** Set if the condition looks at the trace of past events, which a real cluster does not have. */
+  readonly needsTrace?: true | undefined;
 }
 
 /** The state that conditions are checked against. */
@@ -70,7 +72,7 @@ const SAFETY_PROPERTIES: readonly SafetyProperty[] = [
   'Linearizability',
 ];
 
-interface ConditionDefinition {
+interface ConditionDefinition extends Pick<Condition, 'needsTrace'> {
   readonly syntax: string;
   readonly description: string;
   readonly check: Check;
@@ -167,7 +169,15 @@ const DEFINITIONS: readonly ConditionDefinition[] = [
   ...SAFETY_PROPERTIES.map((property) =>
     defineViolationCondition(`violated ${property}`, `${property} is violated`, property),
   ),
-  defineEvidenceCondition('overwritten', 'an entry in a log was overwritten', 'no overwritten entry', findOverwritten),
+  {
+    ...defineEvidenceCondition(
+      'overwritten',
+      'an entry in a log was overwritten',
+      'no overwritten entry',
+      findOverwritten,
+    ),
+    needsTrace: true,
+  },
   defineNodeCondition(
     'leader n1 in term 4',
     'n1 is the leader of term 4',
@@ -306,7 +316,7 @@ function defineViolationCondition(
     if ((context.traceSource?.trace().length ?? 0) === 0) return 'no trace: only lessons record one';
     return findEvidence(context) === undefined ? 'no such violation' : undefined;
   };
-  return { syntax, description, findEvidence, check };
+  return { syntax, description, findEvidence, check, needsTrace: true };
 }
 
 /**
@@ -354,7 +364,7 @@ function defineMessageCondition(
       .some(({ atMs, received }) => atMs <= view.atMs && received.some((each) => matches(each, id))) === true
       ? undefined
       : 'no such message';
-  return { syntax, description, check };
+  return { syntax, description, check, needsTrace: true };
 }
 
 function findHighestTerm({ nodes }: ClusterView): number {
@@ -451,11 +461,12 @@ export function parseCondition(text: string): Condition | undefined {
     (example) => numbers[examples.indexOf(example)] ?? example,
   );
   const [a = 0, b = 0, c = 0] = numbers.map(Number);
-  return createCondition(
+  const condition = createCondition(
     { text: normalizedText, description },
     (context) => definition.check(context, a, b, c),
     definition.findEvidence,
   );
+  return { ...condition, needsTrace: definition.needsTrace };
 }
 
 function createCondition(

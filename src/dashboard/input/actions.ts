@@ -89,6 +89,7 @@ export const STORE_CONTROLS: Controls = {
     ['get x, del x', 'read, delete key'],
     ['get x via n2', 'ask one node'],
     ['cas x 1 2', 'compare and set'],
+    ['run until leader', 'step, then pause'],
     ['crash all', 'r restarts them'],
     ['partition n1 | n2', 'split the nodes'],
     ['cut n1>n2', 'cut one link'],

@@ -32,6 +32,7 @@ test('the hotkeys act on the nodes, and each column shows only what its node has
   await pressAndExpect(':del greeting\r', /the lab has no such command/);
   await pressAndExpect('Space', /^ Only the real cluster/m);
   await pressAndExpect(':step\r', /step failed: Only the real cluster/);
+  await pressAndExpect(':run until leader\r', /run until leader failed: Only the real cluster/);
   await pressAndExpect('q', /No violation was seen.*\n(.*\n)?exit 0/);
   expect(pty.flags()).toEqual(RESTORED);
 });
