@@ -1,6 +1,6 @@
 /** Chains random calls of a cluster, and checks that each keeps its promise, so that the next one is safe. */
 import { existsSync } from 'node:fs';
-import { Server } from 'node:net';
+import { Socket } from 'node:dgram';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
 import { expect, onTestFailed, onTestFinished, test, vi } from 'vitest';
@@ -8,37 +8,43 @@ import { Random } from '../../src/lib/random.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { awaitInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 import { scaleIterations } from '../support/iterations.ts';
+import { findFreePorts } from '../support/ports.ts';
 import { listSeeds } from '../support/seed.ts';
 import { CallChain } from './call-chain.ts';
 import { startCluster } from './support.ts';
 
 const TESTS_PER_CLUSTER = 4;
+/** Each call may add a node, which takes the next port. */
+const PORT_COUNT = 32;
 
-/** Returns a function that counts the threads and the listening ports that were opened since, and are still there. */
+/** Returns a function that counts the threads and the reserved ports that were opened since, and are still there. */
 function trackResources(): () => { threads: number; ports: number } {
   const workers: Worker[] = [];
   const onWorker = (worker: Worker): void => void workers.push(worker);
   process.on('worker', onWorker);
-  const listen = vi.spyOn(Server.prototype, 'listen');
+  const bind = vi.spyOn(Socket.prototype, 'bind');
+  const close = vi.spyOn(Socket.prototype, 'close');
   onTestFinished(() => {
     process.off('worker', onWorker);
-    listen.mockRestore();
+    bind.mockRestore();
+    close.mockRestore();
   });
 
-  // The ports of a node end with its thread. Those that the supervisor has reserved do not.
+  // The ports of a node end with its thread. The supervisor reserves them beforehand with UDP sockets.
   return () => ({
     threads: workers.filter(({ threadId }) => threadId !== -1).length,
-    ports: listen.mock.contexts.filter((server) => server instanceof Server && server.listening).length,
+    ports: bind.mock.contexts.filter((socket) => !close.mock.contexts.includes(socket)).length,
   });
 }
 
 test.for(listSeeds(scaleIterations(130)))('a real cluster keeps its promises, run %$', async (seed) => {
-  // Any eight seeds in a row have all combinations.
+  // Any eight seeds in a row have all combinations. The ports are fixed, because the system may give one that it has
+  // chosen to another socket while its node is down.
   const options = {
     seed,
     transport: seed % 2 === 0 ? 'channel' : 'tcp',
     autoRestart: seed % 4 < 2,
-    clientPorts: seed % 8 >= 4,
+    clientPorts: seed % 8 >= 4 && { basePort: await findFreePorts(PORT_COUNT) },
   } as const;
   const countResources = trackResources();
   const cluster = await startCluster(options);

@@ -127,6 +127,22 @@ describe('reset()', () => {
       await expectReset(cluster, 'n2 voter, n3 voter, n4 voter');
     }));
 
+  test('accepts a new cluster that the test has founded itself', () =>
+    runOnCluster(async (cluster) => {
+      for (const node of cluster.nodes) await node.wipe();
+      for (const node of cluster.nodes) await node.restart();
+      await cluster.addNode();
+      await expectReset(cluster, `${INITIAL_NODES}, n4 voter`);
+    }));
+
+  test('discards a node whose removal has waited at an isolated node', () =>
+    runOnCluster(async (cluster) => {
+      cluster.isolate(3);
+      await sleepFor(cluster.time, 2000);
+      await catchErrorCode(cluster.client({ node: 3, timeoutMs: 1 }).changeMembers([{ kind: 'remove', node: 3 }]));
+      await expectReset(cluster, 'n1 voter, n2 voter');
+    }));
+
   test('throws if all nodes were wiped after a change of members', () =>
     runOnCluster(async (cluster) => {
       await cluster.replaceNode(3);
@@ -143,6 +159,14 @@ test('a replacement that is committed just after its timeout is not undone', () 
     for (const node of cluster.nodes) node.thaw();
     expect(await replacing).toMatchObject({ id: 4 });
     expect(describeNodes(cluster)).toBe('n1 voter, n3 voter, n4 voter');
+  }));
+
+test('a restart fails if its node is removed meanwhile', () =>
+  runOnCluster(async (cluster) => {
+    await cluster.client().changeMembers([{ kind: 'remove', node: 3 }]);
+    const restarting = catchErrorCode(cluster.node(3).restart());
+    await cluster.removeNode(3);
+    expect(await restarting).toBe('unavailable');
   }));
 
 describe('transferLeader()', () => {
@@ -172,12 +196,12 @@ describe('transferLeader()', () => {
     }),
   );
 
-  test('waits for a target that needs long to catch up', () =>
+  test.each([800, 6000])('waits for a target that catches up, and whose responses take %i ms', (delayMs) =>
     runOnCluster(async (cluster) => {
       await cluster.node(2).crash();
       const client = cluster.client();
       for (let i = 0; i < 40; i++) await client.set('a', 'v'.repeat(1_000_000));
-      cluster.link(2, 1, { delayMs: 800 });
+      cluster.link(2, 1, { delayMs });
       await cluster.node(2).restart();
 
       const transferring = cluster.transferLeader(2);
@@ -185,5 +209,6 @@ describe('transferLeader()', () => {
       expect(cluster.view().leader).toBe(1);
       cluster.heal();
       expect(await transferring).toMatchObject({ id: 2 });
-    }));
+    }),
+  );
 });

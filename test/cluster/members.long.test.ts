@@ -13,6 +13,7 @@ import {
   awaitVoters,
   catchErrorCode,
   collectEvents,
+  createStoreClient,
   listMemberRoles,
   sendLine,
   sharedCluster,
@@ -224,4 +225,21 @@ describe('Cluster.replaceNode()', () => {
     cluster.rejoin(4);
     await until('the new node has the new key', () => listNodesWithBothKeys().includes(4));
   });
+});
+
+test('Cluster.reset() replaces a node that was wiped before the last start, and keeps the data of a former member', async () => {
+  const dataDir = temporaryDirectory();
+  const cluster = await startCluster({ dataDir });
+  await cluster.reset();
+  await cluster.node(3).wipe();
+  await cluster.stop();
+
+  const reopened = await startCluster({ dataDir });
+  await reopened.reset();
+  await awaitVoters(reopened, [1, 2, 4]);
+
+  await createStoreClient(reopened).changeMembers([{ kind: 'remove', node: 4 }]);
+  await reopened.reset();
+  await awaitVoters(reopened, [1, 2]);
+  expect(existsSync(join(dataDir, 'node-4'))).toBe(true);
 });

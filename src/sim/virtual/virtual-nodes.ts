@@ -2,6 +2,7 @@
 import { MembershipManager } from '../../cluster/members.ts';
 import { describeRemoval } from '../../cluster/action-texts.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
+import type { ClusterView } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { LINK_NODE_ID_MAX } from '../../net/faults/faults.ts';
 import type { VirtualAction } from './api.ts';
@@ -12,8 +13,7 @@ import type { VirtualTime } from './virtual-time.ts';
 interface VirtualNodesOptions extends NodeContext {
   readonly clock: VirtualTime;
   readonly clients: VirtualClients;
-  /** The index of the newest configuration that the view shows. */
-  readonly getViewCommitIndex: () => number;
+  readonly getView: () => ClusterView;
 }
 
 export class VirtualNodes {
@@ -75,7 +75,7 @@ export class VirtualNodes {
   }
 
   #createMembers(): MembershipManager {
-    const { clock, clients, getViewCommitIndex, logAction } = this.#options;
+    const { clock, clients, getView, logAction } = this.#options;
     // A membership change that is still in progress must not affect the next run.
     const callInSameRun = <T>(callback: () => T): T => {
       if (this.#members !== members) throw new OxideError('closed', 'The run has been replaced: repeat the command');
@@ -86,7 +86,7 @@ export class VirtualNodes {
       startNode: () => callInSameRun(() => this.#startNode()),
       discardNode: (id, keepData) => callInSameRun(() => this.#discardNode(id, keepData)),
       createClient: (timeoutMs) => callInSameRun(() => clients.open({ timeoutMs }, true)),
-      getViewCommitIndex,
+      getView,
       clock,
       logAction,
     });
@@ -123,6 +123,7 @@ export class VirtualNodes {
   async #discardNode(id: number, keepData: boolean): Promise<void> {
     const { run, clients, logAction } = this.#options;
     if (this.find(id) === undefined) return;
+    this.get(id).handleDown('it was removed');
     // The node is removed from the list first, so that its crash is not reported as an event.
     this.#nodes = this.#nodes.filter((node) => node.id !== id);
     run.perform({ kind: 'crash', node: id });
