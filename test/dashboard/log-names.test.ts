@@ -14,8 +14,9 @@ function listLogsWith(text: string, frame: string): readonly number[] {
 
 test('a cell names a write of the user, and the oldest names go first', async () => {
   const { type, draw } = await openSession(3);
-  for (const command of ['put x 1', 'set load/a 7', 'cas x 1 2', 'set color green', 'del x'])
+  for (const command of ['put x 1', 'set load/a 7', 'cas x 1 2', 'set color green', 'del x']) {
     await type(`:${command}\r`, 200);
+  }
   expect(readLogs(await draw(LARGE_TERMINAL))[0]).toMatch(/1 x=1 +1 +1 cas x 1→2 +1 color=green +1 del x ▌/);
   expect(readLogs(await draw(SMALL_TERMINAL))[0]).toMatch(/⋯[1 ]+ color=green +1 del x ▌/);
 });
