@@ -38,6 +38,8 @@ export interface Condition {
    * The read that the condition makes through {@link ConditionContext.readKeyspace}, if any. The node 0 is the leader.
    */
   readonly read?: { readonly node: number; readonly query: KeyspaceQuery };
+  /** The nodes that the condition names. */
+  readonly nodeIds: readonly number[];
   /** Set if the condition looks at the trace of past events, which a real cluster does not have. */
   readonly needsTrace?: true | undefined;
 }
@@ -466,14 +468,15 @@ export function parseCondition(text: string): Condition | undefined {
     (context) => definition.check(context, a, b, c),
     definition.findEvidence,
   );
-  return { ...condition, needsTrace: definition.needsTrace };
+  const nodeIds = Array.from(normalizedText.matchAll(/\bn(\d+)/g), ([, id]) => Number(id));
+  return { ...condition, nodeIds, needsTrace: definition.needsTrace };
 }
 
 function createCondition(
   texts: Pick<Condition, 'text' | 'description'>,
   findMismatch: Condition['findMismatch'],
   findCustomEvidence?: ConditionDefinition['findEvidence'],
-): Condition {
+): Omit<Condition, 'nodeIds'> {
   const findEvidence =
     findCustomEvidence ?? ((context) => (findMismatch(context) === undefined ? texts.text : undefined));
   return { ...texts, findMismatch, findEvidence };
@@ -506,7 +509,11 @@ function createValueCondition(key: string, value: string, node: number): Conditi
   };
   const text = `${key} = ${value}${node === 0 ? '' : ` on n${node}`}`;
   const description = `${node === 0 ? 'the leader' : `n${node}`} has ${key} = ${value}`;
-  return { ...createCondition({ text, description }, findMismatch), read: { node, query } };
+  return {
+    ...createCondition({ text, description }, findMismatch),
+    read: { node, query },
+    nodeIds: node === 0 ? [] : [node],
+  };
 }
 
 /**

@@ -5,6 +5,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { runScreenReader } from '../../src/dashboard/plain/screen-reader.ts';
 import { DashboardSession } from '../../src/dashboard/session.ts';
 import { createStoreSource } from '../../src/dashboard/source.ts';
+import { KeyspaceWindowReader } from '../../src/dashboard/state/keyspace.ts';
 import { CONDITIONS } from '../../src/script/conditions.ts';
 import { awaitConvergence } from '../cluster/support.ts';
 import { until } from '../support/until.ts';
@@ -163,6 +164,28 @@ test('a run that ends by itself says why, and what it has found', async () => {
   }
   expect(await demo.run('run until x = 1')).toContain('so that no time could pass, and it found no x');
   expect(demo.pause.state).toBe('paused');
+});
+
+test('a mistyped condition makes no step, and a frozen node is not said to lack a value', async () => {
+  const demo = await startDemo();
+  const startMs = demo.pause.clock.nowMs();
+  for (const condition of ['leader n9', 'not n2 voted for n9', 'a = 1 on n9']) {
+    expect(await demo.run(`run until ${condition}`)).toContain('There is no node 9');
+  }
+  expect(await demo.run('run until color=green')).toContain('Put spaces around');
+  expect(demo.pause.clock.nowMs()).toBe(startMs);
+
+  await demo.run('freeze n2');
+  expect(await demo.run('run until not a = 1 on n2 within 10ms')).toContain('found no readable store on n2');
+});
+
+test('at a breakpoint, the keyspace shows which replicas have not applied a write', async () => {
+  const demo = await startDemo();
+  void demo.run('set x 1');
+  await demo.run('run until write committed');
+  const reader = new KeyspaceWindowReader(demo.cluster);
+  await reader.update({ filter: 'x', offset: 0, count: 1 });
+  expect(reader.current.rows).toMatchObject([{ value: '1', differences: [{ node: 2 }, { node: 3 }] }]);
 });
 
 test('Space stops a run at any moment, and the cluster stays paused', async () => {

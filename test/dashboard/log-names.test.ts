@@ -26,7 +26,7 @@ test('a name is shortened and sanitized', LONG, async () => {
   for (const key of ['色'.repeat(40), '🙂', '\u001b[2J\n']) void cluster.client().set(key, 'v'.repeat(100));
   await type('');
   for (const size of SIZES) expectWellFormed(await draw(size), size);
-  expect(readLogs(await draw(LARGE_TERMINAL))[0]).toMatch(/色色…/);
+  expect(readLogs(await draw(LARGE_TERMINAL))[0]).toMatch(/色色…=v…/);
   expect(readLogs(await draw(LARGE_TERMINAL))[0]).toContain('␛[2J');
 });
 

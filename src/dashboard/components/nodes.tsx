@@ -177,11 +177,15 @@ function planTable({ dashboard, width, layout }: TableProps, fit: keyof typeof T
   return { nameWidth, detail, stateWidth, hosts, hostWidth, timerWidth, headings, hasProgress, logLayout };
 }
 
-/** The table is tight if the logs need the room, or can name more writes with it. */
+function measureNames({ logLayout }: ReturnType<typeof planTable>): number {
+  return [...logLayout.nameWidths.values()].reduce((sum, width) => sum + width, 0);
+}
+
+/** The table is tight if the logs need the room, or can show more of the writes' names with it. */
 function chooseTable(props: TableProps): ReturnType<typeof planTable> {
   const usual = planTable(props, 'usual');
   const tight = planTable(props, 'tight');
-  const gainsNames = tight.logLayout.nameWidths.size > usual.logLayout.nameWidths.size;
+  const gainsNames = measureNames(tight) > measureNames(usual);
   return gainsNames || usual.logLayout.width < LOGS_WIDTH_MIN ? tight : usual;
 }
 
