@@ -96,6 +96,14 @@ describe('reset()', () => {
       await expectReset(cluster, `${INITIAL_NODES}, n4 voter`);
     }));
 
+  test('repairs a disk that was told to fail again after its failure', () =>
+    runOnCluster(async (cluster) => {
+      cluster.node(1).setDisk('failing');
+      await cluster.client().set('a', '2');
+      cluster.node(1).setDisk('failing');
+      await expectReset(cluster, INITIAL_NODES);
+    }));
+
   test('ends a partition that cuts no link, so that a node can be added', () =>
     runOnCluster(async (cluster) => {
       cluster.partition([[1, 2, 3]]);
