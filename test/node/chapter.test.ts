@@ -56,7 +56,8 @@ describe('the chapter on the node', () => {
   });
 
   test('shows what each condition forbids', () => {
-    const rows = [...PAGE.matchAll(/^\| `(\w+)` +\|[^|]+\| (.+?) +\|$/gm)];
+    const section = PAGE.slice(PAGE.indexOf('## When a node may not serve'));
+    const rows = [...section.matchAll(/^\| `(\w+)` +\|[^|]+\| (.+?) +\|$/gm)];
     const expectedRows = Object.entries(FORBIDDEN_ACTIVITIES).map(([condition, activities]) => [
       condition,
       activities.includes('work') ? 'everything' : activities.map((each) => `\`${each}\``).join(', '),
