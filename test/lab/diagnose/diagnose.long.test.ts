@@ -185,7 +185,7 @@ test.for<[RegExp, string, Edit]>([
     ['(m.term > this.currentTerm)', "(m.term > this.currentTerm && !m.type.endsWith('Reply'))"],
   ],
   [/a new timeout for each/, 'reference.ts', ['this.io.random()', '(this.drawn ??= this.io.random())']],
-  [/a new timeout for each/, 'ticking.ts', ['this.io.random()', '(this.drawn ??= this.io.random())']],
+  [/a new timeout for each/, 'zero-based.ts', ['this.io.random()', '(this.drawn ??= this.io.random())']],
   [/when it grants a vote/, 'zero-based.ts', ['this.votedFor = from; this.elapsed = 0;', 'this.votedFor = from;']],
   [/of an earlier term/, 'reference.ts', ['if (m.term < this', 'this.resetTimer(); if (m.term < this']],
   [
