@@ -273,7 +273,8 @@ async function measureRestartCpu(cluster: StoreCluster): Promise<readonly number
 
 const IDLE_SUITE: Suite = {
   preparations: [],
-  restSeconds: 20,
+  // In its first minute, a node also spends CPU time on compiling its code.
+  restSeconds: 60,
   workloads: [
     {
       name: 'idle',
