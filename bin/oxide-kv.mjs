@@ -1,5 +1,6 @@
 #!/usr/bin/env node
 /** Starts `oxide-kv`. npm links only files that exist, so this one is not built. Only a clone has setup.mjs. */
+
 import { existsSync } from 'node:fs';
 import './check-node.mjs';
 

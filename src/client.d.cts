@@ -1,4 +1,5 @@
 /** The types of client.cjs. */
+
 import type * as api from '../dist/src/client.js' with { 'resolution-mode': 'import' };
 export type * from '../dist/src/client.js' with { 'resolution-mode': 'import' };
 export declare const OxideError: typeof api.OxideError;

@@ -1,4 +1,5 @@
 /** The types of index.cjs. A compiler takes those of an ES module here only one by one. */
+
 import type * as api from '../dist/src/index.js' with { 'resolution-mode': 'import' };
 export type * from '../dist/src/index.js' with { 'resolution-mode': 'import' };
 export declare const Cluster: typeof api.Cluster;

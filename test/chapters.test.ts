@@ -2,6 +2,7 @@
  * Compares the code that the chapters quote with its source. A quotation is a block that opens with "ts source". It
  * holds a whole declaration from the last TypeScript file that the page has linked before it.
  */
+
 import { posix } from 'node:path';
 import { expect, test } from 'vitest';
 import { at } from '../src/lib/assert.ts';

@@ -1,4 +1,5 @@
 /** Type-checks every `@example` in the docstrings of the sources, so that examples cannot go stale. */
+
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, posix } from 'node:path';

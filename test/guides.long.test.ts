@@ -2,6 +2,7 @@
  * Runs the examples of the documentation, and checks that they behave as documented. An example is a code block with a
  * tag, such as `run` or `server`, after the language name.
  */
+
 import { rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';

@@ -3,6 +3,7 @@
  * node/safety-hooks.long.test.ts name one script for every mutant. The scripts here expose some of those mutants in a
  * second way.
  */
+
 import { expect, test } from 'vitest';
 import { type Detection, runMutantScript } from './support/mutant-scripts.ts';
 

@@ -1,4 +1,5 @@
 /** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
+
 import { once } from 'node:events';
 import { cpSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Checks that the type declarations of the package and its dependencies compile with an older TypeScript version. */
+
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

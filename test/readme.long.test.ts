@@ -2,6 +2,7 @@
  * Runs the slow examples of the documentation: those that start a test runner, search for a race condition, or need
  * another npm package.
  */
+
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Checks the arithmetic of the plans in src/guides/workshops.md, by the estimates that the guide itself states. */
+
 import { describe, expect, test } from 'vitest';
 import { LEVELS } from '../src/learn/lessons/levels.ts';
 import { PARTS } from '../src/learn/lessons/parts.ts';

@@ -1,4 +1,5 @@
 /** Defines the exit codes and the two errors that end a command, one for wrong usage and one for a failure. */
+
 import { type ErrorCode, CorruptionError, getErrorMessage, OxideError, StorageError } from '../lib/errors.ts';
 import { hideSecrets } from '../lib/text.ts';
 

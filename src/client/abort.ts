@@ -1,4 +1,5 @@
 /** Lets a caller's `AbortSignal` cancel a promise or an iteration. */
+
 import { ignoreExpectedError } from '../lib/errors.ts';
 import { InFlightMap } from '../lib/in-flight.ts';
 import { isAbortSignal, getValueAtPath } from '../lib/validate.ts';

@@ -2,12 +2,13 @@
  * Validates the keys and values that users pass in. They are copied at once, because the caller may change its buffers
  * later.
  */
+
+import { LEASE_TTL_SECONDS_MAX, type Put, createCas, createExpiringPut } from '../kv/operation.ts';
 import { isBytes, toLatin1, textToLatin1, decodeUtf8 } from '../lib/bytes.ts';
 import { OxideError, getErrorMessage } from '../lib/errors.ts';
 import { type OptionValidators, checkOptions } from '../lib/options.ts';
 import { expectNumber } from '../lib/validate.ts';
 import type { Data, SetOptions } from './api.ts';
-import { LEASE_TTL_SECONDS_MAX, type Put, createCas, createExpiringPut } from '../kv/operation.ts';
 
 const SET_VALIDATORS: OptionValidators<SetOptions> = { ttlMs: expectNumber(1, 1000 * LEASE_TTL_SECONDS_MAX) };
 

@@ -1,6 +1,7 @@
 /**
  * Deletes ranges of any size, although the store limits the number of keys that one request may change (kv/budget.ts).
  */
+
 import { PAGE_KEYS_MAX, type Query, type QueryResult } from '../kv/operation.ts';
 import { OxideError, hadNoEffect } from '../lib/errors.ts';
 import type { KeyRange } from '../lib/key-range.ts';

@@ -5,6 +5,7 @@
  * A lease is never renewed while it may hold a place without a waiter, because that place would block its queue for
  * ever. Instead, the other places move to a new lease, which keeps their order, and the old lease expires.
  */
+
 import {
   type Txn,
   createDelete,

@@ -1,4 +1,5 @@
 /** Helpers to merge asynchronous iterators, and to cancel an iterator while it waits for its next item. */
+
 import { at } from '../lib/assert.ts';
 import { rethrow } from './rethrow.ts';
 

@@ -2,6 +2,7 @@
  * The client's end of the stream to one node, over any transport. It assigns ids to watches, tracks requests in flight,
  * and dispatches responses and events. The other end is in server/native/handler.ts.
  */
+
 import { InFlightMap } from '../lib/in-flight.ts';
 import type { ClientItem, NodeItem } from '../net/client-messages.ts';
 import type { ErrorReply, Request, WatchEvent, WatchRequest } from '../net/protocol.ts';

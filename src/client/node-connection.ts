@@ -1,4 +1,5 @@
 /** The interface between the remote transport and each of its connections, whatever their protocol. */
+
 import { PermanentError } from '../lib/errors.ts';
 import type { Address } from '../net/address.ts';
 import type { ErrorReply, WatchEvent, WatchRequest } from '../net/protocol.ts';

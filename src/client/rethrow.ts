@@ -1,4 +1,5 @@
 /** Gives errors a stack trace that includes the line of the user's code that awaits the result. */
+
 import { OxideError } from '../lib/errors.ts';
 
 /**

@@ -3,6 +3,7 @@
  * election or a restart. But a full store or an expired certificate stays until a person acts, and that person must be
  * told. So the client warns once, and keeps retrying.
  */
+
 import { type ErrorCode, OxideError, getErrorMessage } from '../lib/errors.ts';
 import { sanitize } from '../lib/text.ts';
 import type { Clock } from './clock.ts';

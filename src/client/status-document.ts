@@ -1,4 +1,5 @@
 /** Reads the JSON document in which a node reports its status. */
+
 import { getValueAtPath, isObject } from '../lib/validate.ts';
 import { isLoopback, tryParseAddress } from '../net/address.ts';
 import type { MemberStatus } from '../net/protocol.ts';

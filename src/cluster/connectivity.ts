@@ -1,4 +1,5 @@
 /** Reports when a peer becomes unreachable or reachable again, and explains why a node cannot reach a majority. */
+
 import type { PeerReachability } from '../net/peers/socket.ts';
 
 /** A peer is reported only after it has been unreachable for this long. */

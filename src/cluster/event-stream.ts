@@ -1,4 +1,5 @@
 /** Merges the events of all threads in time order. An event is held back until no thread can report an earlier one. */
+
 import { NOTICE } from '../node/events.ts';
 import type { PostedArrivals, RequestNote, TrafficItem } from './arrivals.ts';
 import { Listeners } from './listeners.ts';

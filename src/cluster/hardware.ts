@@ -1,4 +1,5 @@
 /** Defines the faults of a node's disk and clock for real and simulated nodes, and shares them between threads. */
+
 import { at } from '../lib/assert.ts';
 import { checkArgument } from '../lib/options.ts';
 import { expectEnum } from '../lib/validate.ts';

@@ -1,4 +1,5 @@
 /** Calls the listeners that users have registered. */
+
 import { setImmediate } from 'node:timers';
 import { checkFunction } from '../lib/options.ts';
 

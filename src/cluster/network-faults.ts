@@ -1,6 +1,7 @@
 /** Tracks the network faults that users inject: partitions, isolated nodes and link faults. */
-import { checkOptions } from '../lib/options.ts';
+
 import { OxideError } from '../lib/errors.ts';
+import { checkOptions } from '../lib/options.ts';
 import type { LinkFaultTable } from '../net/faults/faults.ts';
 import { LINK_VALIDATORS, createUnknownNodeError } from './options.ts';
 import type { ActionDetail, LinkView, LinkFaults } from './view.ts';

@@ -1,4 +1,5 @@
 /** Finds files of this package, wherever it is installed. */
+
 import { createRequire } from 'node:module';
 import { pathToFileURL } from 'node:url';
 import { getErrorCode } from '../lib/errors.ts';

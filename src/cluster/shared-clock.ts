@@ -3,6 +3,7 @@
  * them. It shows the real time since the start, without the pauses. It lies in shared memory, because a thread that
  * learned of a pause from a message would learn it late, and its election timer could run out meanwhile.
  */
+
 import { performance } from 'node:perf_hooks';
 import { at } from '../lib/assert.ts';
 

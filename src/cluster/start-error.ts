@@ -1,4 +1,5 @@
 /** Defines the error that is thrown when a node fails to start. */
+
 import { CorruptionError, StorageError } from '../lib/errors.ts';
 
 /**

@@ -1,4 +1,5 @@
 /** A pool of threads for jobs that take and return plain data. */
+
 import type { Piscina } from 'piscina';
 import { resolvePackageFile } from './package-files.ts';
 

@@ -1,4 +1,5 @@
 /** Queries on the view of a cluster that both the panels and the tour use. */
+
 import { join } from 'node:path';
 import type { ClusterView, NodeView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';

@@ -1,4 +1,5 @@
 /** The cluster of `demo --slow`: real threads in real time, with timeouts and link delays that people can follow. */
+
 import type { ClusterOptions } from '../cluster/api.ts';
 import { Cluster } from '../cluster/cluster.ts';
 

@@ -1,4 +1,5 @@
 /** The replicated commands. An encoded command is the payload of a log entry (see command-codec.ts). */
+
 import type { Budget } from './budget.ts';
 import type { Operation, OperationResult } from './operation.ts';
 

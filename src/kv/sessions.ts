@@ -2,6 +2,7 @@
  * Client sessions ensure that a retried command is applied only once (Ongaro's thesis §6.3). The table is replicated
  * state. Only applied commands change it, so every replica has the same sessions in the same order.
  */
+
 import { assert } from '../lib/assert.ts';
 import { findLowerBound } from '../lib/binary-search.ts';
 import { detachBytes } from '../lib/bytes.ts';

@@ -3,6 +3,7 @@
  * because skipping them takes time. Work is not measured in time, so that a simulation is deterministic. The work
  * differs between replicas, so it must never affect a result. budget.ts counts the work that does affect results.
  */
+
 import type { Version } from '../storage/version-engine.ts';
 
 /** `onProgress` is called after this much work, which takes a few milliseconds. */

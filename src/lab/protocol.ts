@@ -3,6 +3,7 @@
  * effects and results can all be encoded as JSON, so they can be sent through a pipe or stored in a page. Any string in
  * them may come from the student's code, and is never treated as markup.
  */
+
 import type { Language } from './languages.ts';
 
 /** A log entry. A `null` command is a no-op entry. */

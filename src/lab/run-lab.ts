@@ -3,6 +3,7 @@
  * process rather than a thread, because V8 ends the whole process when a thread runs out of memory in one large
  * allocation.
  */
+
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';

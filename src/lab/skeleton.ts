@@ -1,4 +1,5 @@
 /** The file that `oxide-kv lab init` writes. The skeletons of Python and Go are beside their adapters. */
+
 import { readFileSync } from 'node:fs';
 import { getAdapterPath } from './adapters/compile.ts';
 import { type Language, spell } from './languages.ts';

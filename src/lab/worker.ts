@@ -2,6 +2,7 @@
  * The worker process of `runLab`. The check never yields to the event loop, so the worker reports with synchronous
  * writes.
  */
+
 import { readFileSync, writeFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { performance } from 'node:perf_hooks';

@@ -1,4 +1,5 @@
 /** Binary search in a sorted array. */
+
 import { at } from './assert.ts';
 
 /**

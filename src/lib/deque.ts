@@ -1,4 +1,5 @@
 /** A bounded FIFO queue, backed by a ring buffer that grows up to the limit. */
+
 import { assert } from './assert.ts';
 
 export class Deque<T> {

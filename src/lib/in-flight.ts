@@ -7,6 +7,7 @@
  * GCs waste time copying those items. This class stores each key in a slot of a ring buffer instead, so a deleted item
  * can be collected at once.
  */
+
 import { IdMap } from './id-map.ts';
 
 const SLOTS_MIN = 16;

@@ -1,4 +1,5 @@
 /** Splits a byte stream into lines. It takes linear time for chunks of any size, and buffers at most one line. */
+
 import { assert } from './assert.ts';
 import { concatBytes } from './bytes.ts';
 

@@ -1,4 +1,5 @@
 /** Finds the word that the user probably meant, for "did you mean" hints. */
+
 import { at } from './assert.ts';
 
 /**

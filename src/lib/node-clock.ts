@@ -1,4 +1,5 @@
 /** The monotonic clock of a node, which may run faster or slower than true time. */
+
 import { assert } from './assert.ts';
 
 export class NodeClock {

@@ -1,4 +1,5 @@
 /** Checks arguments and options of the public API, and reports the first mistake in one sentence. */
+
 import { OxideError, getErrorMessage } from './errors.ts';
 import { findNearestWord } from './nearest.ts';
 import { type Validator, describeValue } from './validate.ts';

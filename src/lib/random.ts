@@ -2,6 +2,7 @@
  * Seeded pseudo-random numbers: xoshiro128** 1.1 (Blackman and Vigna, public domain), seeded by splitmix32.
  * The deterministic parts of the code have no other source of randomness, so a seed reproduces a run.
  */
+
 import { at } from './assert.ts';
 
 /**

@@ -1,4 +1,5 @@
 /** A sort that its caller can pause. */
+
 import { at } from './assert.ts';
 
 /** Sorting or merging this many items takes about a millisecond. */

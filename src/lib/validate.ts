@@ -2,6 +2,7 @@
  * Validators for untrusted values, such as arguments and results of `JSON.parse`. A validator returns the value with
  * its type, or throws an error that says what is wrong. lib/codec/schema.ts does the same for bytes.
  */
+
 import { CorruptionError } from './errors.ts';
 import { hideSecrets, sanitize } from './text.ts';
 

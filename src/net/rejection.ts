@@ -1,8 +1,9 @@
 /** Converts the state machine's rejections and the nodes' error replies into errors for the caller. */
-import { unreachable } from '../lib/assert.ts';
-import { type ErrorCode, OxideError } from '../lib/errors.ts';
+
 import { BUDGET_MESSAGES } from '../kv/budget.ts';
 import type { OperationRejection, OperationResult, QueryResult, RejectionReason } from '../kv/operation.ts';
+import { unreachable } from '../lib/assert.ts';
+import { type ErrorCode, OxideError } from '../lib/errors.ts';
 import { type ErrorReply, LIMITS } from './protocol.ts';
 
 /** The rejections that have a more specific error code than `bad_request`. */

@@ -2,9 +2,10 @@
  * The sending side of a session (thesis §6.3), at a client or a node. It numbers the writes and tracks which are still
  * pending.
  */
+
+import type { CommandSession } from '../kv/command.ts';
 import { assert } from '../lib/assert.ts';
 import type { Random } from '../lib/random.ts';
-import type { CommandSession } from '../kv/command.ts';
 
 /**
  * Ids at or above this value belong to the sessions of nodes (node/requests/proxy-session.ts), and lower ids to the

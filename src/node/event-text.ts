@@ -1,4 +1,5 @@
 /** Puts the events of the Raft core into words, for logs, traces and recorded scripts. */
+
 import { at, unreachable } from '../lib/assert.ts';
 import type { ConfigCause, DiskProblem, DropCause, LeaderAlive, RoleCause, TransferCause } from '../raft/causes.ts';
 import type { LogIndex, Term } from '../raft/entry.ts';

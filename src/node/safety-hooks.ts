@@ -2,6 +2,7 @@
  * The safety hooks are small functions that a node needs for safety, in addition to the rules of Raft. Tests and
  * lessons break one hook at a time, to show its purpose. Production always uses {@link SAFETY_HOOKS}.
  */
+
 import { StorageError } from '../lib/errors.ts';
 import { contains } from '../lib/key-range.ts';
 import type { LeaderRequest, BootId } from '../net/protocol.ts';

@@ -1,4 +1,5 @@
 /** Detects stalled writes from the node's state, since clients may have given up. The quotas report a full store. */
+
 import type { Raft } from '../raft/raft.ts';
 import type { Conditions } from './conditions.ts';
 import type { BackPressure } from './space/back-pressure.ts';

@@ -2,6 +2,7 @@
  * A node whose disk has lost votes or acknowledged entries abstains from elections until its log is restored (see
  * `Rules.mustAbstain`). The paper assumes that a disk loses nothing, so a first reading can skip this file.
  */
+
 import type { LostEntries } from './causes.ts';
 import type { NodeId } from './entry.ts';
 import type { LogReader } from './log.ts';

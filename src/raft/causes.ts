@@ -2,6 +2,7 @@
  * Why the core did what an `Event` reports. A cause holds only facts, and node/event-text.ts puts them into words. No
  * decision depends on an event, so a first reading can skip this file.
  */
+
 import type { Entry, LogIndex, NodeId, Term } from './entry.ts';
 
 type Position = Pick<Entry, 'index' | 'term'>;

@@ -3,6 +3,7 @@
  * {@link Entry} objects on demand. A node keeps hundreds of thousands of entries, and if each were a long-lived object,
  * V8's garbage collector would copy it twice before promoting it to the old generation.
  */
+
 import { at } from '../lib/assert.ts';
 import { type Entry, type Term, readEntry, readEntrySize, readEntryTerm } from './entry.ts';
 

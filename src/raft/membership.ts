@@ -3,6 +3,7 @@
  * voters goes through a joint configuration, in which majorities of both the old and the new voters must agree. This
  * file has only pure functions. The leader and the rules decide when a change is allowed.
  */
+
 import { decodeUtf8, encodeUtf8 } from '../lib/bytes.ts';
 import {
   type Validator,

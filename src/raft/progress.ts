@@ -7,10 +7,11 @@
  * snapshot   the entry at `next` is compacted, so the follower is sent a snapshot, and appends are paused
  * ```
  */
+
 import { assert, defined } from '../lib/assert.ts';
-import type { RaftSettings } from './settings.ts';
 import type { LogIndex, NodeId } from './entry.ts';
 import type { PeerProgress, ProgressMode, Round } from './messages.ts';
+import type { RaftSettings } from './settings.ts';
 
 type InflightLimits = Pick<RaftSettings, 'inflightMessagesMax' | 'inflightBytesMax'>;
 

@@ -8,6 +8,7 @@
  * Section numbers refer to the paper (Ongaro and Ousterhout, extended version, 2014), and "thesis" to Ongaro's
  * dissertation (2014).
  */
+
 import type { LogIndex, NodeId, Term } from './entry.ts';
 import type { Config, Quorums } from './membership.ts';
 import type { LeaderRound, LogMark, LogPosition, LostLog, Round } from './messages.ts';

@@ -1,4 +1,5 @@
 /** The initial state of a replica, its settings and their defaults. */
+
 import type { DelayRandomSource, IdRandomSource } from '../lib/random.ts';
 import type { Entry, NodeId } from './entry.ts';
 import type { Config } from './membership.ts';

@@ -1,16 +1,17 @@
 /**
  * The conditions that scripts, the prompt and lessons can expect or wait for. Each is a pure function of its context.
  */
+
 import { isUp } from '../cluster/cluster-view.ts';
 import type { NodeView } from '../cluster/view.ts';
+import type { ClusterView } from '../cluster/view.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
 import type { KeyspacePage, KeyspaceQuery } from '../node/requests/keyspace-reader.ts';
-import type { TimeControl } from '../sim/virtual/api.ts';
+import { parseNodeId } from '../sim/engine/selectors.ts';
+import type { HistoryStatus } from '../sim/linearizability/client-history.ts';
 import { findEntry, isSameEntry } from '../sim/trace/safety.ts';
 import type { Message, SafetyProperty } from '../sim/trace/trace.ts';
-import type { ClusterView } from '../cluster/view.ts';
-import type { HistoryStatus } from '../sim/linearizability/client-history.ts';
-import { parseNodeId } from '../sim/engine/selectors.ts';
+import type { TimeControl } from '../sim/virtual/api.ts';
 import { type TrackedWrite, findTermAt, listNodesWithWrite } from './write-outcome.ts';
 
 /**

@@ -1,4 +1,5 @@
 /** Implements the `expire` command, which ends a lease immediately. */
+
 import type { StoreClient } from '../client/store-client.ts';
 import { textToLatin1 } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';

@@ -6,12 +6,11 @@
  *
  * Each response is checked once, in bounded time and memory.
  */
+
+import type { Clock } from '../client/clock.ts';
 import { unreachable } from '../lib/assert.ts';
 import { equalBytes, encodeUtf8 } from '../lib/bytes.ts';
 import { hadNoEffect } from '../lib/errors.ts';
-import type { Clock } from '../client/clock.ts';
-import type { Explanation, ExplanationLine } from '../sim/linearizability/explanation.ts';
-import { HistoryClock, type Step } from '../sim/linearizability/history.ts';
 import {
   type History,
   type HistoryStatus,
@@ -21,6 +20,8 @@ import {
   type RequestSource,
   shortenStep,
 } from '../sim/linearizability/client-history.ts';
+import type { Explanation, ExplanationLine } from '../sim/linearizability/explanation.ts';
+import { HistoryClock, type Step } from '../sim/linearizability/history.ts';
 
 /** How many of the latest puts are remembered with their revisions. */
 const PUTS_MAX = 1000;

@@ -5,6 +5,7 @@
  * stall. This is intended, because the client may be paused in a debugger. Admission control limits the size of that
  * data, and TCP keep-alive detects a dead machine.
  */
+
 import type { Socket } from 'node:net';
 import type { ConnectionHost } from './connection.ts';
 

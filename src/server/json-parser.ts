@@ -1,6 +1,7 @@
 /**
  * A strict JSON parser (RFC 8259). It rejects duplicate names, deep nesting, lone surrogates, and numbers out of range.
  */
+
 import { OxideError } from '../lib/errors.ts';
 import { parseJson as parseJsonText, describeValue } from '../lib/validate.ts';
 

@@ -2,6 +2,7 @@
  * Splits a stream of JSON texts into objects, and emits each as soon as it is complete. It leaves validation to the
  * parser.
  */
+
 import { concatBytes } from '../lib/bytes.ts';
 import { OxideError } from '../lib/errors.ts';
 

@@ -1,4 +1,5 @@
 /** Limits the memory and the time that a partly received request may take. */
+
 import type { ConnectionAdmission } from './admission.ts';
 
 /** Tracks the received bytes of one HTTP request, or of a stream of requests. */

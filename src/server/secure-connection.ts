@@ -2,6 +2,7 @@
  * The connection of a client that speaks TLS. It waits for the handshake, and then delegates to the connection inside
  * TLS.
  */
+
 import type { Socket } from 'node:net';
 import type { Connection, ConnectionHost } from './connection.ts';
 

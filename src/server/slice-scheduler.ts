@@ -3,6 +3,7 @@
  * the node from sending heartbeats for longer than an election timeout. The outputs take turns, and each keeps the
  * order of its messages.
  */
+
 import { at } from '../lib/assert.ts';
 
 /**

@@ -4,6 +4,7 @@
  * connections are served round-robin. A turn is one iteration of the event loop, and all connections together get a
  * limited time in each turn.
  */
+
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { Deque } from '../lib/deque.ts';

@@ -16,9 +16,10 @@
  * all key-values twice: first it only counts pages, then it writes them. It keeps one page of each level of the tree in
  * memory.
  */
+
 import { assert, at } from '../lib/assert.ts';
-import { fnv64 } from '../lib/fnv64.ts';
 import { encodeUtf8, writeUint64, createView } from '../lib/bytes.ts';
+import { fnv64 } from '../lib/fnv64.ts';
 
 export const PAGE_BYTES = 4096;
 export const PAGE_HEADER_BYTES = 16;

@@ -2,6 +2,7 @@
  * Reads bbolt files (bolt-file.ts describes the format) from untrusted sources: any page size is accepted, and a file
  * may be damaged.
  */
+
 import { equalBytes, readUint64, encodeUtf8, createView } from '../lib/bytes.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { fnv64 } from '../lib/fnv64.ts';

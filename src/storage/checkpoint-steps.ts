@@ -1,4 +1,5 @@
 /** The checkpoint writer that `MemoryStore` and `LsmStore` share. */
+
 import { assert } from '../lib/assert.ts';
 import type { CheckpointWriter } from './checkpoint.ts';
 

@@ -7,6 +7,7 @@
  * `memory-store.ts` writes checkpoints to human-readable files. `lsm/lsm-store.ts` stores them as the tables of an LSM
  * tree.
  */
+
 import { formatHex32 } from '../lib/bytes.ts';
 import type { SnapshotFields, VerifyResult } from './snapshot-file.ts';
 import type { VersionEngine } from './version-engine.ts';

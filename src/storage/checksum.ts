@@ -1,6 +1,7 @@
 /**
  * Computes CRC-32 with Node.js's native function, which on large inputs is several times as fast as the one in `lib`.
  */
+
 import { crc32 as nativeCrc32 } from 'node:zlib';
 import { crc32 as portableCrc32 } from '../lib/crc32.ts';
 

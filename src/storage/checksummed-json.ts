@@ -4,10 +4,11 @@
  *
  * `{"format":9,…,"crc32":"1a2b3c4d"}`
  */
+
 import { toLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../lib/bytes.ts';
-import { crc32 } from './checksum.ts';
 import { CorruptionError } from '../lib/errors.ts';
 import { type Validator, tryValidate, expectObject, parseJson } from '../lib/validate.ts';
+import { crc32 } from './checksum.ts';
 import { OtherFormatError, describeOtherFormat, readFile, replaceFile } from './files.ts';
 import type { FileSystem } from './fs.ts';
 

@@ -1,4 +1,5 @@
 /** Reads and durably replaces whole files. */
+
 import { decodeUtf8 } from '../lib/bytes.ts';
 import { CorruptionError, StorageError, getExhaustedResource } from '../lib/errors.ts';
 import { runToEnd } from '../lib/run-to-end.ts';

@@ -2,6 +2,7 @@
  * Lists all versions of a store in revision order, for backups. Engines keep versions in key order, so the versions are
  * sorted first, in short steps.
  */
+
 import { sortInSteps } from '../lib/sort-in-steps.ts';
 import { type History, type Version, isTombstone, compareRevisions } from './version-engine.ts';
 

@@ -9,6 +9,7 @@
  * snapshots/incoming-<index>-<term>-<bytes>-<crc32 of all bytes>.part
  * ```
  */
+
 import { assert, defined } from '../lib/assert.ts';
 import { formatHex32 } from '../lib/bytes.ts';
 import { StorageError } from '../lib/errors.ts';

@@ -1,4 +1,5 @@
 /** Opens the checkpoint store of the chosen engine. Only this file knows where each engine keeps its files. */
+
 import { unreachable } from '../lib/assert.ts';
 import type { CheckpointStore } from './checkpoint.ts';
 import type { FileSystem } from './fs.ts';

@@ -9,6 +9,7 @@
  * cannot be used instead, because the log entries after the older snapshot may have been compacted. Incoming snapshots
  * have other names (incoming-snapshot.ts).
  */
+
 import { assert } from '../lib/assert.ts';
 import { StorageError } from '../lib/errors.ts';
 import type { SnapshotIdentity } from './checkpoint.ts';

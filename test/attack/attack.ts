@@ -2,6 +2,7 @@
  * `npm run tool -- attack` runs three fault injection tests, called attacks, against the storage layer: power cuts,
  * failing file system calls, and bit rot. It prints a table of results for each.
  */
+
 import { parseArgs } from 'node:util';
 import { type CrashResult, FULL_CRASH_LIMITS, attackByCrashes } from './crash-attack.ts';
 import { type FaultResult, attackByFaults } from './fault-attack.ts';

@@ -1,4 +1,5 @@
 /** A deliberately broken store, which proves that the attacks can detect the bugs that they look for. */
+
 import { decodeUtf8, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readFile } from '../../src/storage/files.ts';

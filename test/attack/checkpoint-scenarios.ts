@@ -2,11 +2,12 @@
  * Scenarios for both checkpoint stores (memory and LSM tree). After a restart, the newest checkpoint and all MVCC
  * versions are compared with what was written.
  */
-import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+
 import { IncompleteFileChangeError, StorageError } from '../../src/lib/errors.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { Checkpoint, CheckpointStore, IncomingCheckpoint } from '../../src/storage/checkpoint.ts';
-import type { FileSystem } from '../../src/storage/fs.ts';
 import type { SnapshotIdentity } from '../../src/storage/checkpoint.ts';
+import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS, type LsmOptions } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';

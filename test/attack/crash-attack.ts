@@ -3,13 +3,14 @@
  * storage is then restarted from every disk image that a power cut could have left. In a nested attack, such a restart
  * is itself interrupted by a power cut.
  */
+
 import { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { generateCrashStates } from './crash-states.ts';
 import { RecordingFileSystem } from './effects.ts';
 import { type DiskImage, restoreDisk, hashImage, captureImage } from './images.ts';
-import { limitCalls, formatError, restartAndVerify } from './restart.ts';
 import { type CandidateRange, type Scenario, Oracle, checkContents } from './oracle.ts';
+import { limitCalls, formatError, restartAndVerify } from './restart.ts';
 
 /** Limits how many disk images are tested. */
 export interface CrashLimits {

@@ -4,6 +4,7 @@
  * prefix, or any of its sectors of 512 or 4096 bytes. The file may still have grown to its new size, with zeros in
  * place of the lost bytes.
  */
+
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import type { Change, Effect } from './effects.ts';

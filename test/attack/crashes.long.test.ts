@@ -1,6 +1,7 @@
 /**
  * Runs a sample of the power cuts of `npm run tool -- attack`, with a few disk images for each effect of each scenario.
  */
+
 import { describe, expect, test } from 'vitest';
 import { BROKEN_SCENARIO } from './broken-store.ts';
 import { SAMPLE_CRASH_LIMITS, attackByCrashes } from './crash-attack.ts';

@@ -1,6 +1,7 @@
 /** Scenarios for the data directory and its metadata files, node.json and peers.json. */
-import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
+
 import { PeerStore } from '../../src/node/peers/peer-store.ts';
+import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { readIdentity, type NodeIdentity, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { type Scenario, type Oracle, Violation } from './oracle.ts';

@@ -2,6 +2,7 @@
  * Records each effect that a program has on a disk, such as a write, a sync or a rename. Between the effects it records
  * which contents a restart is allowed to recover.
  */
+
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { File, FileSystem } from '../../src/storage/fs.ts';
 import { getParentDirectory, normalizePath } from './images.ts';

@@ -4,6 +4,7 @@
  * votes and entries that the follower has acknowledged must survive each restart, and resource exhaustion must never
  * stop the follower permanently.
  */
+
 import { at } from '../../src/lib/assert.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';

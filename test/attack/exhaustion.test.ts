@@ -1,4 +1,5 @@
 /** Runs the resource exhaustion attack, with a few fixed seeds and with many others. */
+
 import { test } from 'vitest';
 import { listSeeds } from '../support/seed.ts';
 import { LONG } from '../support/tags.ts';

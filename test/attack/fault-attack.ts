@@ -3,12 +3,13 @@
  * all later calls fail too. The storage may report the error or recover. It must never return wrong data, throw an
  * unexpected error, or lose anything that it has acknowledged. SQLite calls this "anomaly testing".
  */
-import { type Call, type CrashFileSystem, type Fault, type CallInterceptor } from '../../src/sim/engine/disk.ts';
+
 import { Random } from '../../src/lib/random.ts';
+import { type Call, type CrashFileSystem, type Fault, type CallInterceptor } from '../../src/sim/engine/disk.ts';
 import { createInitialImage } from './crash-attack.ts';
 import { type DiskImage, restoreDisk } from './images.ts';
-import { isExpectedError, formatError, restartAndVerify } from './restart.ts';
 import { type Scenario, Oracle, Violation, checkContents } from './oracle.ts';
+import { isExpectedError, formatError, restartAndVerify } from './restart.ts';
 
 /** A kind of disk error. `createFault` returns undefined for a call that cannot fail in this way. */
 interface FaultKind {

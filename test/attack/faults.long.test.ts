@@ -2,6 +2,7 @@
  * Runs a sample of the attack that makes file system calls fail, with every kind of disk error.
  * `npm run tool -- attack` runs the full attack.
  */
+
 import { describe, expect, test } from 'vitest';
 import { BROKEN_SCENARIO } from './broken-store.ts';
 import { attackByFaults } from './fault-attack.ts';

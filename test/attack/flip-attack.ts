@@ -3,10 +3,11 @@
  * must then fail with an error, or return what was written. The exception is a log, which may lose its last records if
  * nothing on disk proves that those records were durable.
  */
-import { type DiskImage, restoreDisk } from './images.ts';
-import { isExpectedError, formatError } from './restart.ts';
-import { Violation } from './oracle.ts';
+
 import type { FileSystem } from '../../src/storage/fs.ts';
+import { type DiskImage, restoreDisk } from './images.ts';
+import { Violation } from './oracle.ts';
+import { isExpectedError, formatError } from './restart.ts';
 
 /** A file to damage. The other files of the image stay intact. */
 export interface FlipTarget {

@@ -1,6 +1,7 @@
 /**
  * Creates the files that {@link attackByFlips} damages: one of each kind that the storage writes, most of about 4 KiB.
  */
+
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { PeerStore } from '../../src/node/peers/peer-store.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
@@ -12,11 +13,11 @@ import { DEFAULT_LSM_OPTIONS } from '../../src/storage/lsm/table-format.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { RECORD_HEADER_BYTES } from '../../src/storage/wal/record.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
+import { TAG } from '../storage/wal/support.ts';
 import type { FlipTarget } from './flip-attack.ts';
 import { captureImage } from './images.ts';
 import { createExampleNode } from './node-scenarios.ts';
 import { formatContents, writeVersionBatch } from './versions.ts';
-import { TAG } from '../storage/wal/support.ts';
 
 const FILE_BYTES = 4096;
 const DIRECTORY = 'data';

@@ -1,4 +1,5 @@
 /** Runs a sample of the bit flips and truncations of `npm run tool -- attack`, for each kind of file. */
+
 import { describe, expect, test } from 'vitest';
 import { createBrokenTarget } from './broken-store.ts';
 import { attackByFlips } from './flip-attack.ts';

@@ -2,6 +2,7 @@
  * Disk images, which hold the paths and bytes of a disk as plain data, and their conversion to and from simulated
  * disks.
  */
+
 import { createHash } from 'node:crypto';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 

@@ -2,12 +2,13 @@
  * Scenarios for the write-ahead log. After each crash and restart, the oracle checks the texts of the recovered
  * records.
  */
+
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { type Scenario, type Oracle, Violation } from './oracle.ts';
 import { TAG } from '../storage/wal/support.ts';
+import { type Scenario, type Oracle, Violation } from './oracle.ts';
 
 const DIRECTORY = 'wal';
 

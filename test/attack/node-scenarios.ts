@@ -2,20 +2,21 @@
  * Scenarios for a single-node cluster. They test the log, the state machine and the checkpoints together, by comparing
  * the key-values of the node.
  */
+
 import { createPut } from '../../src/kv/operation.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import type { NodeEnv } from '../../src/node/env.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { SoloNode } from '../node/solo.ts';
+import { READ_ALL, extractKeyValues } from '../support/read-all.ts';
 import { TINY_LSM_OPTIONS } from './checkpoint-scenarios.ts';
 import { type Scenario, type Oracle, Violation } from './oracle.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
-import { READ_ALL, extractKeyValues } from '../support/read-all.ts';
 
 const SNAPSHOT_ENTRIES = 5;
 const SEGMENT_BYTES = 400;

@@ -3,6 +3,7 @@
  * before the call that may write them. Older contents are no longer allowed once the storage has reported that the new
  * ones are durable.
  */
+
 import { StorageError } from '../../src/lib/errors.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';

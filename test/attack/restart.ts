@@ -2,6 +2,7 @@
  * Restarts the storage from a disk, and checks that repeated restarts find the same contents, even with power cuts in
  * between.
  */
+
 import { CorruptionError, OxideError, StorageError } from '../../src/lib/errors.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { crashWorstCase } from '../support/disk-faults.ts';

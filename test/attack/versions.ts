@@ -1,6 +1,7 @@
 /** Writes MVCC versions to a storage engine, and formats the contents of an engine as text for comparison. */
-import { crc32 } from '../../src/lib/crc32.ts';
+
 import { fromLatin1 } from '../../src/lib/bytes.ts';
+import { crc32 } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { Checkpoint, CheckpointStore } from '../../src/storage/checkpoint.ts';
 import type { Version, VersionEngine } from '../../src/storage/version-engine.ts';

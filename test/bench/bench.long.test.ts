@@ -1,4 +1,5 @@
 /** Runs the benchmark with few keys. The tests check that it measures and cleans up, and never how fast a store is. */
+
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
@@ -9,9 +10,9 @@ import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requireLinux } from '../support/requirements.ts';
+import { DEEP } from '../support/tags.ts';
 import { type Load, LoadRunner } from './load-runner.ts';
 import { PORT_COUNT, StoreCluster, findExecutable } from './store-cluster.ts';
-import { DEEP } from '../support/tags.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const BUNDLE = join(ROOT, 'dist/test/bench/bundle.js');

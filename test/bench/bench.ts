@@ -2,6 +2,7 @@
  * `npm run bench` puts the same gRPC load on three processes of etcd and of each engine, and prints the figures as
  * Markdown.
  */
+
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { cpus, tmpdir } from 'node:os';

@@ -1,9 +1,10 @@
 /** `npm run tool -- corpus` renews the seeds with which the tests catch the mutants (test/support/corpus.ts). */
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
+import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { type CorpusEntry, formatCorpus, parseCorpus } from '../support/corpus.ts';
 import { chooseProfiles } from './mutant-search.ts';
 

@@ -2,6 +2,7 @@
  * A client for etcd's gRPC API on Node.js's own HTTP/2. It returns responses undecoded, so that it takes little CPU
  * time.
  */
+
 import { type ClientHttp2Session, type IncomingHttpHeaders, connect } from 'node:http2';
 import type { ProtobufCodec } from '../../src/lib/codec/protobuf.ts';
 import type { DeepPartial } from '../../src/lib/codec/schema.ts';

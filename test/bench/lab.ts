@@ -2,6 +2,7 @@
  * `npm run tool -- lab` measures whether the lab finds every known bug, how long it takes to find each, and whether it
  * wrongly rejects a correct solution.
  */
+
 import { parseArgs } from 'node:util';
 import type { LabResult } from '../../src/lab/protocol.ts';
 import { BUGS, DEVIATIONS } from '../lab/bugs.ts';

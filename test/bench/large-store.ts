@@ -1,4 +1,5 @@
 /** Fills a store with many keys, and measures what reading them costs. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { TXN_OPERATIONS_MAX } from '../../src/kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../src/lib/codec/schema.ts';

@@ -1,4 +1,5 @@
 /** The requests of the workloads. A large response is checked only by its size, which takes no CPU time. */
+
 import { at } from '../../src/lib/assert.ts';
 import { getPrefixEnd } from '../../src/lib/bytes.ts';
 import * as etcd from '../../src/net/grpc/etcd-messages.ts';

@@ -2,6 +2,7 @@
  * A gRPC connection for the load of a benchmark. It writes HTTP/2 frames itself, and does not join the parts of a
  * response, because `node:http2` would need more CPU time for a request than the store does.
  */
+
 import { type Socket, connect } from 'node:net';
 import { PREFIX_BYTES } from '../../src/net/grpc/grpc-frames.ts';
 import { Flag, FrameType, Setting } from '../../src/net/http2/frames.ts';

@@ -1,4 +1,5 @@
 /** Puts one load on one cluster, turn by turn, and measures it. */
+
 import { at } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 import { LoadClient } from './load-client.ts';

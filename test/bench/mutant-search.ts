@@ -3,10 +3,11 @@
  * around it (src/node/safety-hooks.ts). Simulations run with one seed after another until a check fails. If the
  * simulator missed a mutant, a simulation that passes would prove nothing.
  */
+
 import { cpus } from 'node:os';
-import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
-import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
+import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
+import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 
 /** The effort that it took to catch one mutant. */
 export interface CaughtMutant {

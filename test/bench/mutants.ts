@@ -1,4 +1,5 @@
 /** `npm run tool -- mutants` prints a table of all mutants, with the effort that it took to catch each. */
+
 import { parseArgs } from 'node:util';
 import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { searchMutants } from './mutant-search.ts';

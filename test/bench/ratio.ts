@@ -1,4 +1,5 @@
 /** Compares the figures of two stores that took turns, and says whether the difference is more than noise. */
+
 import { at } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';
 

@@ -1,4 +1,5 @@
 /** Writes single keys, and measures how long a failover holds up such a write. */
+
 import { PutRequest, PutResponse } from '../../src/net/grpc/etcd-messages.ts';
 import { type Connection, type GrpcRequest, createRequest } from './grpc.ts';
 import { NODE_IDS, type StoreCluster } from './store-cluster.ts';

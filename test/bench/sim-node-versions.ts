@@ -3,11 +3,12 @@
  * by default), and compares the hashes of all events. The hashes must be equal, because a seed can only be replayed if
  * its run does not depend on the runtime.
  */
+
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
+import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import { installNode } from '../support/npm-packages.ts';
 
 const SEEDS: readonly { readonly profile: ProfileName; readonly count: number }[] = [

@@ -1,4 +1,5 @@
 /** `npm run tool -- soak` shows whether the memory of a cluster keeps growing under a steady load. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Runs three processes of etcd or of Oxide-KV on loopback, with their default settings. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, readdirSync } from 'node:fs';

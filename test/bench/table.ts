@@ -1,4 +1,5 @@
 /** Collects the figures of the benchmark, and formats them as Markdown. */
+
 import { type Comparison, ROUNDS_MIN, combineRounds, compareRounds } from './ratio.ts';
 
 export interface Row {

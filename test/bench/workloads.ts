@@ -1,4 +1,5 @@
 /** The workloads of the benchmark. `npm run bench -- --only NAME` runs one of them. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findLowerBound } from '../../src/lib/binary-search.ts';
 import { Random } from '../../src/lib/random.ts';

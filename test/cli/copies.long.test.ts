@@ -3,6 +3,7 @@
  * is still running. Then the node is restored from the outdated copy twice. The second time, its peers have seen it
  * restart since the copy was made, so they reject it.
  */
+
 import { cpSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';

@@ -1,4 +1,5 @@
 /** Tests early elections with real processes and threads. The election timeout is so long that it never fires. */
+
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -1,4 +1,5 @@
 /** Fills the heap and the disk of three real nodes, while clients hold a lock, renew a lease and watch. */
+
 import { execFileSync } from 'node:child_process';
 import { statfsSync } from 'node:fs';
 import { join } from 'node:path';

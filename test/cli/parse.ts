@@ -1,9 +1,10 @@
 /** Parses command lines without running the commands. */
+
 import { type CommandUnknownOpts, CommanderError } from '@commander-js/extra-typings';
-import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { type NodeFlags, parseNodeOptions } from '../../src/cli/commands/node.ts';
 import { CLI_COMMANDS, createProgram } from '../../src/cli/program.ts';
 import { convertCommanderError, normalizeWords } from '../../src/cli/usage.ts';
+import type { StandaloneNodeOptions } from '../../src/cluster/standalone-node.ts';
 import { createFakeContext } from './fake-context.ts';
 
 const MODULES = new Map(await Promise.all(CLI_COMMANDS.map(async ([name, , load]) => [name, await load()] as const)));

@@ -2,6 +2,7 @@
  * Checks that a node writes finished replies and watch events before it blocks in a sync. The test holds the syncs of
  * real processes.
  */
+
 import { once } from 'node:events';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { request as requestHttp } from 'node:http';

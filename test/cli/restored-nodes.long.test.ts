@@ -1,4 +1,5 @@
 /** Starts the nodes of a restored cluster as separate processes, and repairs it as the operations guide says. */
+
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { DISPUTE_TEXT } from '../../src/net/request-kinds.ts';

@@ -1,4 +1,5 @@
 /** Starts `oxide-kv serve` in its own process, and waits until it is ready. */
+
 import { expect } from 'vitest';
 import { findFreePorts } from '../support/ports.ts';
 import { CliProcess } from './processes.ts';

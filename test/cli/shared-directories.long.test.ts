@@ -1,4 +1,5 @@
 /** In a directory that several users share, no name is fixed, and the file of another user decides nothing. */
+
 import { execFileSync } from 'node:child_process';
 import { chmodSync, lchownSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Tests how client calls handle an `AbortSignal`. One signal may be long-lived, and may cancel many calls at once. */
+
 import { getEventListeners } from 'node:events';
 import { expect, test } from 'vitest';
 import { runAbortable } from '../../src/client/abort.ts';

@@ -1,4 +1,5 @@
 /** Tests clients whose own certificate has expired, or is renewed while they run. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';

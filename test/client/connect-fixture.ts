@@ -1,10 +1,11 @@
 /** A real server that is backed by an in-memory node, for the tests of the remote client. */
+
 import { beforeEach } from 'vitest';
 import { type ConnectOptions, type RemoteClient, connect } from '../../src/client/connect.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService, STATUS as FULL_STATUS } from '../server/fake-service.ts';
-import { type UnaryService, getServerEndpoint, closeLater, openServer } from './servers.ts';
 import { LONG_TIMEOUT } from '../support/client-timeouts.ts';
+import { type UnaryService, getServerEndpoint, closeLater, openServer } from './servers.ts';
 
 export let service: FakeService;
 export let server: NodeServer;

@@ -1,4 +1,5 @@
 /** Tests `increment()` against a fake node that reports conflicts. */
+
 import { expect, test } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';

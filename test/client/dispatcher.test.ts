@@ -1,4 +1,5 @@
 /** Tests that the requests of one client do not slow each other down. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { Dispatcher } from '../../src/client/dispatcher.ts';
 import { PortTransport } from '../../src/client/port-transport.ts';

@@ -1,4 +1,5 @@
 /** Tests the per-key queues of transactions, with fake timers. */
+
 import { expect, test } from 'vitest';
 import { KeyQueues } from '../../src/client/key-queue.ts';
 import { FAKE_CLOCK, Outcome, useFakeTimers, advanceTime } from './support.ts';

@@ -1,4 +1,5 @@
 /** Tests `lock()` against a fake node, with process pauses and with late or lost responses. */
+
 import { expect, test } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';

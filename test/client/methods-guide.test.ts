@@ -1,4 +1,5 @@
 /** Compares the table of methods in the client's guide with the types and docstrings in api.ts. */
+
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 

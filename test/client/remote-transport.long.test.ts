@@ -1,4 +1,5 @@
 /** Tests that the remote transport refreshes its member list, and never switches to another cluster. */
+
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -7,9 +8,9 @@ import { RemoteTransport } from '../../src/client/remote-transport.ts';
 import { at } from '../../src/lib/assert.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
+import { FakeService, STATUS } from '../server/fake-service.ts';
 import { startServer } from '../server/start-server.ts';
 import { ClientTimeouts, LONG_TIMEOUT } from '../support/client-timeouts.ts';
-import { FakeService, STATUS } from '../server/fake-service.ts';
 import { until } from '../support/until.ts';
 import { getServerEndpoint, closeLater, findUnusedEndpoint, openServer } from './servers.ts';
 

@@ -1,8 +1,9 @@
 /** Tests that a watch over TCP resumes at another node when its node stops or hangs. */
+
 import { expect, test } from 'vitest';
+import { FakeService } from '../server/fake-service.ts';
 import { startServer } from '../server/start-server.ts';
 import { connectWithRetries } from '../support/connect.ts';
-import { FakeService } from '../server/fake-service.ts';
 
 const VALUE = Buffer.from('v');
 

@@ -1,4 +1,5 @@
 /** Tests which failures make a lock or a watch warn while it keeps retrying, against a fake node. */
+
 import { expect, test, vi } from 'vitest';
 import { RetryWarnings } from '../../src/client/retry-warnings.ts';
 import { type ErrorCode, OxideError } from '../../src/lib/errors.ts';

@@ -1,9 +1,10 @@
 /** Tests that a scan returns all keys, however many there are, and requests no more than it needs. */
+
 import { expect, test } from 'vitest';
 import { PagedScan, readPages } from '../../src/client/scan.ts';
+import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
-import type { PageQuery, Query, QueryResult } from '../../src/kv/operation.ts';
 
 const COMMON_FIELDS = { createRevision: 2, modRevision: 2, version: 1, lease: 0n, value: new Uint8Array(1) };
 

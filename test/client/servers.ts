@@ -1,4 +1,5 @@
 /** Real and misbehaving servers for the tests of the remote client. */
+
 import { type AddressInfo, type Socket, createServer } from 'node:net';
 import { onTestFinished } from 'vitest';
 import type { NodeService } from '../../src/net/protocol.ts';

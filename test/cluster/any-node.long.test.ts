@@ -2,6 +2,7 @@
  * Tests that every node of a real cluster serves clients that neither look for the leader nor open sessions.
  * test/node/requests/any-node.test.ts tests the same in virtual time.
  */
+
 import { expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { type RawConnection, openRawConnection } from '../server/raw-connection.ts';

@@ -2,6 +2,7 @@
  * Tests the budget that limits how much work one log entry may cause, with the production limits and on real nodes.
  * Every client protocol reports an exceeded budget, and clients split large deletions into batches.
  */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { sharded } from '../../src/client/sharding/sharded.ts';

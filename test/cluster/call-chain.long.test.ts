@@ -1,6 +1,7 @@
 /** Chains random calls of a cluster, and checks that each keeps its promise, so that the next one is safe. */
-import { existsSync } from 'node:fs';
+
 import { Socket } from 'node:dgram';
+import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
 import { expect, onTestFailed, onTestFinished, test, vi } from 'vitest';

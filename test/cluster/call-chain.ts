@@ -2,6 +2,7 @@
  * Plays a user's test suite whose tests share one cluster. Each test makes a few random calls, of which some overlap or
  * fail, and `reset()` follows it.
  */
+
 import { expect } from 'vitest';
 import { StoreClient } from '../../src/client/store-client.ts';
 import type { ClusterHandle, ClusterNode } from '../../src/cluster/api.ts';

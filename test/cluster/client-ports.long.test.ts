@@ -1,4 +1,5 @@
 /** Tests the client ports of real nodes, both in a cluster of threads and standalone. */
+
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { createServer } from 'node:net';

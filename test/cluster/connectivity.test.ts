@@ -1,4 +1,5 @@
 /** Tests the messages that a node logs about unreachable peers. */
+
 import { expect, test } from 'vitest';
 import { ReachabilityMonitor } from '../../src/cluster/connectivity.ts';
 import type { PeerReachability } from '../../src/net/peers/socket.ts';

@@ -1,4 +1,5 @@
 /** Crashes nodes repeatedly while clients write. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';

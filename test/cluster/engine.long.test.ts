@@ -2,6 +2,7 @@
  * Tests that a cluster records its storage engine and refuses to start with another one, and how the LSM engine handles
  * damaged tables.
  */
+
 import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

@@ -2,6 +2,7 @@
  * Tests the calls of a cluster that cannot succeed, and what `reset()` makes of them. Real and simulated clusters share
  * this code, and in virtual time a fault can hit an exact phase of a change.
  */
+
 import { describe, expect, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';
 import type { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';

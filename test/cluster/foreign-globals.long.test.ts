@@ -1,4 +1,5 @@
 /** Tests a cluster in a program whose globals a test runner has replaced, with fake timers or with jsdom. */
+
 import { describe, expect, test } from 'vitest';
 import { runProgram } from './support.ts';
 

@@ -1,4 +1,5 @@
 /** Tests disk and clock faults on real nodes. */
+
 import { describe, expect, test } from 'vitest';
 import type { Cluster } from '../../src/cluster/cluster.ts';
 import { at } from '../../src/lib/assert.ts';

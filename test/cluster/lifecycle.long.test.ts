@@ -1,6 +1,7 @@
 /**
  * Tests that stopping a cluster leaks nothing and settles all pending calls, and that a failed start gives its reason.
  */
+
 import {
   cpSync,
   existsSync,

@@ -1,6 +1,7 @@
 /**
  * Runs each of the long fault tests in test/live for a few seconds, to check that they work and that nothing is lost.
  */
+
 import { describe, expect, test } from 'vitest';
 import { measureFailover } from '../live/failover-run.ts';
 import { measureMemberChanges } from '../live/members-run.ts';
@@ -8,9 +9,9 @@ import { countElections } from '../live/spurious-elections-run.ts';
 import type { TargetMode } from '../live/targets.ts';
 import { type TortureResult, torture } from '../live/torture-run.ts';
 import { SEED } from '../support/seed.ts';
+import { DEEP } from '../support/tags.ts';
 import { crashRepeatedly } from './crash-loop.ts';
 import { startCluster } from './support.ts';
-import { DEEP } from '../support/tags.ts';
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 

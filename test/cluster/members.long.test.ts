@@ -2,6 +2,7 @@
  * Tests adding, removing and replacing the members of a cluster of real threads, and that the changes survive a
  * restart.
  */
+
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

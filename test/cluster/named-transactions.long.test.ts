@@ -2,6 +2,7 @@
  * Tests the JSON-lines requests `BeginTx`, `DecideTx` and `AbortTx` against a real cluster. They identify a transaction
  * by a `tx_id` that the client chooses.
  */
+
 import { beforeEach, describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { sendLine, sharedCluster } from './support.ts';

@@ -1,4 +1,5 @@
 /** Tests that frozen threads and failing links cause no lost write, no stale read and no unnecessary election. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { describe, expect, test } from 'vitest';
 import { sleepFor } from '../../src/client/clock.ts';

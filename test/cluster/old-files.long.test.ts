@@ -1,4 +1,5 @@
 /** Tests the renewal of old files, and reading past the system's cache, on a real disk. */
+
 import nodeFs, { readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';

@@ -1,14 +1,15 @@
 /** Tests invalid options from untyped JavaScript. Each mistake gets a one-sentence error before anything starts. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import { checkOptions } from '../../src/lib/options.ts';
 import {
   ADD_NODE_VALIDATORS,
   CLIENT_VALIDATORS,
   LINK_VALIDATORS,
   checkClusterOptions,
 } from '../../src/cluster/options.ts';
+import { checkOptions } from '../../src/lib/options.ts';
 
 /** The options are given as JSON to bypass the type checker. */
 test.each([

@@ -1,4 +1,5 @@
 /** Tests the reservation of client ports for clusters that start at the same time. */
+
 import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';

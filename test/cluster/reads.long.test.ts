@@ -1,4 +1,5 @@
 /** Tests that reads are linearizable at every node of a real cluster. */
+
 import { describe, expect, test } from 'vitest';
 import { Cluster } from '../../src/index.ts';
 

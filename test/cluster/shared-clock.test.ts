@@ -1,4 +1,5 @@
 /** Tests the clock that the demo's threads share. Two instances on one buffer stand for two threads. */
+
 import { performance } from 'node:perf_hooks';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { SharedClock } from '../../src/cluster/shared-clock.ts';

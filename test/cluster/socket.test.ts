@@ -1,7 +1,8 @@
 /** Tests how the transport between processes reconnects to a peer that comes back online. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
-import type { Envelope } from '../../src/net/protocol.ts';
 import { SocketTransport } from '../../src/net/peers/socket.ts';
+import type { Envelope } from '../../src/net/protocol.ts';
 import { HELLO } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { until } from '../support/until.ts';

@@ -1,4 +1,5 @@
 /** Worker threads run bundled code. Tests that source maps map their stack traces back to `src/`. */
+
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';

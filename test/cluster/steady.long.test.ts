@@ -2,6 +2,7 @@
  * Tests real threads and processes on slow disks and busy machines, with what the profile `steady` of the simulator
  * cannot show.
  */
+
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';

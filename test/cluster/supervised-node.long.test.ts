@@ -1,4 +1,5 @@
 /** Tests the supervisor's calls to the thread of a node. */
+
 import { once } from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
 import threads from 'node:worker_threads';

@@ -2,6 +2,7 @@
  * Helpers for the tests of real clusters: starting a cluster that stops when the test ends, waiting for its nodes,
  * and sending JSON-lines requests.
  */
+
 import { execFile } from 'node:child_process';
 import { connect } from 'node:net';
 import { afterAll, expect, onTestFinished } from 'vitest';

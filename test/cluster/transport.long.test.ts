@@ -1,4 +1,5 @@
 /** A cluster behaves the same whether its threads are connected by MessageChannel or by sockets. */
+
 import { once } from 'node:events';
 import { type Server, type Socket, connect, createServer } from 'node:net';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';

@@ -2,8 +2,8 @@
  * Injects a disk error or a power cut at every file system call of a checkpoint. Afterwards, either the old or the new
  * checkpoint must be intact.
  */
-import { describe, expect, test } from 'vitest';
 
+import { describe, expect, test } from 'vitest';
 import { IncompleteFileChangeError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../src/sim/engine/disk.ts';
@@ -21,9 +21,9 @@ import {
   saveCheckpoint,
   writeRandomVersions,
 } from '../support/checkpoints.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 import { scaleIterations } from '../support/iterations.ts';
 import { VersionWriter, collectResults } from '../support/version-model.ts';
-import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 const FAULTS: readonly Fault[] = [
   { kind: 'powerCut' },

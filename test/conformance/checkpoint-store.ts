@@ -2,15 +2,16 @@
  * The conformance suite for {@link CheckpointStore}. It runs on a simulated disk that loses unsynced writes. Each
  * implementation's test file runs this suite.
  */
-import { describe, expect, test } from 'vitest';
 
+import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
-import { UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
+import { UNSYNCED_BYTES_MAX } from '../../src/storage/incoming-snapshot.ts';
 import {
   DIRECTORY,
   type StoreFactory,
@@ -27,10 +28,9 @@ import {
   transfer,
   verifyIncoming,
 } from '../support/checkpoints.ts';
-import { ALL_KEYS } from '../../src/lib/key-range.ts';
+import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 import { LATEST_REVISION, VersionWriter, collectResults, finishBackgroundWork } from '../support/version-model.ts';
 import { describeCheckpointCrashes } from './checkpoint-crashes.ts';
-import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
 
 /**
  * A checkpoint stores the serialized state machine as lines of text. These lines could confuse a line-based file

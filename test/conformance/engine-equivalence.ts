@@ -1,6 +1,6 @@
 /** Two engines that run the same random sequences of operations must return the same results. */
-import { describe, expect, test } from 'vitest';
 
+import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { type EngineFactory, RandomScenario } from '../support/version-model.ts';
 

@@ -1,6 +1,6 @@
 /** The conformance suite for {@link FileSystem}. Each implementation's test file runs this suite. */
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';

@@ -2,8 +2,9 @@
  * The conformance suite for {@link Transport}. Each implementation's test file runs this suite, and provides two
  * connected nodes with the ids 1 and 2.
  */
-import { createPut } from '../../src/kv/operation.ts';
+
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { createPut } from '../../src/kv/operation.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Envelope, Transport } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';

@@ -1,6 +1,6 @@
 /** The conformance suite for {@link VersionEngine}. Each implementation's test file runs this suite. */
-import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { fromLatin1, toLatin1, textToLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';

@@ -1,4 +1,5 @@
 /** Tests `run until` on the real cluster of the demo. */
+
 import { PassThrough } from 'node:stream';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';

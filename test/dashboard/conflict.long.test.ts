@@ -2,6 +2,7 @@
  * Without the election restriction, a stale node wins, and its follower stops to keep its committed entries. Every
  * place that shows this follower must name the conflict, and none may blame its disk.
  */
+
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
 import { adviseRepairs, createContext } from '../../src/dashboard/input/actions.ts';

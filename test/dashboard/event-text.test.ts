@@ -1,4 +1,5 @@
 /** Tests the lines that the dashboard shows for the events of a cluster. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';

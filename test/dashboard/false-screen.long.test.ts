@@ -7,6 +7,7 @@
  * A seed determines the clusters, the order of the inputs and the random choices, but not the timing of the threads.
  * `SEED=7` in the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
  */
+
 import { expect, test } from 'vitest';
 import { HOTKEYS } from '../../src/dashboard/input/actions.ts';
 import { at, defined } from '../../src/lib/assert.ts';

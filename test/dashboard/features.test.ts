@@ -1,4 +1,5 @@
 /** Tests that the dashboard shows how reads are confirmed, and what the LSM engine does. */
+
 import { expect, test } from 'vitest';
 import { listWaitingReads } from '../../src/dashboard/queries.ts';
 import { LONG } from '../support/tags.ts';

@@ -1,4 +1,5 @@
 /** Checks the layout of the frames that the dashboard renders. */
+
 import { expect } from 'vitest';
 import { HOTKEYS } from '../../src/dashboard/input/actions.ts';
 import { measureWidth } from '../../src/dashboard/terminal/text.ts';

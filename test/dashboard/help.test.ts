@@ -1,4 +1,5 @@
 /** Checks that no key is missing from the help, however little room it has. */
+
 import { expect, test } from 'vitest';
 import { handleKey } from '../../src/dashboard/input/keys.ts';
 import type { DashboardState } from '../../src/dashboard/state/dashboard-state.ts';

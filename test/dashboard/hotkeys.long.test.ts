@@ -1,4 +1,5 @@
 /** Tests every hotkey of the built demo, on a real cluster in a real terminal. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';

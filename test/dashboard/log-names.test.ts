@@ -1,4 +1,5 @@
 /** Tests that the cells of the logs name the user's writes, and what gives way to the names. */
+
 import { expect, test } from 'vitest';
 import { LONG } from '../support/tags.ts';
 import { expectWellFormed, SIZES } from './frames.ts';

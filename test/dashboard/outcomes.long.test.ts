@@ -1,10 +1,11 @@
 /** Tests the line that states the outcome of a fault, on simulated clusters. */
+
 import { setImmediate } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { compactHistory } from '../../src/cluster/shared-methods.ts';
 import { CommandRunner } from '../../src/dashboard/input/command-runner.ts';
 import { type Outcome, Outcomes } from '../../src/dashboard/outcome/outcomes.ts';
 import { wrap } from '../../src/dashboard/terminal/text.ts';
-import { compactHistory } from '../../src/cluster/shared-methods.ts';
 import { mutantRegistry } from '../../src/sim/mutants/index.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../src/sim/virtual/virtual-cluster.ts';
 import { openSession, SMALL_TERMINAL } from './support.ts';

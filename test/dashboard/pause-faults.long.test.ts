@@ -2,6 +2,7 @@
  * Mixes pauses and steps with requests and faults on the real cluster of the demo. A seed determines the commands, but
  * not the timing of the threads.
  */
+
 import { expect, test } from 'vitest';
 import type { RecordedMessage, TrafficItem } from '../../src/cluster/arrivals.ts';
 import { summarizeCluster, summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';

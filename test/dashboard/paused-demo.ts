@@ -1,4 +1,5 @@
 /** Drives the real cluster of the demo with the commands of its prompt, and reads its diagram of messages. */
+
 import { onTestFinished } from 'vitest';
 import type { ClusterOptions } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';

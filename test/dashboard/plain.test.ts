@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest';
+import type { ClusterEvent, EventLevel } from '../../src/cluster/view.ts';
 import {
   formatJsonLine,
   formatPlainLine,
   startPrintingEvents,
   type LineOutput,
 } from '../../src/dashboard/plain/plain.ts';
-import type { ClusterEvent, EventLevel } from '../../src/cluster/view.ts';
 
 class ScriptedEvents {
   readonly #listeners = new Set<(event: ClusterEvent) => void>();

@@ -1,6 +1,7 @@
 /**
  * Tests the screen reader mode of the demo on a simulated cluster. cli/process.long.test.ts runs it on a real one.
  */
+
 import { PassThrough } from 'node:stream';
 import { expect, onTestFinished, test } from 'vitest';
 import { runScreenReader } from '../../src/dashboard/plain/screen-reader.ts';

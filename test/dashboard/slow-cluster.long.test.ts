@@ -2,6 +2,7 @@
  * Tests the cluster of `demo --slow`. Each phase of an election must last long enough to appear in a cluster view, and
  * all commands must still succeed.
  */
+
 import { test } from 'vitest';
 import { startSlowCluster } from '../../src/dashboard/slow-cluster.ts';
 import { parseCommand } from '../../src/script/commands.ts';

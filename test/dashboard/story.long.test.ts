@@ -1,4 +1,5 @@
 /** Plays the story of a demo without a terminal, on a simulated cluster. */
+
 import { once } from 'node:events';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { Story } from '../../src/dashboard/plain/story.ts';

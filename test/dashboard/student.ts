@@ -1,4 +1,5 @@
 /** A scripted student who takes the tour on a simulated cluster. */
+
 import { expect, onTestFinished } from 'vitest';
 import type { ClusterEvent } from '../../src/cluster/view.ts';
 import { wrapPage } from '../../src/dashboard/components/tour-panel.tsx';

@@ -2,6 +2,7 @@
  * Runs the built demo in a real terminal. No matter how the demo ends, it must restore the terminal and leave no data
  * or process behind.
  */
+
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Tests which text is shown as it is, and that its measured width is the one on a terminal. */
+
 import headless from '@xterm/headless';
 import { expect, test } from 'vitest';
 import { makePrintable, measureWidth, shortenNames } from '../../src/dashboard/terminal/text.ts';

@@ -2,6 +2,7 @@
  * Tests that the tour can be finished on a cluster with faults, after skipped steps, and when the user types unrelated
  * commands.
  */
+
 import { expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { startStudent } from './student.ts';

@@ -1,4 +1,5 @@
 /** Tests what the tour explains in simulated clusters of several sizes, and after rare turns of events. */
+
 import { expect, test, vi } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { startStudent, expectStaleNodeRefused, expectTrueExplanations } from './student.ts';

@@ -1,4 +1,5 @@
 /** Tests the tour on the demo's real cluster, because a simulated one cannot be paused. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { CommandRunner } from '../../src/dashboard/input/command-runner.ts';

@@ -1,6 +1,7 @@
 /**
  * Tests that the steps of the tour explain what happened in a simulated cluster, and claim nothing that did not happen.
  */
+
 import { expect, test, vi } from 'vitest';
 import { at } from '../../src/lib/assert.ts';
 import { startStudent, expectTrueExplanations } from './student.ts';

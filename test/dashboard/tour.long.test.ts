@@ -1,6 +1,7 @@
 /**
  * Plays the whole tour on the built demo, in a terminal of 80×24. The test presses the keys that the screen asks for.
  */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../cli/processes.ts';
 import { findFreePorts } from '../support/ports.ts';

@@ -2,6 +2,7 @@
  * Plays the worksheet from its own text, on the real demo in a terminal of the size that it asks for. Whatever an
  * answer quotes must be on the screen after its step, whichever node led at first.
  */
+
 import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -2,6 +2,7 @@
  * Reads src/guides/worksheet.md and more-experiments.md as a student does. In a numbered step, each code span is
  * something to do. In the answer with the same number, each code span is a quotation from the screen.
  */
+
 import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { at, defined } from '../../src/lib/assert.ts';
 import { readPage } from '../support/readme.ts';

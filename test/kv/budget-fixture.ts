@@ -1,4 +1,5 @@
 /** A replica and operations for the tests of the budget of an entry. */
+
 import { expect } from 'vitest';
 import { BUDGET, type Budget } from '../../src/kv/budget.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';

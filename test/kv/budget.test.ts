@@ -1,4 +1,5 @@
 /** Tests the budget of an entry. */
+
 import { describe, expect, it, vi } from 'vitest';
 import { BUDGET, type Budget } from '../../src/kv/budget.ts';
 import { addBudget, decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';

@@ -1,17 +1,18 @@
 /** Tests that a watch receives exactly the changes that happened, even across compactions and snapshot restores. */
-import { runToEnd } from '../../src/lib/run-to-end.ts';
-import { createLogCommand } from '../support/requests.ts';
+
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Change, type Operation, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { contains, ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
+import { runToEnd } from '../../src/lib/run-to-end.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import type { VersionEngine } from '../../src/storage/version-engine.ts';
 import { generateOperation, generateRange } from '../support/kv-generators.ts';
 import { KvModel, type ModelEvent } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
+import { createLogCommand } from '../support/requests.ts';
 
 const EMPTY_VALUE = new Uint8Array(0);
 

@@ -1,4 +1,5 @@
 /** Compares the examples in src/kv/README.md with what the state machine does. */
+
 import { describe, expect, test } from 'vitest';
 import { decodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, createPut } from '../../src/kv/operation.ts';

@@ -1,4 +1,5 @@
 /** A client's choice of ids must not multiply the work of the state machine. */
+
 import { expect, test } from 'vitest';
 import { LeaseTable } from '../../src/kv/leases.ts';
 import { LOW_LEASE_ID_END } from '../../src/kv/operation.ts';

@@ -1,12 +1,12 @@
-import { createLogCommand } from '../support/requests.ts';
-import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { PLACEHOLDER_SESSION, decodeCommand, encodeCommand, writeSession } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { concatBytes, equalBytes, toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { scaleIterations } from '../support/iterations.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
 const SESSION = { id: 7, seq: 1, ackedBelow: 0 };

@@ -1,10 +1,10 @@
-import { createLogCommand } from '../support/requests.ts';
-import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { describeCommand } from '../../src/kv/describe.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { toLatin1, textToLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { HOSTILE_BYTES, HOSTILE_KEYS } from './hostile.ts';
 
 function encodeAndDescribe(command: Command): string {

@@ -1,4 +1,5 @@
 /** The cache of empty ranges changes no result, makes repeated scans cheap, and stays small. */
+
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';

@@ -2,12 +2,13 @@
  * Tests that the hash of the key-value history equals etcd's. The expected numbers are what etcd 3.4 computes for the
  * same history.
  */
+
 import { beforeEach, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, createPut } from '../../src/kv/operation.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { getValueAtPath } from '../../src/lib/validate.ts';
-import { StateMachine } from '../../src/kv/state-machine.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
 let machine: StateMachine;

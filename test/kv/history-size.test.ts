@@ -1,4 +1,5 @@
 /** Compares the size of the history with an exact list of all revisions. */
+
 import { expect, test } from 'vitest';
 import { HistorySize } from '../../src/kv/history-size.ts';
 import { formatCountersLine, parseStateLine } from '../../src/kv/state-lines.ts';

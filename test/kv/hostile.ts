@@ -2,6 +2,7 @@
  * Byte strings that break careless code, such as names of object properties, the bytes 0x00 and 0xff, and invalid
  * UTF-8.
  */
+
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 
 export const HOSTILE_BYTES: readonly Uint8Array[] = [

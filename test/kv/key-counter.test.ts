@@ -1,4 +1,5 @@
 /** Checks that counts are exact, and that a page costs what it returns. */
+
 import { describe, expect, test } from 'vitest';
 import { BUDGET } from '../../src/kv/budget.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';

@@ -1,5 +1,6 @@
 // Tests the lease clock, which measures the time to live of leases. The leader writes checkpoints of this clock to the
 // log, so that the next leader can continue from them.
+
 import { describe, expect, it } from 'vitest';
 import { LeaseClock, CHECKPOINT_MS_MAX, CHECKPOINT_MS_MIN, REVOKE_RETRY_MS } from '../../src/kv/lease-clock.ts';
 import { type Lease, LeaseTable } from '../../src/kv/leases.ts';

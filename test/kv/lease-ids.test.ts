@@ -1,4 +1,5 @@
 /** Regular leases may have any id, even one from the range that single-key leases use. */
+
 import { expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { type Operation, createDelete, createPut, createExpiringPut } from '../../src/kv/operation.ts';

@@ -1,4 +1,3 @@
-import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { decodeCommand, encodeCommand } from '../../src/kv/command-codec.ts';
 import { checkOperation } from '../../src/kv/operation-checks.ts';
@@ -24,13 +23,14 @@ import {
 } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { concatBytes, equalBytes, encodeUtf8 } from '../../src/lib/bytes.ts';
+import { type Codec, createCodec } from '../../src/lib/codec/schema.ts';
 import { CorruptionError, OxideError } from '../../src/lib/errors.ts';
 import { createSingleKeyRange, getSingleKey } from '../../src/lib/key-range.ts';
-import { type Codec, createCodec } from '../../src/lib/codec/schema.ts';
 import { Random } from '../../src/lib/random.ts';
+import { getStride } from '../support/iterations.ts';
 import { generateOperation, generateRangeQuery, generateTxn } from '../support/kv-generators.ts';
 import { ModelEngine } from '../support/model-engine.ts';
-import { getStride } from '../support/iterations.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { LONG } from '../support/tags.ts';
 
 const OPERATION = createCodec('operation', operationSchema);

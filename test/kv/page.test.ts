@@ -2,15 +2,16 @@
  * Tests paginated range reads. Together, the pages must contain the whole range at one revision, and each page must end
  * at its size limit.
  */
-import { createLogCommand } from '../support/requests.ts';
+
 import { describe, expect, test } from 'vitest';
-import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { query as querySchema, queryResult } from '../../src/kv/operation-codec.ts';
-import { createCodec } from '../../src/lib/codec/schema.ts';
 import { PAGE_BYTES_MAX, PAGE_KEYS_MAX, type PageResult, createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
+import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
+import { createCodec } from '../../src/lib/codec/schema.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { createLogCommand } from '../support/requests.ts';
 import { LONG } from '../support/tags.ts';
 
 const QUERY = createCodec('query', querySchema);

@@ -2,6 +2,7 @@
  * Tests that every reachable state of the state machine can be restored from a checkpoint (an on-disk snapshot), even
  * when the state is at its size limits.
  */
+
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command, Result } from '../../src/kv/command.ts';

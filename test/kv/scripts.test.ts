@@ -1,10 +1,11 @@
 /** Runs each state machine scenario in ./scripts on the model engine and on the memory engine. */
+
 import { describe, expect } from 'vitest';
-import { runScript } from '../support/script-parsing.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 import { testScripts } from '../support/golden-scripts.ts';
 import { KvScript } from '../support/kv-script.ts';
 import { ModelEngine } from '../support/model-engine.ts';
+import { runScript } from '../support/script-parsing.ts';
 
 describe('kv scripts', () => {
   testScripts(new URL('scripts', import.meta.url), (source) => {

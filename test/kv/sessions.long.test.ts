@@ -1,11 +1,7 @@
-import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { createLogCommand, createKeyValue } from '../support/requests.ts';
-import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command, CommandSession, Result } from '../../src/kv/command.ts';
-import { StateMachine } from '../../src/kv/state-machine.ts';
-import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { createCas, createDelete, createPut } from '../../src/kv/operation.ts';
 import type { SessionResponse } from '../../src/kv/sessions.ts';
 import {
   SESSION_RESPONSE_BYTES_MAX,
@@ -14,6 +10,10 @@ import {
   SESSIONS_MAX,
   SessionTable,
 } from '../../src/kv/sessions.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
+import { encodeUtf8 } from '../../src/lib/bytes.ts';
+import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { createLogCommand, createKeyValue } from '../support/requests.ts';
 
 let engine: MemoryEngine;
 let machine: StateMachine;

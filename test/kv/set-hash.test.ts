@@ -2,10 +2,11 @@
  * Tests the order-independent hash that is used to compare the states of replicas. Hashes are stored on disk, so the
  * algorithm must never change.
  */
-import { toLatin1 } from '../../src/lib/bytes.ts';
+
 import { describe, expect, test } from 'vitest';
-import { Random } from '../../src/lib/random.ts';
 import { SetHash } from '../../src/kv/set-hash.ts';
+import { toLatin1 } from '../../src/lib/bytes.ts';
+import { Random } from '../../src/lib/random.ts';
 import type { Version } from '../../src/storage/version-engine.ts';
 
 const KEY = 'key-000000000001';

@@ -1,4 +1,3 @@
-import { createLogCommand } from '../support/requests.ts';
 import { describe, expect, it } from 'vitest';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
@@ -19,10 +18,11 @@ import { CorruptionError } from '../../src/lib/errors.ts';
 import { ALL_KEYS, createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import { MemoryEngine } from '../../src/storage/memory-engine.ts';
+import { scaleIterations } from '../support/iterations.ts';
 import { generateOperation, generateRangeQuery } from '../support/kv-generators.ts';
 import { KvModel } from '../support/kv-model.ts';
 import { ModelEngine } from '../support/model-engine.ts';
-import { scaleIterations } from '../support/iterations.ts';
+import { createLogCommand } from '../support/requests.ts';
 
 function applyCommand(machine: StateMachine, command: Command): ReturnType<StateMachine['apply']> {
   return machine.apply(machine.appliedIndex + 1, encodeCommand(command));

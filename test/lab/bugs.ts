@@ -3,6 +3,7 @@
  * Raft". The edits apply to the reference solution, unless the bug's name begins with the name of another solution,
  * such as `ticking:`.
  */
+
 import type { CodeError, Stage } from '../../src/lab/protocol.ts';
 import { EMPTY_HEARTBEATS, type Edit, type Fixture, STRICT_CHECK_QUORUM, createBatchEdits } from './fixtures.ts';
 

@@ -2,6 +2,7 @@
  * Checks the lab's verdicts on buggy and on correct solutions. Because the checks are slow, the gate runs only a
  * sample. The deep run checks every bug, and `EVERYTHING=1` adds the remaining deviations and solutions.
  */
+
 import { expect, test } from 'vitest';
 import { runLab } from '../../src/lab/run-lab.ts';
 import { DEEP, LONG } from '../support/tags.ts';

@@ -1,4 +1,5 @@
 /** Raft nodes as students might write them. Each fixture is a file in `solutions/`, optionally with a few edits. */
+
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

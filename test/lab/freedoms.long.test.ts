@@ -2,6 +2,7 @@
  * Tests that the search uses each freedom that the skeleton grants, and that the report on such a failure is short and
  * true.
  */
+
 import { expect, test } from 'vitest';
 import { RULES } from '../../src/lab/diagnose/figure2.ts';
 import { loadProgram } from '../../src/lab/load/load-program.ts';

@@ -2,6 +2,7 @@
  * Mechanical mutants of the reference solution: changed operators, numbers off by one, deleted statements, negated
  * conditions.
  */
+
 import { type ESTree, Visitor, parseSync } from 'rolldown/utils';
 import { type Fixture, readSource } from './fixtures.ts';
 

@@ -1,14 +1,15 @@
 /** Checks the verdicts and hints of stages 5 and 6, with seed 1. The deep run checks the verdicts with more seeds. */
+
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../src/lab/load/load-program.ts';
 import type { LabResult } from '../../src/lab/protocol.ts';
 import { createTrace } from '../../src/lab/report/failure-trace.ts';
 import { formatReport } from '../../src/lab/report/report.ts';
 import { checkProgram } from '../../src/lab/search/search.ts';
+import { DEEP, IS_DEEP_RUN, sampleRows } from '../support/tags.ts';
 import { withFixture } from './fixtures.ts';
 import { COMPLETE_SOLUTION, OPTIONAL_BUGS, OPTIONAL_SOLUTIONS, type OptionalFixture } from './optional-stages.ts';
 import { checkFixture, findCodeError } from './verdicts.ts';
-import { DEEP, IS_DEEP_RUN, sampleRows } from '../support/tags.ts';
 
 type StageOutcome = Omit<LabResult, 'seed' | 'notes' | 'outcome'> & Partial<LabResult>;
 

@@ -1,4 +1,5 @@
 /** Correct and wrong nodes for the optional stages: 5, snapshots, and 6, reads. */
+
 import { OPTIONAL_RULES, RULES } from '../../src/lab/diagnose/figure2.ts';
 import type { Stage } from '../../src/lab/protocol.ts';
 import { type Edit, type Fixture, STRICT_CHECK_QUORUM, createOutboxEdits } from './fixtures.ts';

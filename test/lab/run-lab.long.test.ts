@@ -1,4 +1,5 @@
 /** Tests `runLab()` with its worker, including student code that the iteration limit cannot stop. */
+
 import { basename } from 'node:path';
 import { expect, test } from 'vitest';
 import { runLab } from '../../src/lab/run-lab.ts';

@@ -1,6 +1,7 @@
 /**
  * Checks a sample of the matrix of shapes and mistakes. `npm run tool -- lab shapes` checks all of it, with more seeds.
  */
+
 import { expect, test } from 'vitest';
 import { HARMLESS_BUGS, SHAPES, SHAPE_BUGS } from './shapes.ts';
 import { checkFixture, isBugFound, summarizeResult } from './verdicts.ts';

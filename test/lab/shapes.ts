@@ -3,6 +3,7 @@
  * timers, so it must find the same mistake however the node is built. A shape lacks a mistake if it has no code in
  * which one could make it.
  */
+
 import type { Stage } from '../../src/lab/protocol.ts';
 import type { Bug } from './bugs.ts';
 import type { Edit, Fixture } from './fixtures.ts';

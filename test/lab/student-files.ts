@@ -1,4 +1,5 @@
 /** Helpers that write the source files of small Raft nodes, for the tests that load a student's code. */
+
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';

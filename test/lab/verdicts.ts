@@ -2,6 +2,7 @@
  * Runs the lab on fixtures, and decides whether its verdicts are correct. Both the tests and `test/bench/lab.ts` use
  * these functions.
  */
+
 import { loadProgram } from '../../src/lab/load/load-program.ts';
 import type { CodeError, LabResult } from '../../src/lab/protocol.ts';
 import { checkProgram } from '../../src/lab/search/search.ts';

@@ -1,4 +1,5 @@
 /** Tests the conversions between bytes, text and integers, and the order of keys. */
+
 import { TextDecoder } from 'node:util';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';

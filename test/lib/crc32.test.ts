@@ -1,4 +1,5 @@
 /** Checks CRC-32 against known values and a reference implementation. */
+
 import { describe, expect, test } from 'vitest';
 import { crc32, crc32Combine } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';

@@ -1,4 +1,5 @@
 /** Checks that a Deque behaves like an array that rejects elements when it is full. */
+
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Deque } from '../../src/lib/deque.ts';

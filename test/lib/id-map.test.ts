@@ -1,4 +1,5 @@
 /** Checks that IdMap behaves like a Map that is ordered by the last `set`. */
+
 import { expect, test } from 'vitest';
 import { IdMap } from '../../src/lib/id-map.ts';
 import { Random } from '../../src/lib/random.ts';

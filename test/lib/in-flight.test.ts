@@ -1,4 +1,5 @@
 /** Checks that InFlightMap behaves like a Map, and leaks no memory. */
+
 import { getHeapSpaceStatistics } from 'node:v8';
 import { describe, expect, test } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';

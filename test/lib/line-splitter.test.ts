@@ -1,6 +1,7 @@
 /**
  * Checks that the lines do not depend on how the stream is chunked, and that at most one unfinished line is buffered.
  */
+
 import { describe, expect, test } from 'vitest';
 import { LineSplitter } from '../../src/lib/line-splitter.ts';
 import { Random } from '../../src/lib/random.ts';

@@ -1,6 +1,7 @@
 /**
  * Checks that the generator is xoshiro128** as published, so that a seed printed by one build reproduces in another.
  */
+
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 

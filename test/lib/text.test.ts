@@ -1,4 +1,5 @@
 /** Checks that sanitized text cannot control the terminal. */
+
 import { describe, expect, test } from 'vitest';
 import { sanitize } from '../../src/lib/text.ts';
 

@@ -1,4 +1,5 @@
 /** Clients that run random operations on shared keys, and record them in a history. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';

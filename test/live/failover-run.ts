@@ -1,4 +1,5 @@
 /** Repeatedly crashes the leader under load, and measures the time until a client's next acknowledged write. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';

@@ -1,4 +1,5 @@
 /** Implements `npm run tool -- failover`, which the help text below describes. */
+
 import { measureFailover } from './failover-run.ts';
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 

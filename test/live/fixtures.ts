@@ -3,12 +3,13 @@
  * of the current format. test/fixtures/formats.test.ts checks the contents. A directory that exists is kept,
  * because the fixtures of a released format must never change.
  */
+
 import { cpSync, existsSync, writeFileSync } from 'node:fs';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { assert, at, defined } from '../../src/lib/assert.ts';
-import { JSON_FILE_FORMAT } from '../../src/storage/checksummed-json.ts';
 import { writeCorruptionAlarm } from '../../src/node/recovery/corruption-alarm.ts';
 import { recordDamage } from '../../src/node/recovery/state-loss.ts';
+import { JSON_FILE_FORMAT } from '../../src/storage/checksummed-json.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';

@@ -1,8 +1,9 @@
 /**
  * Checks the histories of a torture run for linearizability, one group of keys at a time, and explains any violation.
  */
-import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
+
 import { type CheckResult, checkHistory } from '../../src/sim/linearizability/check.ts';
+import { type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
 import type { KeyGroup } from './recorder.ts';
 
 /**

@@ -1,4 +1,5 @@
 /** Tests that the ledger accepts the values that a correct store may hold, and reports all others. */
+
 import { describe, expect, test } from 'vitest';
 import { Ledger, buildValue } from './ledger.ts';
 

@@ -3,6 +3,7 @@
  * writes 1, 2, 3… and sends them in order through one session. A value contains the sequence number (`seq`) of its
  * write, so the stored sequence number must never decrease.
  */
+
 import { assert, at } from '../../src/lib/assert.ts';
 
 /** A `rejected` write has certainly had no effect, while an `unknown` write may have had one. */

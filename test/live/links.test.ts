@@ -1,4 +1,5 @@
 /** Tests which links each kind of partition cuts. */
+
 import { describe, expect, test } from 'vitest';
 import {
   type Link,

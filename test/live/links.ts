@@ -1,6 +1,7 @@
 /**
  * The directed links between nodes, and the sets of links that each kind of partition cuts. Nodes are numbered from 0.
  */
+
 import { assert, defined } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { LinkProxy, type LinkState, OPEN } from './proxy.ts';

@@ -2,6 +2,7 @@
  * Grows a cluster under load, shrinks it again, replaces every node including the leader, and transfers leadership. It
  * measures the longest time without an acknowledged write around each change, and checks for lost writes at the end.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';

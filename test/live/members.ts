@@ -1,4 +1,5 @@
 /** Implements `npm run tool -- members`, which the help text below describes. */
+
 import { measureMemberChanges } from './members-run.ts';
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 

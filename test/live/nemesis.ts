@@ -3,6 +3,7 @@
  * the caller repairs the cluster afterwards. A seed reproduces the choice of faults but not the exact run, because
  * timing depends on the machine.
  */
+
 import { at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import {

@@ -2,6 +2,7 @@
  * A cluster with one `oxide-kv node` process per node, whose peer connections go through proxies. Each method injects
  * or repairs one kind of fault.
  */
+
 import { join } from 'node:path';
 import { connect } from '../../src/client/connect.ts';
 import { at } from '../../src/lib/assert.ts';

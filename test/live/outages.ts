@@ -1,4 +1,5 @@
 /** Measures outages, which are periods without an acknowledged write while clients kept trying. */
+
 import { type Percentiles, computePercentiles } from './report.ts';
 
 /** Shorter periods are the ordinary wait between two writes on a busy machine. */

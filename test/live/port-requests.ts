@@ -1,4 +1,5 @@
 /** Sends single requests to a client port. These public protocols reach sessions, lease ids and old revisions. */
+
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { expectObject } from '../../src/lib/validate.ts';

@@ -1,9 +1,10 @@
 /** Implements `npm run tool -- programs`, which the help text below describes. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { Random } from '../../src/lib/random.ts';
 import { getErrorMessage } from '../../src/lib/errors.ts';
+import { Random } from '../../src/lib/random.ts';
 import { NodeProcesses } from './nodes.ts';
 import { KUBERNETES } from './programs/kubernetes.ts';
 import { ETCD3, KEYV } from './programs/npm-clients.ts';

@@ -1,10 +1,11 @@
 /** Tests that the proxy between two nodes reproduces the failure modes of a network. */
-import { type Server, type Socket, connect, createServer } from 'node:net';
+
 import { once } from 'node:events';
+import { type Server, type Socket, connect, createServer } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
-import { Random } from '../../src/lib/random.ts';
 import { defined } from '../../src/lib/assert.ts';
+import { Random } from '../../src/lib/random.ts';
 import { until } from '../support/until.ts';
 import { LinkProxy, OPEN } from './proxy.ts';
 

@@ -4,8 +4,9 @@
  * number of operations on one key, so after a few hundred operations a group is retired: clients stop using it, and a
  * new group takes its place.
  */
-import { type WriteStream, createWriteStream } from 'node:fs';
+
 import { once } from 'node:events';
+import { type WriteStream, createWriteStream } from 'node:fs';
 import { assert, at } from '../../src/lib/assert.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { type Action, type Operation, type Outcome, formatOperation } from '../../src/sim/linearizability/history.ts';

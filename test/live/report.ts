@@ -2,6 +2,7 @@
  * Argument parsing and output for the tools in this directory: machine details, progress, percentiles, and results as
  * text or JSON.
  */
+
 import { cpus, loadavg } from 'node:os';
 import { parseArgs } from 'node:util';
 

@@ -1,4 +1,5 @@
 /** Tests the results file and the measurement of outages. */
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

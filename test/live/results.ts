@@ -2,6 +2,7 @@
  * Reads and writes the results file, which has one line of JSON for each run of a tool, and computes totals from it.
  * Published torture results are taken from this file.
  */
+
 import { execFileSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { describeMachine } from './report.ts';

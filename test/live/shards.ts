@@ -1,4 +1,5 @@
 /** Implements `npm run tool -- shards`, which the help text below describes. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { ShardedClient, checkStoreClients } from '../../src/client/sharding/sharded.ts';

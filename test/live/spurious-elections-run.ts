@@ -1,6 +1,7 @@
 /**
  * Counts elections where there should be none: while the cluster is idle, at full load, and while followers are frozen.
  */
+
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,6 +1,7 @@
 /** Implements `npm run tool -- spurious-elections`, which the help text below describes. */
-import { countElections } from './spurious-elections-run.ts';
+
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
+import { countElections } from './spurious-elections-run.ts';
 
 const DESCRIPTION = `Counts elections while the leader is healthy, in three phases of equal length: idle, at full load, and with followers that
 freeze for a second. Exit code 1 when an election takes place, or when an acknowledged write is lost.`;

@@ -1,4 +1,5 @@
 /** The interface through which a torture run starts the store under test, injects faults into it and repairs it. */
+
 import type { ClusterClient } from '../../src/client/api.ts';
 import type { Random } from '../../src/lib/random.ts';
 

@@ -2,8 +2,9 @@
  * The three ways to run the cluster under test: in one child process, in one child process per node, or in threads of
  * this process.
  */
-import type { ClusterHandle } from '../../src/cluster/api.ts';
+
 import type { ClusterClient } from '../../src/client/api.ts';
+import type { ClusterHandle } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
 import { at, defined, unreachable } from '../../src/lib/assert.ts';
 import { Random } from '../../src/lib/random.ts';

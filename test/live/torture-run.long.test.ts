@@ -1,16 +1,17 @@
 /** The checks of a torture run must detect a faulty store. Each fake store here has one flaw. */
-import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
-import { PagedScan } from '../../src/client/scan.ts';
+
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import type { ClusterClient } from '../../src/client/api.ts';
+import { PagedScan } from '../../src/client/scan.ts';
 import { decodeUtf8, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { temporaryDirectory } from '../support/directories.ts';
+import { parseHistory } from '../support/history.ts';
 import { FaultCounter, type TortureTarget } from './target.ts';
 import { type TortureResult, torture } from './torture-run.ts';
-import { parseHistory } from '../support/history.ts';
 
 type KeyValues = Map<string, string>;
 

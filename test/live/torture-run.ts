@@ -5,6 +5,7 @@
  *    of every node is compared with that ledger.
  * 2. Other clients share their keys, and their history is checked for linearizability.
  */
+
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Implements `npm run tool -- torture`, which the help text below describes. */
+
 import { describeMachine, printResult, printProgress, readArguments } from './report.ts';
 import { appendResult, readResults, computeTotals } from './results.ts';
 import type { TargetMode } from './targets.ts';

@@ -2,6 +2,7 @@
  * Writers that keep a store busy and record their outcomes in a ledger, and a reader that checks the store against that
  * ledger.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ClusterClient } from '../../src/client/api.ts';
 import { decodeUtf8 } from '../../src/lib/bytes.ts';

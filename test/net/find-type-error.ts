@@ -1,4 +1,5 @@
 /** Checks that the numbers in a decoded value have the types that the decoder promises. */
+
 import { makeEntry } from '../../src/raft/entry.ts';
 
 /** These fields may hold any number. All other number fields are safe non-negative integers. */

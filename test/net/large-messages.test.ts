@@ -1,4 +1,5 @@
 /** Tests that a large write is joined once on its way from a client's socket to the peers and the log. */
+
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
 import { at } from '../../src/lib/assert.ts';

@@ -1,4 +1,5 @@
 /** The writes that connections postpone until the end of a turn. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { flushPendingWrites, writeSoon } from '../../src/net/pending-writes.ts';
 

@@ -1,13 +1,14 @@
 /**
  * Tests the Protobuf messages between nodes against an independent implementation that knows only their .proto file.
  */
+
 import protobuf from 'protobufjs';
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';
-import { OxideError } from '../../src/lib/errors.ts';
-import { createProtobufCodec, encodeInChunks } from '../../src/lib/codec/protobuf.ts';
 import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
+import { createProtobufCodec, encodeInChunks } from '../../src/lib/codec/protobuf.ts';
+import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
 import { ENVELOPES_CODEC, envelope } from '../../src/net/codec.ts';
 import { RangeResponse } from '../../src/net/grpc/etcd-messages.ts';

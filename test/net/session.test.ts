@@ -1,4 +1,5 @@
 /** Tests the sequence numbers that a client session assigns to its writes, so that the cluster can detect retries. */
+
 import { expect, test } from 'vitest';
 import { Session } from '../../src/net/session.ts';
 

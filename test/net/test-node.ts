@@ -2,10 +2,11 @@
  * Provides `TestNode`, a TCP transport that records what it receives, and a connected pair of such nodes for the
  * conformance suite.
  */
+
 import { Socket } from 'node:net';
 import { expect, vi } from 'vitest';
-import type { Envelope } from '../../src/net/protocol.ts';
 import { type SocketPeer, SocketTransport } from '../../src/net/peers/socket.ts';
+import type { Envelope } from '../../src/net/protocol.ts';
 import { HELLO, type TransportFixture, readEnvelopeNumber, createNumberedEnvelope } from '../conformance/transport.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { until } from '../support/until.ts';

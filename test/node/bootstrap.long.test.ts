@@ -1,4 +1,5 @@
 /** Tests the first election of a new cluster, which need not wait for an election timeout. */
+
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { ALL_KEYS } from '../../src/lib/key-range.ts';

@@ -1,4 +1,5 @@
 /** Compares the examples in src/node/README.md with what a node does. */
+
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';

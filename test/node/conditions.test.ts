@@ -2,6 +2,7 @@
  * Puts a node into each of its conditions, and records what it then does for clients and peers. The test plays the
  * leader n2. After an intended change, `vitest -u` renews conditions.txt.
  */
+
 import { expect, test } from 'vitest';
 import { NEWEST_REVISION_QUERY, createPut } from '../../src/kv/operation.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';

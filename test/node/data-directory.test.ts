@@ -1,14 +1,15 @@
 /**
  * Tests a running node whose data directory is deleted, restored, replaced by a copy, or taken over by another process.
  */
-import { createGetRequest, extractValue } from '../support/requests.ts';
-import { createDelete, createPut } from '../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createDelete, createPut } from '../../src/kv/operation.ts';
 import type { Reply, Request } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { openStore } from '../../src/storage/open-store.ts';
 import type { EngineKind } from '../../src/storage/version-engine.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { SoloNode, createDisk } from './solo.ts';
 
 /** This is longer than the interval between two checks of the directory. */

@@ -2,6 +2,7 @@
  * Checks that clients do not wait behind the leader's own work, here the revocation of many leases that expire
  * together.
  */
+
 import { expect, test } from 'vitest';
 import { type Operation, createPut, createTxn } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';

@@ -2,11 +2,12 @@
  * Tests membership changes on complete nodes in virtual time, from the client's request to the handshake with the new
  * node.
  */
-import { createGetRequest, extractValue } from '../support/requests.ts';
-import { createPut } from '../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createPut } from '../../src/kv/operation.ts';
 import { assert } from '../../src/lib/assert.ts';
 import type { NodeStatus, Reply } from '../../src/net/protocol.ts';
+import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { makeEntry } from '../../src/raft/entry.ts';
 import {
   type Config,
@@ -17,8 +18,8 @@ import {
   encodeConfig,
 } from '../../src/raft/membership.ts';
 import { NodeNetwork } from '../support/node-network.ts';
+import { createGetRequest, extractValue } from '../support/requests.ts';
 import { SoloNode, createHello, omitHellosAndAlarms, createPutEntries } from './solo.ts';
-import { createWriteRequest } from '../../src/net/request-kinds.ts';
 
 const add = (node: number): MemberChange => ({ kind: 'add', node, address: `host-${node}:1` });
 const remove = (node: number): MemberChange => ({ kind: 'remove', node });

@@ -1,4 +1,5 @@
 /** Tests the metrics of a node. */
+
 import { describe, expect, test } from 'vitest';
 import { Metrics } from '../../src/node/metrics.ts';
 import type { Message } from '../../src/raft/messages.ts';

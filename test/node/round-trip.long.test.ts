@@ -1,5 +1,7 @@
 /** Fills a small heap or disk, reads and saves the full store, empties it, and fills it again. */
+
 import { expect, test } from 'vitest';
+import { decodeVersionRow } from '../../src/kv/etcd-rows.ts';
 import {
   type Operation,
   type Put,
@@ -8,7 +10,6 @@ import {
   createTxn,
   createExpiringPut,
 } from '../../src/kv/operation.ts';
-import { decodeVersionRow } from '../../src/kv/etcd-rows.ts';
 import { ALL_KEYS, createPrefixRange } from '../../src/lib/key-range.ts';
 import type { NodeStatus, Reply, Watch } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';

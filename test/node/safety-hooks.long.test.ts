@@ -2,9 +2,10 @@
  * Checks that every safety hook is needed. A mutant breaks one hook. Each mutant must fail a script that passes with
  * the correct hooks.
  */
+
 import { describe, expect, it } from 'vitest';
-import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
+import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
 /** Maps each mutant to the script that catches it, and to the check that fails. */

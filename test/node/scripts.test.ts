@@ -1,4 +1,5 @@
 /** Runs the scripts in scripts/ and long-scripts/, each of which tests one scenario on complete nodes. */
+
 import { describe } from 'vitest';
 import { testClusterScripts } from '../support/golden-scripts.ts';
 import { createNodeScript } from '../support/node-script.ts';

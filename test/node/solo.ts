@@ -2,23 +2,24 @@
  * A fixture that runs a single node, while the test plays the role of its peers. The test delivers the messages of the
  * peers, and inspects what the node sends.
  */
-import { createLogCommand } from '../support/requests.ts';
+
+import { encodeCommand } from '../../src/kv/command-codec.ts';
 import { createPut } from '../../src/kv/operation.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { Random } from '../../src/lib/random.ts';
-import { encodeCommand } from '../../src/kv/command-codec.ts';
-import { StateMachine } from '../../src/kv/state-machine.ts';
 import type { EngineKind, Envelope, Reply, Request } from '../../src/net/protocol.ts';
 import type { NodeEnv } from '../../src/node/env.ts';
-import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { Node } from '../../src/node/node.ts';
+import { Checkpoints } from '../../src/node/snapshot/checkpoints.ts';
 import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { LogPosition, Message } from '../../src/raft/messages.ts';
+import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
-import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import { finishCheckpoint } from '../support/checkpoints.ts';
+import { createLogCommand } from '../support/requests.ts';
 
 const DIRECTORY = 'data';
 /**

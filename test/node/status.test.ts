@@ -1,8 +1,9 @@
 /** Tests the status of a node, and the verbosity levels of its events. */
-import { createPut } from '../../src/kv/operation.ts';
-import { addSession } from '../../src/kv/command-codec.ts';
-import { defined } from '../../src/lib/assert.ts';
+
 import { describe, expect, test } from 'vitest';
+import { addSession } from '../../src/kv/command-codec.ts';
+import { createPut } from '../../src/kv/operation.ts';
+import { defined } from '../../src/lib/assert.ts';
 import type { NodeStatus } from '../../src/net/protocol.ts';
 import { OPEN_SESSION, createWriteRequest } from '../../src/net/request-kinds.ts';
 import { type TestHost, NodeNetwork } from '../support/node-network.ts';

@@ -1,4 +1,5 @@
 /** Tests that a node reports writes that have stalled for ten seconds, and nothing less. */
+
 import { expect, test } from 'vitest';
 import { createDelete, createPut } from '../../src/kv/operation.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';

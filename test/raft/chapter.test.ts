@@ -1,4 +1,5 @@
 /** Compares the chapter src/raft/README.md with the scripts that it quotes, and with the code that it names. */
+
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';

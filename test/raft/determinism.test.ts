@@ -1,4 +1,5 @@
 /** The outputs of the core depend only on its inputs, and no message from a peer can make the core throw. */
+
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';

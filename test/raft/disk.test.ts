@@ -1,14 +1,15 @@
 /** Tests of a core whose disk fails or hangs, for cases that need finer control than a script offers. */
+
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { describeEvent } from '../../src/node/event-text.ts';
-import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { type MessageBody, withHeader } from '../../src/raft/core.ts';
+import { type Entry, makeEntry } from '../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../src/raft/membership.ts';
 import type { LogPosition, Message, Write } from '../../src/raft/messages.ts';
-import type { RaftOptions } from '../../src/raft/settings.ts';
 import { Raft } from '../../src/raft/raft.ts';
+import type { RaftOptions } from '../../src/raft/settings.ts';
 
 function createFollower(options: Partial<RaftOptions> = {}): Raft {
   return new Raft({

@@ -1,10 +1,11 @@
 /** The settings for pre-vote, check-quorum and leader stickiness each work independently of the other two. */
+
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
-import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
 import type { Input, Message } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
+import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
 
 const EMPTY_LOG = { index: 0, term: 0 };
 const HEARTBEAT = { kind: 'heartbeat', commit: 0, round: 1 } as const;

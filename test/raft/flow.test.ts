@@ -1,4 +1,5 @@
 /** Tests of flow control: the windows of messages and bytes, probing, and how quickly two diverged logs converge. */
+
 import { describe, expect, it } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import { Progress } from '../../src/raft/progress.ts';

@@ -1,4 +1,5 @@
 /** Tests of the in-memory log: what goes into a write, and which finished writes count as durable. */
+
 import { describe, expect, it } from 'vitest';
 import { AssertionError } from '../../src/lib/assert.ts';
 import type { Entry } from '../../src/raft/entry.ts';

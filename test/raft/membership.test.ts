@@ -1,4 +1,5 @@
 /** Tests of membership changes in the core. More cases are in scripts/membership. */
+
 import { describe, expect, it } from 'vitest';
 import {
   bootstrapConfig,

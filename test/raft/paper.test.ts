@@ -2,17 +2,18 @@
  * Tests of statements in the Raft paper, modelled on etcd's raft_paper_test.go. Sections refer to the extended version
  * of 2014.
  */
+
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';
 import { describeEvent } from '../../src/node/event-text.ts';
-import { RAFT_SETTINGS } from '../../src/raft/settings.ts';
 import type { MessageBody } from '../../src/raft/core.ts';
 import { type Entry, type Term, makeEntry } from '../../src/raft/entry.ts';
 import type { Input, Message, Output, Role } from '../../src/raft/messages.ts';
 import { Raft } from '../../src/raft/raft.ts';
-import { type InitialDisk, RaftNetwork } from '../support/raft-network.ts';
+import { RAFT_SETTINGS } from '../../src/raft/settings.ts';
 import { scaleIterations } from '../support/iterations.ts';
+import { type InitialDisk, RaftNetwork } from '../support/raft-network.ts';
 
 const { electionMs, heartbeatMs } = RAFT_SETTINGS;
 

@@ -1,4 +1,5 @@
 /** Compares the quorum arithmetic with an oracle that tries every majority (openraft#1802). */
+
 import { describe, expect, it } from 'vitest';
 import { Random } from '../../src/lib/random.ts';
 import { majority, computeQuorumValue, computeVoteResult } from '../../src/raft/quorum.ts';

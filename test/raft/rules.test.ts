@@ -2,9 +2,10 @@
  * Shows that every rule of Raft is needed. A mutant is a broken version of one rule. Each mutant is run with a script
  * that passes under the correct rules, and must cause an invariant or an expectation of that script to fail.
  */
+
 import { describe, expect, it } from 'vitest';
-import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';
 import { RULES } from '../../src/raft/rules.ts';
+import { RULE_MUTANTS } from '../../src/sim/mutants/raft.ts';
 import { type Detection, runMutantScript, listDifferences } from '../support/mutant-scripts.ts';
 
 /** Maps each mutant to the script that catches it, and to the check that fails. */

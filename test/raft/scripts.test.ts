@@ -1,4 +1,5 @@
 /** Runs the scripts in ./scripts, each of which is a scenario for a cluster of Raft cores. */
+
 import { describe, expect, test } from 'vitest';
 import { testClusterScripts } from '../support/golden-scripts.ts';
 import { createRaftScript } from '../support/raft-script.ts';

@@ -1,4 +1,5 @@
 /** Tests the intervals that are derived from the election timeout. */
+
 import { expect, test } from 'vitest';
 import { computeResendMs } from '../../src/raft/settings.ts';
 

@@ -1,4 +1,5 @@
 /** Tests the command language of key bindings, prompts and scripts. */
+
 import { describe, expect, test } from 'vitest';
 import { type Action, formatAction } from '../../src/script/action.ts';
 import { COMMANDS, parseCommand } from '../../src/script/commands.ts';

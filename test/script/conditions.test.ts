@@ -1,4 +1,5 @@
 /** Tests the conditions that scripts and lessons can expect of a cluster. */
+
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import type { ClusterView } from '../../src/cluster/view.ts';
 import type { ActionResult } from '../../src/script/action.ts';

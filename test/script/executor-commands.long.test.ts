@@ -1,4 +1,5 @@
 /** Tests that the executor performs commands on a cluster. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { awaitInVirtualTime } from '../client/cluster/virtual-fixture.ts';

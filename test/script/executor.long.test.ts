@@ -1,4 +1,5 @@
 /** Tests that the executor performs commands on a real cluster in real time, and under load. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';

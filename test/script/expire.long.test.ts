@@ -1,4 +1,5 @@
 /** Tests how a lease ends in a simulated cluster: by the command `expire`, or when its time is over. */
+
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import type { StoreClient } from '../../src/client/store-client.ts';
 import { createPut } from '../../src/kv/operation.ts';

@@ -1,13 +1,14 @@
 /**
  * Tests that the check of the client history detects a write that was lost by a mutant (a node with a deliberate bug).
  */
+
 import { afterEach, expect, test } from 'vitest';
-import { mutantRegistry } from '../../src/sim/mutants/index.ts';
-import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { assert } from '../../src/lib/assert.ts';
+import type { ActionResult } from '../../src/script/action.ts';
 import { parseCommand } from '../../src/script/commands.ts';
 import { Executor } from '../../src/script/executor.ts';
-import type { ActionResult } from '../../src/script/action.ts';
-import { assert } from '../../src/lib/assert.ts';
+import { mutantRegistry } from '../../src/sim/mutants/index.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import { awaitInVirtualTime } from '../client/cluster/virtual-fixture.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];

@@ -1,11 +1,12 @@
 /** Tests that responses are checked by their revisions, even if other programs make writes that are not recorded. */
+
 import { describe, expect, test } from 'vitest';
 import type { Clock } from '../../src/client/clock.ts';
 import { OxideError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
+import { RevisionHistory } from '../../src/script/revision-history.ts';
 import type { HistoryStatus, ObservedStep } from '../../src/sim/linearizability/client-history.ts';
 import type { Step } from '../../src/sim/linearizability/history.ts';
-import { RevisionHistory } from '../../src/script/revision-history.ts';
 import { LONG } from '../support/tags.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };

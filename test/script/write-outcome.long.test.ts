@@ -1,6 +1,6 @@
 /** Tests that the logs of the nodes show whether a write without a response was committed or dropped. */
+
 import { afterEach, expect, test } from 'vitest';
-import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 import type { ClientRequest } from '../../src/script/client-request.ts';
 import { parseCommand } from '../../src/script/commands.ts';
 import { Executor } from '../../src/script/executor.ts';
@@ -10,6 +10,7 @@ import {
   listNodesWithWrite,
   updateTrackedWrite,
 } from '../../src/script/write-outcome.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 

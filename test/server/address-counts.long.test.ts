@@ -1,10 +1,11 @@
 /** Each remote address has a connection limit. Local clients are exempt. */
+
 import { connect } from 'node:net';
 import { describe, expect, test } from 'vitest';
+import { AddressCounts } from '../../src/server/node-server.ts';
 import { requireLinux } from '../support/requirements.ts';
 import { until } from '../support/until.ts';
 import { FakeService } from './fake-service.ts';
-import { AddressCounts } from '../../src/server/node-server.ts';
 import { startServer } from './start-server.ts';
 
 const LOCAL_ADDRESS = '10.0.0.1';

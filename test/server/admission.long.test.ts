@@ -1,4 +1,5 @@
 /** Admission control lets small writes run concurrently, and keeps large results within the memory budget. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
 import { at } from '../../src/lib/assert.ts';

@@ -1,4 +1,5 @@
 /** The node learns which reads were cancelled, and they count against their connection until it has ended them. */
+
 import { request as requestHttp } from 'node:http';
 import { connect } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';

@@ -1,9 +1,10 @@
 /** V8 hashes numbers without a seed, so no id that a client chooses may become a key of a Map or a Set. */
+
 import { connect } from 'node:net';
 import { expect, test } from 'vitest';
-import { LeaseClock } from '../../src/kv/lease-clock.ts';
 import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
+import { LeaseClock } from '../../src/kv/lease-clock.ts';
 import { createPut } from '../../src/kv/operation.ts';
 import { StateMachine } from '../../src/kv/state-machine.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';

@@ -1,9 +1,10 @@
 /** Tests the client port with a real browser. The server uses TLS, because browsers speak HTTP/2 only over TLS. */
+
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { NodeServer } from '../../src/server/node-server.ts';
-import { NEEDS_CHROMIUM, launchChromium } from '../support/chromium.ts';
 import { BROWSER_CERT } from '../support/certificates.ts';
+import { NEEDS_CHROMIUM, launchChromium } from '../support/chromium.ts';
 import { FakeService } from './fake-service.ts';
 import { listenLocally } from './start-server.ts';
 

@@ -1,4 +1,5 @@
 /** No client can monopolize the thread of a node, whatever its protocol and port. */
+
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { connect as connectSecurely } from 'node:tls';

@@ -1,17 +1,18 @@
 /** Clients of every protocol that ask for far more than they read, and well-behaved clients to run beside them. */
+
 import { type IncomingMessage, request as requestHttp1 } from 'node:http';
 import { type IncomingHttpHeaders, connect as connectHttp2 } from 'node:http2';
 import { type Socket, connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import { type Operation, createPut, createRangeQuery, createTxn } from '../../src/kv/operation.ts';
-import { encodeFields } from '../../src/net/http2/hpack.ts';
-import { Flag, FrameType, Setting } from '../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import { isObject, getValueAtPath } from '../../src/lib/validate.ts';
-import { CLIENT_STREAM_PATH, encodeClientItems } from '../../src/net/grpc/client-stream.ts';
 import type { ClientItem } from '../../src/net/client-messages.ts';
+import { CLIENT_STREAM_PATH, encodeClientItems } from '../../src/net/grpc/client-stream.ts';
 import { PREFIX_BYTES, writePrefix } from '../../src/net/grpc/grpc-frames.ts';
+import { Flag, FrameType, Setting } from '../../src/net/http2/frames.ts';
+import { encodeFields } from '../../src/net/http2/hpack.ts';
 import { FRAME_BYTES_MAX } from '../../src/net/http2/writer.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';

@@ -1,4 +1,5 @@
 /** Runs random greedy clients of every protocol against a real cluster. The seed determines their sequence. */
+
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';

@@ -1,4 +1,5 @@
 /** Tests how `IdleTimeout` detects a stalled or idle client from the byte counters of its socket. */
+
 import { expect, test } from 'vitest';
 import { SERVER_LIMITS } from '../../src/server/connection.ts';
 import { IdleTimeout } from '../../src/server/idle-timeout.ts';

@@ -1,4 +1,5 @@
 /** The cost of a new call must not grow with the number of calls that its connection has open. */
+
 import { once } from 'node:events';
 import { connect } from 'node:http2';
 import { expect, onTestFinished, test, vi } from 'vitest';

@@ -2,6 +2,7 @@
  * In every protocol, the server reserves memory before it builds a response, and no client can starve the others.
  * Requests and watches that wait for memory are processed exactly once and in order.
  */
+
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';

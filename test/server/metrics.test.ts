@@ -1,14 +1,15 @@
 /** Tests the Prometheus metrics at `/metrics`. */
+
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Histogram } from '../../src/lib/histogram.ts';
-import type { NodeServer } from '../../src/server/node-server.ts';
 import { METHODS } from '../../src/server/etcd/methods.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { startCluster } from '../cluster/support.ts';
+import { LONG } from '../support/tags.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { FakeService } from './fake-service.ts';
 import { sendAndReadLines, openRawConnection } from './raw-connection.ts';
-import { LONG } from '../support/tags.ts';
 import { startServer } from './start-server.ts';
 
 let service: FakeService;

@@ -2,10 +2,11 @@
  * Tests that, in every protocol, each partial request has a deadline, and that all partial requests share one memory
  * limit.
  */
+
 import { beforeEach, describe, expect, test } from 'vitest';
 import { encodeFields } from '../../src/net/http2/hpack.ts';
-import type { NodeServer } from '../../src/server/node-server.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
+import type { NodeServer } from '../../src/server/node-server.ts';
 import { GrpcClient } from './etcd/grpc-client.ts';
 import { StoreService } from './etcd/store-service.ts';
 import { type RawConnection, sendAndReadLines, openRawConnection } from './raw-connection.ts';

@@ -1,10 +1,11 @@
 /** The probe port needs no certificate, so it gets only a share of the thread. */
+
 import { connect } from 'node:net';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { FairSocket } from '../../src/server/turns.ts';
+import { LONG } from '../support/tags.ts';
 import { FakeService, STATUS } from './fake-service.ts';
 import { HOST, send, startServerWithProbes } from './turns-fixture.ts';
-import { LONG } from '../support/tags.ts';
 
 const CONNECTION_COUNT = 8;
 const RENDER_MS = 5;

@@ -1,4 +1,5 @@
 /** A raw TCP client for tests of a server. It sends bytes, collects lines, and reports how the connection ended. */
+
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 

@@ -1,4 +1,5 @@
 /** Lets tests wait on a server's own clock, which falls behind real time when the machine is busy. */
+
 import { vi } from 'vitest';
 import { MemoryBudget } from '../../src/server/memory-budget.ts';
 import { until } from '../support/until.ts';

@@ -1,4 +1,5 @@
 /** Starts the real server of a client port in front of a fake node. */
+
 import { onTestFinished } from 'vitest';
 import type { NodeService } from '../../src/net/protocol.ts';
 import { NodeServer, type ServerSettings } from '../../src/server/node-server.ts';

@@ -1,4 +1,5 @@
 /** A client that reads its responses gets all of them, whatever else waits on its connection. */
+
 import { Socket } from 'node:net';
 import { beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut, createRangeQuery } from '../../src/kv/operation.ts';

@@ -1,7 +1,8 @@
 /** Starts servers and clients for the tests of TLS. */
+
 import { type ConnectOptions, connect } from '../../src/client/connect.ts';
-import type { Certificates } from '../../src/net/tls/tls.ts';
 import type { NodeService } from '../../src/net/protocol.ts';
+import type { Certificates } from '../../src/net/tls/tls.ts';
 import type { ServerLimits } from '../../src/server/connection.ts';
 import type { NodeServer } from '../../src/server/node-server.ts';
 import { FakeService } from './fake-service.ts';

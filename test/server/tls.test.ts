@@ -1,4 +1,5 @@
 /** Tests TLS at the server, together with its clients. */
+
 import { once } from 'node:events';
 import { connect as connectHttp2 } from 'node:http2';
 import { get } from 'node:https';

@@ -1,4 +1,5 @@
 /** Starts servers and builds raw requests, for the tests of how clients share the event loop. */
+
 import type { Socket } from 'node:net';
 import { onTestFinished } from 'vitest';
 import { Flag, FrameType } from '../../src/net/http2/frames.ts';

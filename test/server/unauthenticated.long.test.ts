@@ -1,4 +1,5 @@
 /** A connection that has not completed its TLS handshake gives way to a new one, and a client's connection does not. */
+
 import { once } from 'node:events';
 import { type Socket, connect } from 'node:net';
 import { text } from 'node:stream/consumers';

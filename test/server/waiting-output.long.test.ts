@@ -1,6 +1,7 @@
 /** Output that waits for a slow client holds about as much memory as is counted for it. */
-import { createServer, connect } from 'node:net';
+
 import { once } from 'node:events';
+import { createServer, connect } from 'node:net';
 import { expect, onTestFinished, test } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
 import { FrameType } from '../../src/net/http2/frames.ts';

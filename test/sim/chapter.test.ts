@@ -1,4 +1,5 @@
 /** Runs the example of src/sim/README.md. */
+
 import { expect, test } from 'vitest';
 import { describeFailure } from '../../src/cli/format/fuzz-report.ts';
 import { at, defined } from '../../src/lib/assert.ts';

@@ -1,6 +1,7 @@
 /**
  * Tests that bbolt files can be read back, and that their structure meets the rules of bbolt's own consistency check.
  */
+
 import { describe, expect, test } from 'vitest';
 import { concatBytes, fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { Random } from '../../src/lib/random.ts';

@@ -1,4 +1,5 @@
 /** Compares the examples of src/storage/README.md with the files of a real node, and with a real LSM tree. */
+
 import { mkdirSync, readFileSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';

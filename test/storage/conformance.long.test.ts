@@ -2,6 +2,7 @@
  * Runs the checkpoint conformance tests on `MemoryStore` and `LsmStore`, and the engine conformance tests on an LSM
  * tree with a background compactor.
  */
+
 import { LsmStore } from '../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { describeCheckpointStore } from '../conformance/checkpoint-store.ts';

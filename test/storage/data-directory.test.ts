@@ -1,17 +1,16 @@
 import { describe, expect, test } from 'vitest';
-
 import { toLatin1, encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
+import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
+import { writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
 import { readIdentity, type NodeIdentity, openDataDirectory } from '../../src/storage/data-directory.ts';
 import type { DataDirectoryOptions } from '../../src/storage/data-directory.ts';
 import type { FileSystem } from '../../src/storage/fs.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
-import { writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
-import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { temporaryDirectory } from '../support/directories.ts';
-import { getStride } from '../support/iterations.ts';
 import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
+import { getStride } from '../support/iterations.ts';
 
 const PATH = '/var/data/node-1';
 

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import nodeFs, {
   closeSync,
   openSync,
@@ -9,22 +10,19 @@ import nodeFs, {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { execFileSync } from 'node:child_process';
 import { syncBuiltinESMExports } from 'node:module';
-
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
-
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
+import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { getParentPath, readTextFile, replaceFile } from '../../src/storage/files.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import type { File } from '../../src/storage/fs.ts';
 import { describeFileSystem } from '../conformance/file-system.ts';
-import { CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { temporaryDirectory } from '../support/directories.ts';
-import { requireLinux, requirePrograms } from '../support/requirements.ts';
 import { crashWorstCase, failNthCall } from '../support/disk-faults.ts';
+import { requireLinux, requirePrograms } from '../support/requirements.ts';
 
 describeFileSystem('NodeFileSystem', () => ({
   fs: new NodeFileSystem(),

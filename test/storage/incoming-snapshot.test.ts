@@ -1,4 +1,5 @@
 /** Tests that a snapshot received in parts ends up on disk as it was sent, despite lost parts and crashes. */
+
 import { describe, expect, test } from 'vitest';
 import { equalBytes } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';

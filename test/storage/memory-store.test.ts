@@ -1,15 +1,14 @@
 import { describe, expect, test } from 'vitest';
-import { LONG } from '../support/tags.ts';
-
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { StorageError } from '../../src/lib/errors.ts';
+import { ALL_KEYS } from '../../src/lib/key-range.ts';
 import { Random } from '../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
 import type { CheckpointWriter } from '../../src/storage/checkpoint.ts';
 import { MemoryStore } from '../../src/storage/memory-store.ts';
 import { DIRECTORY, readContents, newDisk, saveCheckpoint, writeRandomVersions } from '../support/checkpoints.ts';
 import { buildSnapshotBytes } from '../support/snapshots.ts';
-import { ALL_KEYS } from '../../src/lib/key-range.ts';
+import { LONG } from '../support/tags.ts';
 import { LATEST_REVISION, VersionWriter, finishBackgroundWork } from '../support/version-model.ts';
 
 function openStore(fs: CrashFileSystem): MemoryStore {

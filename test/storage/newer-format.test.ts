@@ -2,16 +2,17 @@
  * Tests that every kind of file is rejected if it has a newer format. The error must name the file's format and the
  * supported one, and tell the user to upgrade.
  */
-import { describe, expect, test } from 'vitest';
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { describe, expect, test } from 'vitest';
 import { ClusterMetadata } from '../../src/cluster/directory/cluster-metadata.ts';
-import { StorageError } from '../../src/lib/errors.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
+import { StorageError } from '../../src/lib/errors.ts';
 import { expectObject } from '../../src/lib/validate.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../../src/storage/checksummed-json.ts';
+import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { encodeSegmentHeader } from '../../src/storage/wal/segment.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
 import { temporaryDirectory } from '../support/directories.ts';

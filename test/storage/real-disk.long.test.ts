@@ -3,16 +3,16 @@
  * image, and Python to force a shutdown of the file system, which simulates a power cut. The shutdown loses all
  * unsynced data and all unflushed journal entries.
  */
+
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-
 import { Random } from '../../src/lib/random.ts';
 import { NodeFileSystem } from '../../src/storage/fs.ts';
 import { Wal } from '../../src/storage/wal/wal.ts';
-import { TAG, appendText, decodeTexts } from './wal/support.ts';
 import { requireKernel } from '../support/requirements.ts';
+import { TAG, appendText, decodeTexts } from './wal/support.ts';
 
 /** This script calls EXT4_IOC_SHUTDOWN without flushing the journal. */
 const SHUTDOWN_SCRIPT = `import fcntl, os, struct, sys

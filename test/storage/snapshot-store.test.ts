@@ -1,16 +1,15 @@
 import { describe, expect, test } from 'vitest';
-import { LONG } from '../support/tags.ts';
-
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../src/lib/errors.ts';
 import { Random } from '../../src/lib/random.ts';
+import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
 import { StepwiseCheckpointWriter } from '../../src/storage/checkpoint-steps.ts';
 import { formatIncomingName } from '../../src/storage/incoming-snapshot.ts';
 import type { SnapshotFields } from '../../src/storage/snapshot-file.ts';
 import { SnapshotStore } from '../../src/storage/snapshot-store.ts';
-import { type CrashFileSystem, PowerCut } from '../../src/sim/engine/disk.ts';
-import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
 import { crashWorstCase, createDisk, failNthCall } from '../support/disk-faults.ts';
+import { deliverSnapshot, buildSnapshotBytes } from '../support/snapshots.ts';
+import { LONG } from '../support/tags.ts';
 
 const DIRECTORY = 'snapshots';
 

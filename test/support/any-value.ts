@@ -2,6 +2,7 @@
  * Generates random values for any schema of src/lib/codec/schema.ts. A schema is data, so no test needs to know its
  * fields.
  */
+
 import { type SchemaNode, type Fields, createCompiler } from '../../src/lib/codec/schema-node.ts';
 import type { Schema } from '../../src/lib/codec/schema.ts';
 import type { Random } from '../../src/lib/random.ts';

@@ -1,4 +1,5 @@
 /** Reads the backups of simulated nodes. */
+
 import { expect } from 'vitest';
 import { concatBytes } from '../../src/lib/bytes.ts';
 import type { Backup } from '../../src/net/protocol.ts';

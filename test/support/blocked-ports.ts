@@ -1,4 +1,5 @@
 /** Simulates ports that the system has reserved, as Hyper-V, WSL 2 and Docker Desktop do on Windows. */
+
 import { Socket } from 'node:dgram';
 import type { EventEmitter } from 'node:events';
 import { Server } from 'node:net';

@@ -5,6 +5,7 @@
  * Two Vitest projects, of which only one has this set-up, could make the same choice. But each project compiles and
  * loads the sources by itself, and `npm test` would take a tenth longer.
  */
+
 import { execFileSync, spawnSync } from 'node:child_process';
 import { posix } from 'node:path';
 import type { TestProject } from 'vitest/node';

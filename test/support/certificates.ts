@@ -2,6 +2,7 @@
  * Certificates for tests, valid from 2020 to 2120. They were made by `openssl genpkey -algorithm ed25519`,
  * `openssl req -new` and `openssl ca -startdate 20200101000000Z -enddate 21200101000000Z`, and protect nothing.
  */
+
 import type { Certificates } from '../../src/net/tls/tls.ts';
 
 function formatPem(label: string, base64: string): string {

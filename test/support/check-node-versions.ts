@@ -2,6 +2,7 @@
  * `npm run tool -- check-node-versions [version…] [-- vitest arguments]` runs the tests on other versions of Node.js,
  * 22 and 24 by default. It downloads only the binaries (npm-packages.ts).
  */
+
 import { execFileSync, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { installNode } from './npm-packages.ts';

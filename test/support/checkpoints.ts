@@ -1,6 +1,6 @@
 /** Helps tests to write, transfer and compare the checkpoints of any store. */
-import { expect } from 'vitest';
 
+import { expect } from 'vitest';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Random } from '../../src/lib/random.ts';
 import { CrashFileSystem } from '../../src/sim/engine/disk.ts';

@@ -1,4 +1,5 @@
 /** Drives the Chromium on the PATH with Playwright. */
+
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { type Browser, chromium } from 'playwright-core';

@@ -1,4 +1,5 @@
 /** Lets a test decide when the requests of real clients time out, so that no timeout races with the steps before it. */
+
 import { expect, onTestFinished, vi } from 'vitest';
 import { SYSTEM_CLOCK } from '../../src/client/clock.ts';
 import { Dispatcher } from '../../src/client/dispatcher.ts';

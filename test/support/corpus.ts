@@ -5,6 +5,7 @@
  * The corpus has no seeds of repaired bugs. Almost any change to the code gives a seed another run, which then passes
  * whether or not the bug is back. A repaired bug gets a direct test instead.
  */
+
 import { PROFILES, type ProfileName } from '../../src/sim/fuzz/report.ts';
 
 /** One line of the corpus. The field names are the JSON keys in the file, and the options of `oxide-kv sim`. */

@@ -1,4 +1,5 @@
 /** Temporary directories, which are removed even if a test fails. */
+
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

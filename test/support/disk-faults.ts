@@ -1,4 +1,5 @@
 /** A simulated disk, and its faults. */
+
 import { Random } from '../../src/lib/random.ts';
 import { type CallKind, type Fault, type CallInterceptor, CrashFileSystem } from '../../src/sim/engine/disk.ts';
 

@@ -1,4 +1,5 @@
 /** Drives Debian's Firefox through its Marionette protocol. Playwright needs a patched build of Firefox. */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
 /** Gives the tests that measure memory access to V8's garbage collector. */
+
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 

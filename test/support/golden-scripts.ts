@@ -2,6 +2,7 @@
  * Creates a test for every script below a folder, which checks that the script produces its recorded output.
  * `npx vitest run <folder> -u` rewrites the output. Review the diff afterwards.
  */
+
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,4 +1,5 @@
 /** Converts whole histories to and from JSON lines. */
+
 import { HistoryReader, type Operation, formatOperation } from '../../src/sim/linearizability/history.ts';
 
 export function formatHistory(history: Iterable<Operation>): string {

@@ -1,8 +1,9 @@
 /** Builds valid and invalid HTTP/2 frames, and feeds them to an in-process server connection. */
+
 import { Duplex } from 'node:stream';
-import { FieldReader, encodeFields } from '../../src/net/http2/hpack.ts';
 import { Http2Connection, type Http2Options, type Http2Stream } from '../../src/net/http2/connection.ts';
 import { type HeaderField, Flag, FrameType } from '../../src/net/http2/frames.ts';
+import { FieldReader, encodeFields } from '../../src/net/http2/hpack.ts';
 
 export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
 

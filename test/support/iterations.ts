@@ -3,6 +3,7 @@
  * other run of Vitest runs 1/7, or all of them if the environment has `EVERYTHING=1`. `npm run test:deep` therefore
  * repeats every test file that imports this module directly (see vitest.config.ts).
  */
+
 import { IS_DEEP_RUN } from './tags.ts';
 
 /**

@@ -2,6 +2,7 @@
  * Generates random operations and queries. They use only a few keys, values, leases and revisions, so that they often
  * conflict.
  */
+
 import type {
   Compare,
   CompareResult,

@@ -2,6 +2,7 @@
  * A naive model of the state machine. It keeps a whole copy of the map for every revision, and implements each
  * operation as plainly as possible, so it is slow but obviously correct.
  */
+
 import type {
   Compare,
   KeyValue,

@@ -2,6 +2,7 @@
  * The simplest versioned engine, which scans a list from end to end. It is the reference for tests of the layers above
  * an engine.
  */
+
 import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import type { EngineStats, Version, VersionEngine, History } from '../../src/storage/version-engine.ts';
 

@@ -1,12 +1,13 @@
 /** Runs a core script or a node script against a mutant, and reports what caught the mutant. */
+
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
+import { type InvariantName, InvariantViolation } from '../../src/sim/fuzz/violation.ts';
 import { mutantRegistry } from '../../src/sim/mutants/index.ts';
 import { createNodeScript } from './node-script.ts';
-import { type InvariantName, InvariantViolation } from '../../src/sim/fuzz/violation.ts';
-import { ExpectationFailure } from '../../src/sim/engine/selectors.ts';
-import { listCommands } from './script-parsing.ts';
 import { createRaftScript } from './raft-script.ts';
+import { listCommands } from './script-parsing.ts';
 
 /**
  * What caught a mutant. `expectation` means that no invariant was violated, but an expectation of the script failed or

@@ -2,26 +2,27 @@
  * A simulated cluster for scripts and tests, which send requests, inject faults and control individual messages. It
  * uses the same simulated nodes, disks, links and clocks as the fuzzer, but injects no random faults.
  */
+
 import { assert, at, defined } from '../../src/lib/assert.ts';
 import { CorruptionError } from '../../src/lib/errors.ts';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
 import type { Reply, Request, SubmitOptions } from '../../src/net/protocol.ts';
-import { SAFETY_HOOKS, type SafetyHooks } from '../../src/node/safety-hooks.ts';
-import type { Node } from '../../src/node/node.ts';
 import type { NodeEvent } from '../../src/node/events.ts';
+import type { Node } from '../../src/node/node.ts';
+import { SAFETY_HOOKS, type SafetyHooks } from '../../src/node/safety-hooks.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
-import { ResponseChecker } from '../../src/sim/fuzz/responses.ts';
 import type { CrashFileSystem, CrashMode } from '../../src/sim/engine/disk.ts';
 import type { HostResult, SimNodeSettings } from '../../src/sim/engine/host.ts';
-import type { MessageControl } from '../../src/sim/engine/message-control.ts';
-import { FAULTLESS_LINK, type LinkQuality } from '../../src/sim/engine/network.ts';
-import { InvariantChecker } from '../../src/sim/fuzz/invariants.ts';
-import { type ClientResponse, Scheduler } from '../../src/sim/engine/scheduler.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { InProcessHost } from '../../src/sim/engine/in-process-host.ts';
+import type { MessageControl } from '../../src/sim/engine/message-control.ts';
+import { FAULTLESS_LINK, type LinkQuality } from '../../src/sim/engine/network.ts';
+import { type ClientResponse, Scheduler } from '../../src/sim/engine/scheduler.ts';
 import type { SimNode } from '../../src/sim/engine/sim-node.ts';
+import { InvariantChecker } from '../../src/sim/fuzz/invariants.ts';
+import { ResponseChecker } from '../../src/sim/fuzz/responses.ts';
 
 /** By default, all nodes are voters and use the in-memory storage engine. */
 export interface NodeNetworkOptions extends Partial<Omit<SimNodeSettings, 'id' | 'seed'>> {

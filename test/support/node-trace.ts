@@ -1,11 +1,12 @@
 /** Formats the responses, status, data and files that node scripts print, and compares them with expectations. */
+
 import { unreachable } from '../../src/lib/assert.ts';
 import { fromLatin1, toLatin1, decodeUtf8 } from '../../src/lib/bytes.ts';
 import type { Reply } from '../../src/net/protocol.ts';
 import type { CrashFileSystem } from '../../src/sim/engine/disk.ts';
-import type { TestHost } from './node-network.ts';
 import type { InFlightMessage } from '../../src/sim/engine/in-flight-message.ts';
 import { getEnvelopeKindName } from '../../src/sim/engine/selectors.ts';
+import type { TestHost } from './node-network.ts';
 import { getConditionFields, findFieldMismatch } from './script-parsing.ts';
 
 export function formatReply(outcome: Reply | 'lost'): string {

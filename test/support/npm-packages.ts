@@ -2,6 +2,7 @@
  * Installs packages that only some tests need into node_modules/.cache. Node.js binaries come from the
  * `node-<platform>-<arch>` packages, which the npm package `node` also uses.
  */
+
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';

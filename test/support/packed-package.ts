@@ -1,4 +1,5 @@
 /** The manifest of the package, and a project in which the packed package is installed. */
+
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Allocates ports for the processes and clusters that tests start. */
+
 import { type Server, createServer } from 'node:net';
 
 const FIRST_PORT = 12_000;

@@ -1,4 +1,5 @@
 /** Runs `npm test` on one file, and compares its last lines with what Vitest itself finds. */
+
 import { execSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { ROOT } from './packed-package.ts';

@@ -1,4 +1,5 @@
 /** A reporter for Vitest that prints the progress of a run in at most ten lines, and says what the run left out. */
+
 import type { Reporter, TestModule, TestSpecification, Vitest } from 'vitest/node';
 
 const PROGRESS_LINES_MAX = 10;

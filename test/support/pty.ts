@@ -2,6 +2,7 @@
  * Runs a shell in a real terminal, under a private tmux server. Without tmux, or with OXIDE_KV_PTY=script, it uses
  * script(1) and a terminal emulator.
  */
+
 import { execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import headless from '@xterm/headless';

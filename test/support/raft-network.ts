@@ -3,24 +3,25 @@
  * reorders each message, lets time pass, and completes disk writes. It uses the same `CoreCluster` and checks the same
  * invariants as the fuzzer.
  */
+
 import { assert, at, defined, unreachable } from '../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../src/lib/bytes.ts';
-import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
-import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
-import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
-import type { MemberChange } from '../../src/raft/membership.ts';
 import { SAFETY_HOOKS } from '../../src/node/safety-hooks.ts';
+import { type Entry, type LogIndex, type NodeId, type Term, makeEntry } from '../../src/raft/entry.ts';
+import type { MemberChange } from '../../src/raft/membership.ts';
+import type { Event, Input, ReadMode } from '../../src/raft/messages.ts';
 import { RULES, type Rules } from '../../src/raft/rules.ts';
+import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
 import { type MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';
 import { ExpectationFailure, type PartitionGroups } from '../../src/sim/engine/selectors.ts';
+import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
 import { encodeCommand } from '../../src/sim/fuzz/core/model-log.ts';
-import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
+import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
 import type { CorePlan } from '../../src/sim/fuzz/core/plan.ts';
+import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import type { TrackedRequest } from '../../src/sim/fuzz/core/requests.ts';
 import { formatOutcome } from '../../src/sim/fuzz/core/trace.ts';
 import { type Packet, formatPacket, formatPayload, formatWrite } from './raft-trace.ts';
-import type { ScriptHooks } from '../../src/sim/fuzz/core/observers.ts';
-import { CoreCluster } from '../../src/sim/fuzz/core/core-cluster.ts';
 
 /** Receives a line of text for each event, with the packet or event itself. */
 export type TraceListener = (

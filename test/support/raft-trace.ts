@@ -1,13 +1,14 @@
 /** Formats what happens between simulated cores as lines of text, for the output of scripts. */
+
 import { unreachable } from '../../src/lib/assert.ts';
 import { decodeUtf8Lossy } from '../../src/lib/bytes.ts';
-import { decodeConfig, describeConfig } from '../../src/raft/membership.ts';
 import type { Entry, NodeId, Term } from '../../src/raft/entry.ts';
+import { decodeConfig, describeConfig } from '../../src/raft/membership.ts';
 import type { Write, Message } from '../../src/raft/messages.ts';
-import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
 import { getMessageKindName } from '../../src/sim/engine/selectors.ts';
-import { formatPosition, formatMessageLine } from '../../src/sim/fuzz/core/trace.ts';
 import type { ModelSnapshot } from '../../src/sim/fuzz/core/model-log.ts';
+import type { Replica } from '../../src/sim/fuzz/core/replica.ts';
+import { formatPosition, formatMessageLine } from '../../src/sim/fuzz/core/trace.ts';
 
 /**
  * A message, snapshot or report in flight. A `report` tells the sender of a snapshot whether the snapshot arrived, and

@@ -1,6 +1,7 @@
 /** Reads all key-values of a small store through a node. */
-import { createPrefixRange } from '../../src/lib/key-range.ts';
+
 import { type KeyValue, PAGE_KEYS_MAX } from '../../src/kv/operation.ts';
+import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { ReadRequest, Reply } from '../../src/net/protocol.ts';
 
 export const READ_ALL: ReadRequest = {

@@ -1,4 +1,5 @@
 /** Prepares a store in the same way as a starting node. */
+
 import type { CheckpointStore } from '../../src/storage/checkpoint.ts';
 
 /**

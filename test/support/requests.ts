@@ -1,4 +1,5 @@
 /** Provides shorthands for node requests, log commands, and the responses to them. */
+
 import type { Command, CommandSession } from '../../src/kv/command.ts';
 import type { KeyValue, Operation } from '../../src/kv/operation.ts';
 import { toLatin1 } from '../../src/lib/bytes.ts';

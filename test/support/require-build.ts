@@ -1,4 +1,5 @@
 /** Runs before each test file, and fails it if the build has failed in watch mode (see build.ts). */
+
 import { inject } from 'vitest';
 
 declare module 'vitest' {

@@ -6,6 +6,7 @@
  * @example
  *   test('responds to curl', requirePrograms('curl'), async () => { … });
  */
+
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,11 +1,12 @@
 /** Parses the parts of test scripts: blocks of commands, options, disk faults and membership changes. */
+
 import { assert, at, defined } from '../../src/lib/assert.ts';
-import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
-import type { NodeId } from '../../src/raft/entry.ts';
-import type { RaftStatus } from '../../src/raft/messages.ts';
-import type { MemberChange } from '../../src/raft/membership.ts';
-import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
+import type { NodeId } from '../../src/raft/entry.ts';
+import type { MemberChange } from '../../src/raft/membership.ts';
+import type { RaftStatus } from '../../src/raft/messages.ts';
+import { RAFT_SETTINGS, type RaftSettings } from '../../src/raft/settings.ts';
+import type { CallKind, CrashMode, Fault } from '../../src/sim/engine/disk.ts';
 import { parseNodeId } from '../../src/sim/engine/selectors.ts';
 
 /**

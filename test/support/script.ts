@@ -22,6 +22,7 @@
  * CONDITION: `leader` · `leader 1` · `no leader` · `converged`
  * · `logged 2 some words`: exactly 2 events of this cluster contained "some words", including the hidden events
  */
+
 import { defined } from '../../src/lib/assert.ts';
 import type { NodeId } from '../../src/raft/entry.ts';
 import type { MessageFilter, MessageControl } from '../../src/sim/engine/message-control.ts';

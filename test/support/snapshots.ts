@@ -1,4 +1,5 @@
 /** Builds snapshot files for tests, and delivers them to a store without a network. */
+
 import { crc32 } from '../../src/lib/crc32.ts';
 import type { LogPosition } from '../../src/raft/messages.ts';
 import type { IncomingCheckpoint } from '../../src/storage/checkpoint.ts';

@@ -2,6 +2,7 @@
  * Lists the transports over which a client can reach a store. All must behave alike, except for the differences from a
  * real etcd that src/guides/client.md lists.
  */
+
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Waits for a condition. The README of the tests says when to use `expect.poll` instead. */
+
 import { setTimeout as sleep, setImmediate as yieldToEventLoop } from 'node:timers/promises';
 
 /** This deadline only catches hangs, so it is far longer than any expected wait. */

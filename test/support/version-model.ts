@@ -2,8 +2,9 @@
  * An obviously correct versioned engine, and random scenarios that run against two engines at once. Both engines must
  * give the same result for every query.
  */
-import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
+
 import { expect } from 'vitest';
+import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts';
 import { crc32 } from '../../src/lib/crc32.ts';
 import { ALL_KEYS, type KeyRange } from '../../src/lib/key-range.ts';
 import type { Random } from '../../src/lib/random.ts';

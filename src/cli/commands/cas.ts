@@ -1,13 +1,14 @@
 /** `oxide-kv cas`: sets a key only if it holds an expected value. */
+
 import type { Command } from '@commander-js/extra-typings';
 import { at } from '../../lib/assert.ts';
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { omitUndefined } from '../../lib/options.ts';
-import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../options/client-options.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { readKey, readValue } from '../io/data.ts';
 import { EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
+import { readKey, readValue } from '../io/data.ts';
+import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../options/client-options.ts';
 import { type DeclaredFlags, addOptions } from '../options/options.ts';
 import { withStore } from '../store/store.ts';
 

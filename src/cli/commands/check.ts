@@ -1,4 +1,5 @@
 /** `oxide-kv check`: checks whether a recorded history is linearizable, and explains a violation. */
+
 import { createReadStream } from 'node:fs';
 import type { Command } from '@commander-js/extra-typings';
 import { unreachable } from '../../lib/assert.ts';
@@ -17,8 +18,8 @@ import type { CommandContext, Context } from '../command.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
 import { rejectDirectory } from '../io/input-file.ts';
-import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
 import { ProgressLine } from '../io/progress.ts';
+import { type DeclaredFlags, createIntegerParser } from '../options/options.ts';
 
 /** The exit code for a file that cannot be read or is not a history. */
 const EXIT_MALFORMED = 2;

@@ -1,4 +1,5 @@
 /** `oxide-kv inspect`: shows the content of a data directory without starting a node or changing any file. */
+
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import type { Command } from '@commander-js/extra-typings';
@@ -8,16 +9,16 @@ import { fromLatin1, toLatin1 } from '../../lib/bytes.ts';
 import { sanitize } from '../../lib/text.ts';
 import { NodeFileSystem } from '../../storage/fs.ts';
 import type { CommandContext, Context } from '../command.ts';
-import { createJsonField, readKey } from '../io/data.ts';
 import { CommandError, EXIT, UsageError } from '../failure.ts';
-import { formatExamples, joinParagraphs } from '../help.ts';
 import { convertInspectionToJson, formatInspection } from '../format/inspect-text.ts';
+import { formatExamples, joinParagraphs } from '../help.ts';
+import { createJsonField, readKey } from '../io/data.ts';
+import { formatSafeJson } from '../io/output.ts';
+import { ProgressLine, formatProgressBar } from '../io/progress.ts';
 import { estimateBytesToRead, inspect, listNodeDirectories } from '../offline/inspect.ts';
 import { openKeyValues } from '../offline/key-values.ts';
 import type { Finding, NodeReport } from '../offline/report.ts';
 import type { DeclaredFlags } from '../options/options.ts';
-import { formatSafeJson } from '../io/output.ts';
-import { ProgressLine, formatProgressBar } from '../io/progress.ts';
 
 /** The exit code for a path that is not a data directory. */
 const EXIT_NOT_DATA_DIRECTORY = 2;

@@ -1,4 +1,5 @@
 /** `oxide-kv learn`: serves the web page with the Raft essay and the game levels, to one student or to a class. */
+
 import type { Command } from '@commander-js/extra-typings';
 import type { CommandContext } from '../command.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';

@@ -1,4 +1,5 @@
 /** `oxide-kv proto`: prints the messages between nodes as a .proto file. */
+
 import type { Command } from '@commander-js/extra-typings';
 import { generateProtoFile } from '../../lib/codec/protobuf-text.ts';
 import { batch } from '../../net/peers/peer-messages.ts';

@@ -1,12 +1,13 @@
 /** `oxide-kv set`: sets a key to a value. */
+
 import type { Command } from '@commander-js/extra-typings';
 import { omitUndefined } from '../../lib/options.ts';
-import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../options/client-options.ts';
 import type { CommandContext } from '../command.ts';
-import { readKey, readValue } from '../io/data.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { addOptions } from '../options/options.ts';
+import { readKey, readValue } from '../io/data.ts';
 import { reportSuccess } from '../io/report-success.ts';
+import { BASE64_OPTIONS, CLIENT_OPTIONS, parseTtlMs } from '../options/client-options.ts';
+import { addOptions } from '../options/options.ts';
 import { withStore } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([

@@ -1,11 +1,12 @@
 /** `oxide-kv transfer`: transfers leadership. */
+
 import type { Command } from '@commander-js/extra-typings';
-import { parseNodeId } from '../options/addresses.ts';
-import { CLIENT_OPTIONS } from '../options/client-options.ts';
 import type { CommandContext } from '../command.ts';
 import { formatExamples, joinParagraphs } from '../help.ts';
-import { addOptions } from '../options/options.ts';
 import { reportSuccess } from '../io/report-success.ts';
+import { parseNodeId } from '../options/addresses.ts';
+import { CLIENT_OPTIONS } from '../options/client-options.ts';
+import { addOptions } from '../options/options.ts';
 import { withCluster } from '../store/store.ts';
 
 const DESCRIPTION = joinParagraphs([

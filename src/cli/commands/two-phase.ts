@@ -1,4 +1,5 @@
 /** `oxide-kv two-phase`: explains two-phase commit, step by step, on two real clusters. */
+
 import type { Command } from '@commander-js/extra-typings';
 import type { KeyValue } from '../../client/api.ts';
 import { SYSTEM_CLOCK } from '../../client/clock.ts';

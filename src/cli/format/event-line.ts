@@ -1,7 +1,8 @@
 /** Logs the events and warnings of the commands that run as servers. */
-import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
+
 import type { ClusterHandle } from '../../cluster/api.ts';
 import { shouldPrintEvent } from '../../cluster/event-stream.ts';
+import { computeHeapQuota } from '../../cluster/thread/heap-quota.ts';
 import { type ClusterEvent, formatEvent } from '../../cluster/view.ts';
 import type { Context } from '../command.ts';
 import type { CliOutput } from '../io/output.ts';

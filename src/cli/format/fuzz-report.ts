@@ -1,4 +1,5 @@
 /** Formats the progress and the results of a fuzz run, as text and as JSON. */
+
 import { formatCount } from '../../lib/units.ts';
 import { OPERATOR_PATH } from '../../sim/fuzz/mistakes.ts';
 import { LOSS_PATH, OUTAGE_PATH } from '../../sim/fuzz/outage.ts';

@@ -1,9 +1,10 @@
 /** Formats the report that cli/offline/inspect.ts produces for a data directory, as text or JSON. */
+
+import { type LockHolder, formatHolder } from '../../cluster/directory/directory-lock.ts';
 import { decodeUtf8Lossy, fromLatin1 } from '../../lib/bytes.ts';
 import { encodeJsonBytes } from '../../lib/codec/json-bytes.ts';
-import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from '../offline/report.ts';
-import { type LockHolder, formatHolder } from '../../cluster/directory/directory-lock.ts';
 import { formatBytes, formatCount } from '../../lib/units.ts';
+import type { LogReport, NodeReport, SegmentReport, SnapshotReport, TreeReport } from '../offline/report.ts';
 
 const KEY_CHARACTERS_MAX = 24;
 

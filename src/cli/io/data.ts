@@ -1,10 +1,11 @@
 /** Reads keys and values from arguments, base64 and standard input, and formats them for terminals, pipes and JSON. */
+
 import { decodeUtf8Lossy, decodeUtf8, toBase64, encodeUtf8 } from '../../lib/bytes.ts';
 import { sanitize } from '../../lib/text.ts';
 import { LIMITS } from '../../net/protocol.ts';
-import type { Base64Flags } from '../options/client-options.ts';
 import type { Context } from '../command.ts';
 import { UsageError } from '../failure.ts';
+import type { Base64Flags } from '../options/client-options.ts';
 
 export function readKey(text: string, flags: Base64Flags): Uint8Array {
   return flags.base64Key ? fromBase64(text, 'KEY') : encodeUtf8(checkWellFormed(text, 'KEY'));

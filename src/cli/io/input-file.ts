@@ -1,6 +1,7 @@
 /**
  * Lets a command read its input more than once. A file is read again by name, and the content of a pipe is buffered.
  */
+
 import { createReadStream, existsSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { getErrorMessage } from '../../lib/errors.ts';

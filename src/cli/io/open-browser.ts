@@ -1,4 +1,5 @@
 /** Opens an address in the user's browser. */
+
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import type { Context } from '../command.ts';

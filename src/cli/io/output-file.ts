@@ -2,6 +2,7 @@
  * Writes the output file of a command. A regular file has a temporary name until it is complete. Pipes and devices are
  * written directly.
  */
+
 import {
   type Stats,
   accessSync,

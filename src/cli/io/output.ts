@@ -1,4 +1,5 @@
 /** Writes to the standard streams in order, and stops silently when the reader has closed the pipe (EPIPE). */
+
 import { writeSync } from 'node:fs';
 import { getErrorCode } from '../../lib/errors.ts';
 import { replaceUnsafe, sanitize } from '../../lib/text.ts';

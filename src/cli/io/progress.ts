@@ -2,9 +2,10 @@
  * Shows the progress of a long task on standard error, in a single line that is overwritten at each update and erased
  * at the end.
  */
-import type { JsonFlags } from '../options/client-options.ts';
-import type { Context } from '../command.ts';
+
 import { formatBytes } from '../../lib/units.ts';
+import type { Context } from '../command.ts';
+import type { JsonFlags } from '../options/client-options.ts';
 
 const UPDATE_INTERVAL_MS = 200;
 const BAR_CELLS = 20;

@@ -3,6 +3,7 @@
  * file when an editor saves by renaming a temporary file over it, and it reports nothing on many network and container
  * file systems.
  */
+
 import { stat } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 

@@ -1,4 +1,5 @@
 /** Reports on standard error why a command is waiting, if the wait takes longer than a second. */
+
 import type { Context } from '../command.ts';
 
 /** The interval between two checks starts at `POLL_MS_MIN`, and doubles after each check, up to `POLL_MS_MAX`. */

@@ -2,6 +2,7 @@
  * Collects the problems found in a data directory, so that the inspection can continue after the first one and report
  * them all.
  */
+
 import { CorruptionError, StorageError } from '../../lib/errors.ts';
 import type { Finding } from './report.ts';
 

@@ -2,6 +2,7 @@
  * Reads the write-ahead log of a data directory without changing it. Unlike recovery it continues after damage, so that
  * all damage is reported.
  */
+
 import { at } from '../../lib/assert.ts';
 import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { decodeLogRecord, createEmptyReplay, type ReplayedLog, replayRecord } from '../../node/log/log-replay.ts';

@@ -1,4 +1,5 @@
 /** Reads the snapshot files of a data directory without changing them. */
+
 import { decodeUtf8 } from '../../lib/bytes.ts';
 import { tryValidate, isNatural, expectObject, parseJson } from '../../lib/validate.ts';
 import { parseSnapshotConfig } from '../../node/snapshot/checkpoints.ts';

@@ -1,4 +1,5 @@
 /** Reads the LSM tree of a data directory without changing it: manifest, tables, checkpoint, and unreferenced files. */
+
 import { parseSnapshotConfig } from '../../node/snapshot/checkpoints.ts';
 import type { Config } from '../../raft/membership.ts';
 import { readFileSize } from '../../storage/files.ts';

@@ -3,16 +3,17 @@
  * works while a node runs on the directory. In that case, only data that were already durable are certain to be in the
  * report.
  */
-import { type Config, decodeConfig, describeConfig } from '../../raft/membership.ts';
-import { readIdentity } from '../../storage/data-directory.ts';
-import { readFileSize } from '../../storage/files.ts';
-import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
-import { JSON_FILE_FORMAT, readChecksummedJson } from '../../storage/checksummed-json.ts';
+
 import { hasLossRecord } from '../../node/log/log-damage.ts';
 import { COPIED_OVER_PROBLEM, PEERS_FILE_VALIDATOR } from '../../node/peers/peer-store.ts';
 import { readCorruptionAlarm } from '../../node/recovery/corruption-alarm.ts';
 import { RESTORE_REMEDY } from '../../node/recovery/recovery.ts';
 import { readRecordedDamage } from '../../node/recovery/state-loss.ts';
+import { type Config, decodeConfig, describeConfig } from '../../raft/membership.ts';
+import { JSON_FILE_FORMAT, readChecksummedJson } from '../../storage/checksummed-json.ts';
+import { readIdentity } from '../../storage/data-directory.ts';
+import { readFileSize } from '../../storage/files.ts';
+import { type FileSystem, NodeFileSystem } from '../../storage/fs.ts';
 import { Findings } from './findings.ts';
 import { type LogContents, inspectLog } from './inspect-log.ts';
 import { inspectSnapshots } from './inspect-snapshots.ts';

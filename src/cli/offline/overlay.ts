@@ -2,6 +2,7 @@
  * A copy-on-write view of another file system, which keeps all changes in memory. It lets a tool run a node's recovery
  * on a data directory, including all repairs, without changing the directory.
  */
+
 import { StorageError } from '../../lib/errors.ts';
 import { getParentPath, readFile } from '../../storage/files.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';

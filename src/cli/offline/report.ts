@@ -1,4 +1,5 @@
 /** Defines the report on a data directory. It is plain data, which is printed as text or as JSON. */
+
 import type { NodeIdentity } from '../../storage/data-directory.ts';
 import type { EngineKind } from '../../storage/version-engine.ts';
 

@@ -1,7 +1,8 @@
 /** Reads the intact blocks of an LSM tree, and names the others. A node's own `Table` throws at the first damage. */
+
+import type { LeaseTable } from '../../kv/leases.ts';
 import { at } from '../../lib/assert.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
-import type { LeaseTable } from '../../kv/leases.ts';
 import { withFile } from '../../storage/files.ts';
 import type { File, FileSystem } from '../../storage/fs.ts';
 import { BLOCK_KINDS, Block, type BlockHandle, verifyAndStripTrailer } from '../../storage/lsm/block.ts';

@@ -1,4 +1,5 @@
 /** Parses the addresses on the command line, rejects unprotected public ports, and assigns ids to the nodes. */
+
 import { lookup } from 'node:dns/promises';
 import { getErrorCode } from '../../lib/errors.ts';
 import { formatCount } from '../../lib/units.ts';
@@ -10,8 +11,8 @@ import {
   isLoopback,
   isWildcardHost,
 } from '../../net/address.ts';
-import { UsageError } from '../failure.ts';
 import { LIMITS } from '../../net/protocol.ts';
+import { UsageError } from '../failure.ts';
 import type { CliOutput } from '../io/output.ts';
 
 const RESOLVE_INTERVAL_MS = 500;

@@ -1,4 +1,5 @@
 /** The options that the client commands share. */
+
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import { LEASE_TTL_SECONDS_MAX } from '../../kv/operation.ts';
 import { parseDuration } from '../../lib/duration.ts';

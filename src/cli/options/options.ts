@@ -2,6 +2,7 @@
  * Shares options between commands, and parses their values. The parsed options of a command are called its flags. Their
  * type is always inferred from the declarations, so that a misspelled name is a compile error.
  */
+
 import {
   type Command,
   type CommandUnknownOpts,

@@ -1,4 +1,5 @@
 /** The options that name certificates, keys and secrets. */
+
 import { Option } from '@commander-js/extra-typings';
 import { SECRET_BYTES_MIN } from '../../net/tls/secret.ts';
 import { type FlagsOf, HEADINGS, parseFilePath } from './options.ts';

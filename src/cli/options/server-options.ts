@@ -1,4 +1,5 @@
 /** The options that are shared by the commands that start nodes. */
+
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import { tryParseAddress } from '../../net/address.ts';
 import { SERVER_TIMING } from '../../raft/settings.ts';

@@ -1,12 +1,13 @@
 /** Serves the web page with the Raft essay and the game levels, for `oxide-kv learn` and `oxide-kv lesson FILE`. */
+
 import { Option } from '@commander-js/extra-typings';
 import { renderUnicodeCompact } from 'uqr';
 import { isLoopbackUrl } from '../../learn/lessons/classroom.ts';
 import { PageServer } from '../../learn/web/server/page-server.ts';
-import { parseHost } from '../options/addresses.ts';
 import type { Context } from '../command.ts';
 import { EXIT, awaitStart } from '../failure.ts';
 import { openBrowser } from '../io/open-browser.ts';
+import { parseHost } from '../options/addresses.ts';
 import { type FlagsOf, parsePort } from '../options/options.ts';
 import { watchForStop } from './show-cluster.ts';
 

@@ -3,15 +3,16 @@
  * read by their names at intervals, because a watch on a file would miss a swapped symbolic link, as in a Kubernetes
  * secret.
  */
+
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { RenewableCertificates } from '../../net/tls/renewable-certificates.ts';
 import type { Certificates } from '../../net/tls/tls.ts';
-import { isPipe, warnAboutCertExpiry } from './certificates.ts';
 import type { CliOutput } from '../io/output.ts';
 import type { ServerTlsFlags } from '../options/security-options.ts';
+import { isPipe, warnAboutCertExpiry } from './certificates.ts';
 
 const POLL_INTERVAL_MS = 500;
 

@@ -1,13 +1,14 @@
 /** Reads the TLS files that the command line names, for a client or for the client port of a node. */
+
 import { readFileSync, statSync } from 'node:fs';
 import { OxideError, getErrorMessage } from '../../lib/errors.ts';
 import { omitUndefined } from '../../lib/options.ts';
 import { describeCertExpiry } from '../../net/tls/cert-expiry.ts';
 import { RenewableCertificates } from '../../net/tls/renewable-certificates.ts';
 import { type Certificates, checkCertificates } from '../../net/tls/tls.ts';
+import { UsageError } from '../failure.ts';
 import { isEvidentPath, rejectDirectory } from '../io/input-file.ts';
 import type { CliOutput } from '../io/output.ts';
-import { UsageError } from '../failure.ts';
 import type { ClientTlsFlags, ServerTlsFlags } from '../options/security-options.ts';
 
 type CertificateFiles = { readonly [Name in keyof Certificates]: string | undefined };

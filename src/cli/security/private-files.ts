@@ -1,4 +1,5 @@
 /** Warns about secrets and private keys that other users of the machine can access. */
+
 import { statSync } from 'node:fs';
 import type { CommandUnknownOpts } from '@commander-js/extra-typings';
 import type { Context } from '../command.ts';

@@ -1,4 +1,5 @@
 /** Reads the shared secret of a cluster's nodes from a file. */
+
 import { createReadStream } from 'node:fs';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { SECRET_BYTES_MIN } from '../../net/tls/secret.ts';

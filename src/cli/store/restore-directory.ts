@@ -3,6 +3,7 @@
  * it cannot be built elsewhere and renamed. The cluster is built in a staging folder inside it instead. No store starts
  * while that folder exists (see cluster/directory/directory-lock.ts), so its removal is what completes the restore.
  */
+
 import { lstatSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { DirectoryLock, RESTORED_NAME_PATTERN, RESTORE_STAGING_NAME } from '../../cluster/directory/directory-lock.ts';

@@ -1,16 +1,11 @@
 /** One connection to an etcd member, which makes a gRPC call for each request. It never retries. */
+
 import { OxideError } from '../../lib/errors.ts';
 import { InFlightMap } from '../../lib/in-flight.ts';
 import { STATUS_CODES } from '../../net/grpc/etcd-errors.ts';
 import type { CallFailure } from '../../net/grpc/grpc-call.ts';
 import { type ErrorReply, type WatchEvent, type WatchRequest, createErrorReply } from '../../net/protocol.ts';
-import { EtcdCalls, type Credentials } from './calls.ts';
-import { isLoginRejected } from './failures.ts';
-import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
-import { isProxyStatus } from './status.ts';
-import { EtcdWatches } from './watches.ts';
 import { GrpcSocket } from '../grpc-socket.ts';
-import type { Attempt, AttemptOutcome, TransportWatch } from '../transport.ts';
 import {
   type ConnectionOptions,
   WrongProtocolError,
@@ -18,6 +13,12 @@ import {
   ResponseTimeoutError,
 } from '../node-connection.ts';
 import { getClusterName } from '../status-document.ts';
+import type { Attempt, AttemptOutcome, TransportWatch } from '../transport.ts';
+import { EtcdCalls, type Credentials } from './calls.ts';
+import { isLoginRejected } from './failures.ts';
+import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
+import { isProxyStatus } from './status.ts';
+import { EtcdWatches } from './watches.ts';
 
 const NODE_UNREACHABLE = createErrorReply('unavailable', 'The node does not answer');
 

@@ -3,6 +3,7 @@
  * key gets its own lease. When a key gets a new lease, its old lease is revoked. Otherwise the old lease would remain
  * until it expires, and a key that is set often would leave thousands of leases behind.
  */
+
 import {
   type LeaseGrant,
   type Operation,

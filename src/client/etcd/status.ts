@@ -1,4 +1,5 @@
 /** Converts the status of an etcd member to Oxide-KV's status format. */
+
 import type { TypeOf } from '../../lib/codec/schema.ts';
 import { getValueAtPath } from '../../lib/validate.ts';
 import type { MembersResponse, StatusResponse } from '../../net/grpc/etcd-messages.ts';

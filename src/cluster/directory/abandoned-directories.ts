@@ -1,4 +1,5 @@
 /** Deletes the temporary directories of dead processes. */
+
 import { lstatSync, readdirSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

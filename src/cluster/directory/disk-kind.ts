@@ -1,4 +1,5 @@
 /** Detects whether other machines may use the disk of a directory, and whether that disk can sync directories. */
+
 import { execFileSync } from 'node:child_process';
 import { readFileSync, statSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,5 @@
 /** Unix sockets that show whether a process is alive. The process listens, and others try to connect. */
+
 import { existsSync, symlinkSync } from 'node:fs';
 import { type Server, connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';

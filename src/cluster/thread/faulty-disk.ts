@@ -1,4 +1,5 @@
 /** The file system of a real node, with the disk faults that `ClusterNode.setDisk` injects. */
+
 import { StorageError } from '../../lib/errors.ts';
 import { type File, NodeFileSystem } from '../../storage/fs.ts';
 import type { SharedHardwareFaults } from '../hardware.ts';

@@ -2,8 +2,9 @@
  * The messages that wait in front of a node while the demo is paused. They wait at the receiver, because only the
  * receiver knows whether a heartbeat would change its term, and because a message to a node that is down needs no step.
  */
-import type { LinkFaultTable } from '../../net/faults/faults.ts';
+
 import type { Random } from '../../lib/random.ts';
+import type { LinkFaultTable } from '../../net/faults/faults.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import type { RecordedMessage } from '../arrivals.ts';
 import type { SharedClock } from '../shared-clock.ts';

@@ -1,4 +1,5 @@
 /** The details of one node: its state, named as in Figure 2 of the Raft paper, and its storage. */
+
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';

@@ -1,8 +1,9 @@
 /** The latest events of the cluster and actions of the user, with the newest at the bottom. */
+
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
-import { alignLeft, alignRight, wrap } from '../terminal/text.ts';
 import { countEventsToBottom } from '../state/timeline.ts';
+import { alignLeft, alignRight, wrap } from '../terminal/text.ts';
 import { type FixedSizeProps, Muted, Panel, Span } from './theme.tsx';
 
 /**

@@ -2,12 +2,13 @@
  * The lines at the top of the screen: the health of the cluster, the verdict on its run, and the outcome of the last
  * fault.
  */
+
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
+import { isVoter } from '../queries.ts';
 import type { DashboardState } from '../state/dashboard-state.ts';
 import type { EventText } from '../state/event-text.ts';
-import { isVoter } from '../queries.ts';
 import { formatNode, makePrintable, wrap } from '../terminal/text.ts';
 import { Lines, Muted, type FixedWidthProps, Span, SpaceBetween } from './theme.tsx';
 import { Sparkline } from './throughput.tsx';

@@ -1,10 +1,11 @@
 /** The nodes: cards above their logs in a large terminal, and one table in a small one. */
+
 import { Box } from 'ink';
 import type { ReactNode } from 'react';
 import { isUp } from '../../cluster/cluster-view.ts';
+import { type NodeSummary, hasVisibleTimers } from '../state/dashboard-state.ts';
 import type { Tone } from '../state/event-text.ts';
 import { CARD_ROWS, type Layout } from '../terminal/layout.ts';
-import { type NodeSummary, hasVisibleTimers } from '../state/dashboard-state.ts';
 import { alignLeft, alignRight, clip, drawBar, formatNode, measureWidth, shortenNames } from '../terminal/text.ts';
 import { formatIndexes, LogLegend, LogRow, layOutLogs } from './logs.tsx';
 import { Muted, Panel, ROLE_STYLES, type FixedWidthProps, Span, SpaceBetween, getTermStyle } from './theme.tsx';

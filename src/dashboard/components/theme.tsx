@@ -2,11 +2,12 @@
  * Colours, and the small components that all panels share. Every meaning is shown by a symbol or a word, and colour
  * only repeats it, so nothing is lost with `NO_COLOR`. All colours can be read on a light and on a dark background.
  */
+
 import { Box, type BoxProps, Spacer, Text, type TextProps } from 'ink';
 import { Children, type ReactNode } from 'react';
+import type { NodeSummary, DashboardState } from '../state/dashboard-state.ts';
 import type { Tone } from '../state/event-text.ts';
 import type { Size } from '../terminal/layout.ts';
-import type { NodeSummary, DashboardState } from '../state/dashboard-state.ts';
 import { addFillers } from '../terminal/text.ts';
 
 /** The props of a component that is given a width and chooses its own height. */

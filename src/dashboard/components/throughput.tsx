@@ -1,4 +1,5 @@
 /** Committed writes per second, as bars with the newest on the right. A second without a commit leaves a gap. */
+
 import type { ReactNode } from 'react';
 import type { DashboardState } from '../state/dashboard-state.ts';
 import { CHART_ROWS } from '../terminal/layout.ts';

@@ -1,4 +1,5 @@
 /** The panel of the guided tour, which is shown above the footer. */
+
 import type { ReactNode } from 'react';
 import { wrap } from '../terminal/text.ts';
 import type { TourPage } from '../tour/tour.ts';

@@ -2,8 +2,10 @@
  * Defines what the hotkeys and the menu do. Each action is expressed as the commands that a user could type at the
  * prompt.
  */
+
 import { at } from '../../lib/assert.ts';
 import { REAL_COMMAND_NAMES } from '../../script/commands.ts';
+import { isVoter } from '../queries.ts';
 import {
   type Controls,
   type NodeFault,
@@ -11,7 +13,6 @@ import {
   type DashboardState,
   mustBeReplaced,
 } from '../state/dashboard-state.ts';
-import { isVoter } from '../queries.ts';
 
 /** The input of an action: the data that the screen currently shows, and the selected node. */
 export type ActionContext = DashboardState & { readonly node: NodeSummary };

@@ -2,10 +2,11 @@
  * Explains why a command would change nothing. Scripts and the API repeat such commands silently, but a person wants to
  * know.
  */
+
 import type { ClusterView } from '../../cluster/view.ts';
 import type { Action } from '../../script/action.ts';
-import { summarizeNodes } from '../state/dashboard-state.ts';
 import { findNode } from '../queries.ts';
+import { summarizeNodes } from '../state/dashboard-state.ts';
 
 /** Returns undefined if the action has an effect, or if the cluster rejects it with a reason of its own. */
 export function explainNoEffect(action: Action, view: ClusterView, loadRate: number): string | undefined {

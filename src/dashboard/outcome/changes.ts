@@ -1,7 +1,8 @@
 /** Finds what has happened to each node between two observations of a cluster, and words it for the outcome line. */
+
 import type { ClusterView, LinkView } from '../../cluster/view.ts';
-import type { NodeFault, NodeSummary } from '../state/dashboard-state.ts';
 import { isVoter } from '../queries.ts';
+import type { NodeFault, NodeSummary } from '../state/dashboard-state.ts';
 
 const LIST_FORMAT = new Intl.ListFormat('en-GB');
 /** The outcome line has room for this many changes of each node. */

@@ -1,4 +1,5 @@
 /** Chooses which log indexes to show when the logs do not fit on the screen. */
+
 import { findTerm } from '../queries.ts';
 import type { NodeSummary } from './dashboard-state.ts';
 

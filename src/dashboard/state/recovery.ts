@@ -1,4 +1,5 @@
 /** States what the nodes recovered from their data directories when the demo started. */
+
 import type { ClusterEvent } from '../../cluster/view.ts';
 
 export class Recovery {

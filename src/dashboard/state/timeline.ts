@@ -1,7 +1,8 @@
 /** The recent past of a cluster, in bounded memory: its events, and how many writes it has committed in each second. */
+
 import type { ClusterView } from '../../cluster/view.ts';
-import type { DashboardState, EventLine } from './dashboard-state.ts';
 import { makePrintable } from '../terminal/text.ts';
+import type { DashboardState, EventLine } from './dashboard-state.ts';
 
 const EVENTS_MAX = 500;
 const SECONDS_MAX = 300;

@@ -1,4 +1,5 @@
 /** Finds out whether this process may use its terminal. Node.js has no `tcgetpgrp`, so the process table is read. */
+
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 

@@ -3,6 +3,7 @@
  * counting cells is exact and no border moves. All untrusted text passes through `makePrintable` before it reaches a
  * component.
  */
+
 import { sanitize } from '../../lib/text.ts';
 
 /** Longer texts are truncated, since they would not fit on the screen. */

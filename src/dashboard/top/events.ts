@@ -1,4 +1,5 @@
 /** Turns the changes between the answers of the members into events. */
+
 import { unreachable } from '../../lib/assert.ts';
 import { sanitize } from '../../lib/text.ts';
 import type { EventLine } from '../state/dashboard-state.ts';

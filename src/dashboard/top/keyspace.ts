@@ -2,6 +2,7 @@
  * Reads the first keys of each replica over the network. It never lists the whole store, so that the cost for a node
  * does not grow with the number of keys. A filter is therefore a prefix.
  */
+
 import type { PageResult } from '../../kv/operation.ts';
 import { decodeUtf8Lossy, fromLatin1, textToLatin1 } from '../../lib/bytes.ts';
 import { createPrefixRange } from '../../lib/key-range.ts';

@@ -1,4 +1,5 @@
 /** Derives the members of a cluster, and its leader, from the answers of the endpoints. */
+
 import { resolveReportedAddress, tryParseAddress } from '../../net/address.ts';
 import type { MemberStatus } from '../../net/protocol.ts';
 import type { ProbeState } from './probe.ts';

@@ -1,4 +1,5 @@
 /** Asks one endpoint for its status, again and again. It can send nothing but status requests and local reads. */
+
 import { GrpcConnection, MaybeEtcdError } from '../../client/grpc-connection.ts';
 import { ResponseTimeoutError } from '../../client/node-connection.ts';
 import { limitText } from '../../client/status-document.ts';

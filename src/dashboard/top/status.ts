@@ -1,4 +1,5 @@
 /** Validates the status document of a node. Fields that the dashboard does not show are ignored. */
+
 import {
   STATUS_MEMBERS_MAX,
   STATUS_PROBLEMS_MAX,

@@ -2,6 +2,7 @@
  * Summarizes the answers of the members for the dashboard. A node that does not answer may have crashed, or may only be
  * out of reach from here, so nothing is concluded from its silence: the leader knows whether that node replies.
  */
+
 import { isLearner } from '../../net/protocol.ts';
 import { majority } from '../../raft/quorum.ts';
 import type { ClusterSummary, InspectedNode, NodeFault, NodeSummary } from '../state/dashboard-state.ts';

@@ -1,9 +1,10 @@
 /**
  * The guided tour. It only observes the cluster. It never acts on it, and never learns which keys were pressed.
  */
+
+import type { ClusterView } from '../../cluster/view.ts';
 import { at } from '../../lib/assert.ts';
 import type { Executor } from '../../script/executor.ts';
-import type { ClusterView } from '../../cluster/view.ts';
 import { type Prompt, type Refusal, adaptToPause, findUnhealthyClusterPrompt } from './tour-prompts.ts';
 import { type Explanation, type StepProgress, STEPS } from './tour-steps.ts';
 

@@ -1,4 +1,5 @@
 /** A running adapter. It hosts instances of the student's node, and answers one request at a time. */
+
 import { randomUUID } from 'node:crypto';
 import { closeSync, fstatSync, openSync, readSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Exchanges text with a child process, and blocks while it waits, because the search never yields to the event loop. */
+
 import { spawn, spawnSync } from 'node:child_process';
 import { closeSync, constants, openSync, readSync, writeFileSync } from 'node:fs';
 import { StringDecoder } from 'node:string_decoder';

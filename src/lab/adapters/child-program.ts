@@ -28,6 +28,7 @@
  * error     {"kind", "trace", …}             see ErrorReport
  * ```
  */
+
 import { defined, unreachable } from '../../lib/assert.ts';
 import { parseJson } from '../../lib/validate.ts';
 import { spell } from '../languages.ts';

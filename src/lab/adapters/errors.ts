@@ -1,4 +1,5 @@
 /** Turns what an adapter, a compiler or a dying process says about a student's accident into a {@link CodeError}. */
+
 import { dirname, join } from 'node:path';
 import { unreachable } from '../../lib/assert.ts';
 import { type Location, OUT_OF_MEMORY_ERROR, explainRecursion, truncateAndSanitize } from '../load/code-error.ts';

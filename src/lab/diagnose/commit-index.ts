@@ -1,5 +1,5 @@
 /** Finds the step at which a node's commitIndex moved against "State" in Figure 2: up in a restart, or down. */
-import { RULES } from './figure2.ts';
+
 import {
   type Detector,
   type Finding,
@@ -8,6 +8,7 @@ import {
   formatLog,
   listEarlierSteps,
 } from '../search/trace.ts';
+import { RULES } from './figure2.ts';
 
 /** A node comes back from a restart with a commitIndex that it never had. Restoring a persisted one is correct. */
 export const detectCommitByRestart: Detector = (step, trace) => {

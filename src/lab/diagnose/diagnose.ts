@@ -2,7 +2,19 @@
  * Finds the cause of a violation, and the rules of the paper that the student should read again. A diagnosis is only a
  * hint, and never changes whether a run passes.
  */
+
 import { at, unreachable } from '../../lib/assert.ts';
+import type { Failure } from '../protocol.ts';
+import type { Property, Violation } from '../search/safety.ts';
+import type { LabSimulation } from '../search/simulation.ts';
+import {
+  type Finding,
+  type Trace,
+  type TracedStep,
+  createFinding,
+  createTrace,
+  runDetectors,
+} from '../search/trace.ts';
 import { detectCommitByRestart, findCommitIndexFall } from './commit-index.ts';
 import { OPTIONAL_RULES, RULES } from './figure2.ts';
 import {
@@ -22,18 +34,7 @@ import {
 } from './mistakes.ts';
 import { explainStaleRead, explainUnansweredRead } from './reads.ts';
 import { addSnapshotContext, findSnapshotMistake } from './snapshots.ts';
-import type { Failure } from '../protocol.ts';
-import type { Property, Violation } from '../search/safety.ts';
 import { explainUnappliedCommand, explainLostLeader, explainNoLeader, explainMessageStorm } from './stalls.ts';
-import {
-  type Finding,
-  type Trace,
-  type TracedStep,
-  createFinding,
-  createTrace,
-  runDetectors,
-} from '../search/trace.ts';
-import type { LabSimulation } from '../search/simulation.ts';
 
 /** The rules that ensure each property. A report lists them if the faulty step cannot be identified. */
 const RULES_BY_PROPERTY: Readonly<Record<Property, readonly string[]>> = {

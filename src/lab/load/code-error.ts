@@ -2,6 +2,7 @@
  * Reports programming errors in the student's code, as opposed to violations of Raft's rules. It also formats the
  * student's values as text of limited length.
  */
+
 import { inspect } from 'node:util';
 import { sanitize } from '../../lib/text.ts';
 import type { CodeError } from '../protocol.ts';

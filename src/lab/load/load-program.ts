@@ -2,9 +2,11 @@
  * Wraps the student's class in a {@link StudentProgram}, which maps events to effects and returns errors instead of
  * throwing them.
  */
+
 import { defined, unreachable } from '../../lib/assert.ts';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { isObject, getValueAtPath } from '../../lib/validate.ts';
+import type { CodeError, NodeEvent, NodeState, Stage, StudentProgram, EventResult } from '../protocol.ts';
 import {
   type Location,
   CodeErrorException,
@@ -14,7 +16,6 @@ import {
   formatValue,
 } from './code-error.ts';
 import { LoopCounter } from './loops.ts';
-import type { CodeError, NodeEvent, NodeState, Stage, StudentProgram, EventResult } from '../protocol.ts';
 import { Sandbox } from './sandbox.ts';
 import { Sources, type SourceSnapshot } from './sources.ts';
 import { type StudentNode, StateReader, checkCommandField } from './state-reader.ts';

@@ -2,6 +2,7 @@
  * Stops endless loops in the student's code. Unlike a time limit, an iteration limit stops a loop at the same point on
  * every machine.
  */
+
 import { at } from '../../lib/assert.ts';
 import { type Location, CodeErrorException } from './code-error.ts';
 

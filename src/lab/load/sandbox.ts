@@ -2,10 +2,11 @@
  * Provides `io` to the student's code, and replaces the globals that would make a run nondeterministic. This protects
  * against mistakes but not against malice, because the code runs with the rights of the user.
  */
+
 import { formatWithOptions } from 'node:util';
 import { isNatural, isObject } from '../../lib/validate.ts';
-import { INSPECT_OPTIONS, CodeErrorException, truncateAndSanitize, formatValue } from './code-error.ts';
 import type { CodeError, Effect, StateMachineCall } from '../protocol.ts';
+import { INSPECT_OPTIONS, CodeErrorException, truncateAndSanitize, formatValue } from './code-error.ts';
 import { ASYNC_REMEDY } from './sources.ts';
 import { readCommand } from './state-reader.ts';
 

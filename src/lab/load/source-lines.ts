@@ -1,4 +1,5 @@
 /** Finds the line of a student's files that an error should show. */
+
 import { dirname, relative } from 'node:path';
 import { type Language, findLanguage } from '../languages.ts';
 import { type Location, truncateAndSanitize } from './code-error.ts';

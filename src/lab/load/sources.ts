@@ -1,6 +1,7 @@
 /**
  * Finds, compiles and evaluates the student's files. Compiling keeps all line numbers, so errors need no source map.
  */
+
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, resolve } from 'node:path';

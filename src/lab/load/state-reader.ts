@@ -1,9 +1,10 @@
 /** Reads the state of Figure 2 from the student's object, and accepts the common ways of representing it. */
+
 import { computeEditDistance } from '../../lib/nearest.ts';
 import { isNatural, isObject, getValueAtPath } from '../../lib/validate.ts';
-import { CodeErrorException, truncateAndSanitize, createConventionError, formatValue } from './code-error.ts';
 import { spell } from '../languages.ts';
 import type { Entry, NodeState } from '../protocol.ts';
+import { CodeErrorException, truncateAndSanitize, createConventionError, formatValue } from './code-error.ts';
 import type { SourceLines } from './source-lines.ts';
 
 export type StudentNode = Readonly<Record<string, unknown>>;

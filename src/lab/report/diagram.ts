@@ -2,8 +2,11 @@
  * Draws the steps of a failing run as a space-time diagram in text, with a lane for each node and a row for each step.
  * In this file, the position of a step is its index in `Failure.steps`.
  */
+
 import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
+import { type Language, spell } from '../languages.ts';
+import type { Failure, NodeState, SentMessage, FailureStep } from '../protocol.ts';
 import {
   describeCrash,
   describeStateMachineCalls,
@@ -12,8 +15,6 @@ import {
   type Line,
   wrapLine,
 } from './report-text.ts';
-import { type Language, spell } from '../languages.ts';
-import type { Failure, NodeState, SentMessage, FailureStep } from '../protocol.ts';
 
 /** A run of at most this many steps is shown in full. */
 const FULL_RUN_STEPS_MAX = 12;

@@ -1,4 +1,5 @@
 /** Writes the HTML page in which a student steps through a failing run. */
+
 import { lstatSync, writeFileSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join, parse } from 'node:path';

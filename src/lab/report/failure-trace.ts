@@ -2,6 +2,7 @@
  * Converts a failing run of the lab to a trace that the web page can draw. The trace contains only the parts of the
  * nodes' state that the lab can observe.
  */
+
 import { isObject, parseJson } from '../../lib/validate.ts';
 import type { Frame, Message, PendingMessage, ServerState, Trace } from '../../sim/trace/trace.ts';
 import type { EmbeddedFailure, NodeState, SentMessage } from '../protocol.ts';

@@ -1,6 +1,7 @@
 /** Formats the lines of a report, and the logs and messages in them. Any text may come from the student's code. */
-import { parseJson } from '../../lib/validate.ts';
+
 import { clip, makePrintable, measureWidth } from '../../dashboard/terminal/text.ts';
+import { parseJson } from '../../lib/validate.ts';
 import type { FailureStep, NodeState, SentMessage, Stage } from '../protocol.ts';
 import { formatEntries, formatEntry } from '../search/safety.ts';
 

@@ -2,12 +2,13 @@
  * Formats the result of a check for a terminal. The text depends only on the result, so a file and a seed always give
  * the same report.
  */
+
 import { formatCount, formatTable } from '../../lib/units.ts';
-import { drawDiagram } from './diagram.ts';
 import { spell } from '../languages.ts';
 import type { CodeError, Failure, LabResult, Stage, StageResult } from '../protocol.ts';
-import { formatLog, getRereadTitle, type Line, wrapLine } from './report-text.ts';
 import { formatSituations } from '../search/situations.ts';
+import { drawDiagram } from './diagram.ts';
+import { formatLog, getRereadTitle, type Line, wrapLine } from './report-text.ts';
 
 export interface ReportOptions {
   /** The number of columns, at least 80. */

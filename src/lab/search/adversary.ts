@@ -4,6 +4,7 @@
  * leader replicate until it commits. The adversary does not know the names of messages and timers, and uses only the
  * role, term, log and commitIndex of the nodes. The scripts are built from its public moves.
  */
+
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import { measureTimeouts } from './isolated-node.ts';

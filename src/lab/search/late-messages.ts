@@ -3,6 +3,7 @@
  * with one event, which happens while the request or its response is in flight. The nodes of the cluster are always
  * that leader, that follower, and a helper with which either has a majority.
  */
+
 import {
   type Cluster,
   type Script,

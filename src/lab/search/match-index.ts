@@ -1,7 +1,8 @@
 /** Decides by experiment whether the lab understands a program's `matchIndex`. Its form is up to the student. */
+
 import { Random } from '../../lib/random.ts';
-import { checkLiveness } from './liveness.ts';
 import type { StudentProgram } from '../protocol.ts';
+import { checkLiveness } from './liveness.ts';
 import { Violation } from './safety.ts';
 import { LabSimulation } from './simulation.ts';
 

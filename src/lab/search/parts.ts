@@ -2,6 +2,7 @@
  * Divides a check into parts that can be played at the same time, and combines their results. The results count in the
  * order of the plan, so the verdict does not depend on which part ends first.
  */
+
 import type { Failure, LabResult, Note, Situations, Stage, StageResult } from '../protocol.ts';
 import { NO_SITUATIONS, explainShortfall, mergeSituations } from './situations.ts';
 

@@ -4,6 +4,7 @@
  * compared with the original. A difference is not a failure, because some differences are harmless. It only tells the
  * adversary when to crash the node.
  */
+
 import { at } from '../../lib/assert.ts';
 import type { NodeState, Note } from '../protocol.ts';
 import { countCommonEntries } from './safety.ts';

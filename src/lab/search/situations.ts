@@ -2,6 +2,7 @@
  * Counts the situations that the adversary has reached, from the states of the nodes. If the adversary cannot drive a
  * node, its runs break no property whatever the node's bugs are, so a stage passes only if enough has happened in them.
  */
+
 import { formatCount } from '../../lib/units.ts';
 import type { Situations, Stage } from '../protocol.ts';
 import { countCommonEntries } from './safety.ts';

@@ -2,6 +2,7 @@
  * Prepares a failing run for diagnosis. The purpose of a message is inferred from the step that sent it, so the names
  * and fields that a student has chosen do not matter.
  */
+
 import { isObject } from '../../lib/validate.ts';
 import type { Entry, NodeState } from '../protocol.ts';
 import { SNAPSHOT_DATA_PREFIX, formatEntries } from './safety.ts';

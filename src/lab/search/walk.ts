@@ -2,6 +2,7 @@
  * Draws each step of a run at random from everything that the skeleton allows. The adversary finds the deep mistakes
  * that its goals lead to, and a random walk finds the shallow ones that no goal leads to.
  */
+
 import type { Random } from '../../lib/random.ts';
 import { type LabSimulation, type Message, type Trigger, findNextTimer, listCalls } from './simulation.ts';
 

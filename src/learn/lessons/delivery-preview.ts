@@ -2,6 +2,7 @@
  * Explains what a server will do with a message, by listing the checks of Figure 2 of the Raft paper with the actual
  * numbers.
  */
+
 import { unreachable } from '../../lib/assert.ts';
 import { majority } from '../../raft/quorum.ts';
 import { RULES, type Rules } from '../../raft/rules.ts';

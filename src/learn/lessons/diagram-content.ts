@@ -2,8 +2,22 @@
  * Builds the content of the space-time diagram, which explains a run in at most four steps. Only the trace is read, so
  * the run may come from any implementation of Raft.
  */
+
 import { formatRequest } from '../../sim/trace/trace-clients.ts';
 import type { LogEntry, SafetyProperty, ServerState, Trace, Violation } from '../../sim/trace/trace.ts';
+import {
+  type Step,
+  addSubjects,
+  formatInlineCode,
+  describeApply,
+  describeCommit,
+  describeDoubleVote,
+  describeElection,
+  describeLoss,
+  describeUndecidedElection,
+  describeFirstAppend,
+  describeSnapshot,
+} from './diagram-steps.ts';
 import { type Rule, describeProperty, describeRule } from './rules.ts';
 import {
   type Delivery,
@@ -19,19 +33,6 @@ import {
   listReplies,
   readHistory,
 } from './run-history.ts';
-import {
-  type Step,
-  addSubjects,
-  formatInlineCode,
-  describeApply,
-  describeCommit,
-  describeDoubleVote,
-  describeElection,
-  describeLoss,
-  describeUndecidedElection,
-  describeFirstAppend,
-  describeSnapshot,
-} from './diagram-steps.ts';
 
 /** The letters that label the steps. The diagram shows at most one step per letter. */
 export const STEP_LETTERS = 'abcd';

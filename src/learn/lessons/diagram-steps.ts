@@ -5,6 +5,7 @@
  * The text of a step has no grammatical subject, as in "crashes.". `addSubjects` prepends the subject, such as "n1",
  * once the order of the steps is known.
  */
+
 import type { LogEntry, ServerState } from '../../sim/trace/trace.ts';
 import {
   type Delivery,

@@ -1,4 +1,5 @@
 /** Finds the steps of Figure 8 of the paper in a run of the level "Figure 8". Only the trace is read. */
+
 import { majority } from '../../raft/quorum.ts';
 import type { LogEntry, ServerState, Trace } from '../../sim/trace/trace.ts';
 import { formatInlineCode } from './diagram-steps.ts';

@@ -1,4 +1,5 @@
 /** The lesson names that are used as URL fragments, as in `oxide-kv.html#figure-8`. */
+
 import type { LessonSetup } from './lesson.ts';
 import { LEVELS } from './levels.ts';
 import { PARTS } from './parts.ts';

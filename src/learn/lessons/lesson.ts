@@ -2,13 +2,14 @@
  * The data types of lessons. A lesson is one section of the essay, or one level. Each lesson starts its own
  * deterministic run, so its text may name specific nodes, and tests can check what the text says.
  */
-import type { RunSetup } from '../../sim/virtual/api.ts';
+
 import { defined } from '../../lib/assert.ts';
 import { type Action, resolveLeader, performAction } from '../../script/action.ts';
 import { parseCommand } from '../../script/commands.ts';
 import { type Condition, parseCondition } from '../../script/conditions.ts';
-import { waitForNextLine } from '../../script/script.ts';
 import type { Executor } from '../../script/executor.ts';
+import { waitForNextLine } from '../../script/script.ts';
+import type { RunSetup } from '../../sim/virtual/api.ts';
 
 /** A question that asks the student for a prediction. The run then shows which answer is right. */
 export interface Question {

@@ -3,13 +3,14 @@
  * omitted, or if the disabled rule is enabled again. The wrong attempts (`# try`) must not solve the level. Each failed
  * check names the line or the goal that caused the failure.
  */
+
 import { at } from '../../lib/assert.ts';
 import { OxideError } from '../../lib/errors.ts';
 import { matchesCommand } from '../../script/commands.ts';
-import { parseAction, parseGoals } from './lesson.ts';
-import { type Level, actsOnCluster } from './level.ts';
-import { type PlayResult, explainMismatch, playLevel } from './level-play.ts';
 import type { Executor } from '../../script/executor.ts';
+import { parseAction, parseGoals } from './lesson.ts';
+import { type PlayResult, explainMismatch, playLevel } from './level-play.ts';
+import { type Level, actsOnCluster } from './level.ts';
 
 /** The result of one check, in a sentence. */
 export interface LevelCheckResult {

@@ -1,8 +1,9 @@
 /** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
-import { type Level, LEVEL_CHARACTERS_MAX, parseLevel } from './level.ts';
+
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
 import { packBytes, unpackBytes } from '../../sim/virtual/run-text.ts';
+import { type Level, LEVEL_CHARACTERS_MAX, parseLevel } from './level.ts';
 
 const PREFIX = 'level=';
 /** A UTF-16 unit takes at most three bytes in UTF-8. */

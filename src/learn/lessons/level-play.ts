@@ -1,12 +1,13 @@
 /**
  * Plays a level on a cluster in virtual time. Each call starts a new run, so one cluster can be reused for many levels.
  */
+
 import { hadNoEffect, OxideError } from '../../lib/errors.ts';
-import { ExpectationFailure } from '../../sim/engine/selectors.ts';
 import { type Action, formatAction, resolveLeader, performAction } from '../../script/action.ts';
 import type { Condition } from '../../script/conditions.ts';
 import type { Executor } from '../../script/executor.ts';
 import { waitForNextLine } from '../../script/script.ts';
+import { ExpectationFailure } from '../../sim/engine/selectors.ts';
 import { watchForDeadEnd } from './dead-end.ts';
 import { parseAction, parseGoals, startLesson } from './lesson.ts';
 import { actsOnCluster, type Level } from './level.ts';

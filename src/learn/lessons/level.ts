@@ -3,16 +3,17 @@
  * prelude), the line `# solution`, and the commands of the solution. Scripts use the same commands, so a level also
  * runs as a script.
  */
+
 import { at } from '../../lib/assert.ts';
 import { findNearestWord } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
 import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../script/commands.ts';
-import { MUTANTS } from '../../sim/mutants/index.ts';
 import { CONDITIONS, parseCondition } from '../../script/conditions.ts';
+import { ScriptFailure } from '../../script/script.ts';
+import { MUTANTS } from '../../sim/mutants/index.ts';
 import { EXTENSIONS } from '../../sim/virtual/api.ts';
 import { type LessonSetup, type Question, CORRECT_ANSWER_SUFFIX, parseAction, createQuestion } from './lesson.ts';
 import { STOP_EVENTS } from './message-stops.ts';
-import { ScriptFailure } from '../../script/script.ts';
 
 /** A lesson that the student solves with a few actions. A level may switch off one rule of Raft. */
 export interface Level extends LessonSetup {

@@ -1,4 +1,5 @@
 /** Parses the texts of the built-in levels, and groups them into chapters. */
+
 import { type Level, parseLevel } from './level.ts';
 import { EXTENSION_LEVELS } from './levels/extensions.ts';
 import { ELECTION_LEVELS } from './levels/leader-election.ts';
@@ -6,8 +7,8 @@ import { REPLICATION_LEVELS } from './levels/log-replication.ts';
 import { MAJORITY_LEVELS } from './levels/majority.ts';
 import { NETWORK_LEVELS } from './levels/networks.ts';
 import { PERSISTENCE_LEVELS } from './levels/persistence.ts';
-import { UP_TO_DATE_LEVELS } from './levels/up-to-date.ts';
 import { SNAPSHOT_AND_MEMBERSHIP_LEVELS } from './levels/snapshots-and-membership.ts';
+import { UP_TO_DATE_LEVELS } from './levels/up-to-date.ts';
 
 /** All levels, in the order in which the page lists them. */
 export const LEVELS: readonly Level[] = Object.entries({

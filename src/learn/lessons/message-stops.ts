@@ -1,4 +1,5 @@
 /** Finds the message that a lesson is about, so that playback can stop there and show the checks of its receiver. */
+
 import { at } from '../../lib/assert.ts';
 import { findTerm } from '../../sim/trace/safety.ts';
 import type { DeliveryPreview, Message, ServerState, Trace } from '../../sim/trace/trace.ts';

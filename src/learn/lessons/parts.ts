@@ -1,4 +1,5 @@
 /** The two parts of the essay and the lecture. Each can be read or given alone. */
+
 import { defined } from '../../lib/assert.ts';
 import { ESSAY, SECTIONS } from './essay.ts';
 import type { LessonSetup } from './lesson.ts';

@@ -2,12 +2,13 @@
  * Pauses the simulation of a level when the student may want to act, so that no level needs quick reactions. This
  * module also chooses the feedback on the commands that the student has executed.
  */
+
 import { at, unreachable } from '../../lib/assert.ts';
 import { type Action, formatAction } from '../../script/action.ts';
 import { parseCommand } from '../../script/commands.ts';
 import type { Executor } from '../../script/executor.ts';
-import type { TimedCommand } from '../../sim/virtual/api.ts';
 import type { ServerState } from '../../sim/trace/trace.ts';
+import type { TimedCommand } from '../../sim/virtual/api.ts';
 import { watchForDeadEnd } from './dead-end.ts';
 import { parseAction, parseGoals } from './lesson.ts';
 import { actsOnCluster, type Feedback, type Level } from './level.ts';

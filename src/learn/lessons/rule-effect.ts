@@ -3,12 +3,13 @@
  * follow all rules. Comparing the traces of both runs reveals the first step that the rule prevents, which is then
  * explained in the terms of the Raft paper.
  */
+
 import { majority } from '../../raft/quorum.ts';
 import type { Executor } from '../../script/executor.ts';
 import { waitForNextLine } from '../../script/script.ts';
-import type { TimedCommand } from '../../sim/virtual/api.ts';
 import { findEntry, findTerm } from '../../sim/trace/safety.ts';
 import type { Frame, LogEntry, ServerState, Trace } from '../../sim/trace/trace.ts';
+import type { TimedCommand } from '../../sim/virtual/api.ts';
 import { parseAction, startLesson } from './lesson.ts';
 import type { Level } from './level.ts';
 import { findLeader } from './run-history.ts';

@@ -2,6 +2,7 @@
  * Extracts the events and message deliveries from a trace. Times are frame indexes, because a trace need not have a
  * real clock.
  */
+
 import type { Frame, LogEntry, Message, ServerState, Trace } from '../../sim/trace/trace.ts';
 
 /** A message that arrived, with the indexes of the frames in which it was sent and received. */

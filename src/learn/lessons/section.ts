@@ -1,4 +1,5 @@
 /** The data type of a section of the essay, and the setup that most sections share. */
+
 import type { Message } from '../../sim/trace/trace.ts';
 import type { LessonSetup } from './lesson.ts';
 

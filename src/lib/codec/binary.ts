@@ -1,4 +1,5 @@
 /** Compiles schemas (schema.ts) to the binary encoding that the log uses. Each value has exactly one encoding. */
+
 import { assert, at, defined } from '../assert.ts';
 import {
   type Schema,

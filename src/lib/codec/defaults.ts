@@ -1,4 +1,5 @@
 /** Default values, shared by the Protobuf and JSON encodings. In both, a missing field has its default value. */
+
 import { isBytes } from '../bytes.ts';
 import type { SchemaNode, SchemaNodeOfKind } from './schema-node.ts';
 

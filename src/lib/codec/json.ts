@@ -2,11 +2,9 @@
  * Compiles schemas (schema.ts) to the JSON mapping of Protobuf, as etcd's gateway uses it. 64-bit integers are strings,
  * bytes are base64, and default values are omitted. The decoder also accepts field names in camel case.
  */
+
 import { fromLatin1, toLatin1, toBase64 } from '../bytes.ts';
-import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
 import { CorruptionError, OxideError } from '../errors.ts';
-import type { Schema, DeepPartial } from './schema.ts';
-import { wrapInStruct, isOmitted, describeFields, convertInteger } from './defaults.ts';
 import {
   type Validator,
   expectBoolean,
@@ -18,6 +16,9 @@ import {
   isObject,
   mapValidator,
 } from '../validate.ts';
+import { wrapInStruct, isOmitted, describeFields, convertInteger } from './defaults.ts';
+import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
+import type { Schema, DeepPartial } from './schema.ts';
 import { PIECE_BYTES, isLarge } from './slices.ts';
 
 interface Encoding {

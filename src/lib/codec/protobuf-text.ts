@@ -1,6 +1,7 @@
 /** Generates a `.proto` file from a schema (schema.ts), for programs in other languages. */
-import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
+
 import { wrapInStruct, describeFields } from './defaults.ts';
+import { type SchemaNode, type SchemaNodeOfKind, createCompiler } from './schema-node.ts';
 
 /** The declarations of one scope, which is either the file or a message. */
 interface Scope {

@@ -1,6 +1,7 @@
 /**
  * A large message takes too long to encode at once. Its encoder is therefore a generator, which the caller can pause.
  */
+
 import { isObject } from '../validate.ts';
 
 /** Yields the size of each piece that it has encoded, in bytes, and returns the encoded message. */

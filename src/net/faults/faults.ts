@@ -2,6 +2,7 @@
  * The table of injected link faults, which decides whether each frame is delivered, dropped or delayed. The table is in
  * shared memory, so that cutting a link takes effect at once, even while the thread of a node is frozen.
  */
+
 import { assert } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';

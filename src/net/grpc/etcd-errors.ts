@@ -1,6 +1,7 @@
 /**
  * The errors of etcd's API, for server and client. Each has a gRPC status and a message that clients compare literally.
  */
+
 import { BUDGET_MESSAGES } from '../../kv/budget.ts';
 import type { RejectionReason } from '../../kv/operation.ts';
 

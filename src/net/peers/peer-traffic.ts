@@ -1,4 +1,5 @@
 /** Counts what a transport exchanges with each peer. */
+
 import type { NodeId } from '../../raft/entry.ts';
 
 /** The traffic with one peer since the node was started. */

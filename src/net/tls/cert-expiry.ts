@@ -1,4 +1,5 @@
 /** Checks the period in which a certificate is valid, because the other end rejects it at any other time. */
+
 import { X509Certificate } from 'node:crypto';
 import { type Certificates, parseCertificateChain } from './tls.ts';
 

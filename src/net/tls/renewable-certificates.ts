@@ -3,6 +3,7 @@
  * file is half written, the key belongs to the old certificate, or the new certificate is valid only from tomorrow. The
  * old certificates then stay in use, since they usually have some time left.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { getErrorMessage } from '../../lib/errors.ts';
 import { findValidityProblem } from './cert-expiry.ts';

@@ -4,6 +4,7 @@
  * or replay their messages. Every connection has its own keys, so a secret that is stolen later cannot decrypt recorded
  * traffic (forward secrecy).
  */
+
 import { constants, createHash } from 'node:crypto';
 import { type Socket, connect } from 'node:net';
 import { type SecureContext, TLSSocket, connect as connectTls, createSecureContext } from 'node:tls';

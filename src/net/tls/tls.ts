@@ -1,6 +1,7 @@
 /**
  * TLS for clients. This module checks certificates, connects to a node with or without TLS, and explains TLS errors.
  */
+
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { type Socket, connect, isIP } from 'node:net';
 import { connect as connectTls, createSecureContext } from 'node:tls';

@@ -2,6 +2,7 @@
  * The interface through which the parts that write files learn whether they can write, and report that they could not.
  * node/space/disk-quota.ts implements it. That file measures the files of these parts, so they cannot import it.
  */
+
 import type { ExhaustedResource, StorageError } from '../../lib/errors.ts';
 
 /** The reason why a node cannot write for now. `directory` means that its data directory was deleted or replaced. */

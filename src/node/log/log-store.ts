@@ -2,6 +2,7 @@
  * Stores the log of a replica on disk. It turns the writes of the Raft core into records of the write-ahead log
  * (log-replay.ts), reads them back after a restart, and removes segments that a checkpoint covers.
  */
+
 import { assert } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
 import type { Entry, LogIndex } from '../../raft/entry.ts';

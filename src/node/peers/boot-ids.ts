@@ -9,6 +9,7 @@
  * of the directory, which lacks the latest votes and acknowledgements. While the node writes, it periodically
  * increments the counter in its boot id, so that peers also detect a copy that was made since the last start.
  */
+
 import { defined } from '../../lib/assert.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { BootId } from '../../net/protocol.ts';

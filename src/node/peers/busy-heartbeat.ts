@@ -6,8 +6,9 @@
  * This module also tells the Raft core how long a computation took, because the followers are then busy with the same
  * entry, and may be unable to respond for as long.
  */
-import { RAFT_SETTINGS } from '../../raft/settings.ts';
+
 import type { Raft } from '../../raft/raft.ts';
+import { RAFT_SETTINGS } from '../../raft/settings.ts';
 import type { NodeEnv, NodeOptions } from '../env.ts';
 import type { Outbox } from './outbox.ts';
 

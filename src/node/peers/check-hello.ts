@@ -9,6 +9,7 @@
  * that this node has not received yet (§6: servers accept entries from a leader that is not in their configuration).
  * The Raft core counts only members.
  */
+
 import { defined } from '../../lib/assert.ts';
 import type { BootId, EnvelopeOf, RejectionCause } from '../../net/protocol.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';

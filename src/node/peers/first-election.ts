@@ -6,6 +6,7 @@
  * as they were connected, they would split the vote. So they take turns, in the order of their ids. This only delays a
  * node's own candidacy, and therefore cannot affect safety.
  */
+
 import type { NodeId } from '../../raft/entry.ts';
 
 /**

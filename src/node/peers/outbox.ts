@@ -1,4 +1,5 @@
 /** The messages that a node has yet to send to its peers. */
+
 import type { Envelope, Transport } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 

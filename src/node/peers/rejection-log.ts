@@ -2,6 +2,7 @@
  * Limits the lines that a node logs about rejections. A rejected node tries again many times a second, and several such
  * nodes may take turns under one id, each with a reason of its own. So the limit is one for all peers.
  */
+
 import type { EventSink } from '../events.ts';
 
 /** Within this time, a line is not repeated, and at most `LINES_MAX` lines are logged. */

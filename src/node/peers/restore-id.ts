@@ -13,6 +13,7 @@
  * they serve no keys, unless their store has taken a write by then. Such a store has users, and a stray restored
  * directory must not stop it.
  */
+
 import type { EnvelopeOf } from '../../net/protocol.ts';
 
 /** What one of the two nodes of a handshake says about its beginning. */

@@ -6,6 +6,7 @@
  * There is one exception. A node that cannot write applies committed entries that are only in its memory, and a restart
  * loses those.
  */
+
 import type { LogIndex } from '../../raft/entry.ts';
 import type { LogPosition } from '../../raft/messages.ts';
 import type { Raft } from '../../raft/raft.ts';

@@ -7,10 +7,11 @@
  *
  * The alarm is the file `corruption-alarm.json`, which holds the reason.
  */
+
 import { CorruptionAlarmError, KEEP_DIRECTORY_ADVICE } from '../../lib/errors.ts';
 import { expectFields, expectText } from '../../lib/validate.ts';
-import type { FileSystem } from '../../storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../../storage/checksummed-json.ts';
+import type { FileSystem } from '../../storage/fs.ts';
 
 const ALARM_FILE = 'corruption-alarm.json';
 

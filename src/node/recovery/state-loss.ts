@@ -14,9 +14,10 @@
  * only-voter      an empty file that forbids any quarantine, see `Replica.recordOnlyVoter`
  * ```
  */
+
 import { expectFields, expectText } from '../../lib/validate.ts';
-import type { FileSystem } from '../../storage/fs.ts';
 import { readChecksummedJson, writeChecksummedJson } from '../../storage/checksummed-json.ts';
+import type { FileSystem } from '../../storage/fs.ts';
 import { type LogOptions, quarantineLog } from '../log/log-damage.ts';
 
 const DAMAGE_FILE = 'damage.json';

@@ -1,4 +1,5 @@
 /** Reads the state machine of one replica. A read bypasses Raft, changes nothing, and takes milliseconds at most. */
+
 import type { StateMachine } from '../../kv/state-machine.ts';
 import { decodeUtf8Lossy, fromLatin1, isAscii } from '../../lib/bytes.ts';
 

@@ -2,14 +2,15 @@
  * Validates a request to add a member, so that a mistyped address is reported at once, rather than later when the new
  * member cannot be reached.
  */
+
 import { tryParseAddress, formatAddress } from '../../net/address.ts';
 import { type MemberChange, listMembers } from '../../raft/membership.ts';
 import type { Raft } from '../../raft/raft.ts';
-import { formatMebibytes } from '../space/disk-quota.ts';
 import type { NodeOptions } from '../env.ts';
 import type { Handshakes } from '../peers/handshakes.ts';
-import type { MemoryQuota } from '../space/memory-quota.ts';
 import type { Peers } from '../peers/peers.ts';
+import { formatMebibytes } from '../space/disk-quota.ts';
+import type { MemoryQuota } from '../space/memory-quota.ts';
 
 type MemberAddition = Extract<MemberChange, { readonly address: string }>;
 

@@ -3,6 +3,7 @@
  * does not finish it, it continues at the end of this turn and of later ones, in rotation with other paused reads. A
  * long read therefore does not keep the node from sending heartbeats or serving other clients.
  */
+
 import { StaleReadError, type Steps, type WorkMeter } from '../../kv/work-meter.ts';
 import { defined } from '../../lib/assert.ts';
 import { Deque } from '../../lib/deque.ts';

@@ -3,6 +3,7 @@
  * snapshot needs the entries after that snapshot. If those entries were compacted in the meantime, the follower would
  * need another snapshot, and this could repeat forever. So compaction waits for such followers, within limits.
  */
+
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
 import type { PeerProgress } from '../../raft/messages.ts';

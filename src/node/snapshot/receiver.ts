@@ -3,6 +3,7 @@
  * snapshot are verified before they are used; lost and damaged parts are requested again. Success is reported to the
  * leader only when the snapshot is installed durably.
  */
+
 import { type EnvelopeOf, LIMITS, type SnapshotOutcome } from '../../net/protocol.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition } from '../../raft/messages.ts';

@@ -12,11 +12,12 @@
  * A transfer is aborted if the follower does not respond or makes no progress for a long time. Then the Raft core
  * probes the follower again, and may request another snapshot.
  */
-import { crc32 } from '../../storage/checksum.ts';
+
 import type { EnvelopeOf, SnapshotOutcome } from '../../net/protocol.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition } from '../../raft/messages.ts';
 import type { SnapshotSource } from '../../storage/checkpoint.ts';
+import { crc32 } from '../../storage/checksum.ts';
 
 type SnapshotPart = EnvelopeOf<'snapshotPart'>;
 type Ack = EnvelopeOf<'snapshotAck'>;

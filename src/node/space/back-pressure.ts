@@ -6,6 +6,7 @@
  * Writes also wait while those that are not applied yet could use up the memory quota. They never wait for the whole
  * log to be applied, because the leader's own entries may keep that from ever happening.
  */
+
 import { TXN_TREE_OPERATIONS_MAX } from '../../kv/operation.ts';
 import type { LogIndex } from '../../raft/entry.ts';
 import { VERSION_OVERHEAD_BYTES } from '../../storage/memory-engine.ts';

@@ -1,7 +1,9 @@
 /** Measures the history of the keys and the room for it, for the rules in compaction-rules.ts. */
+
 import { OLD_VERSION_OVERHEAD_BYTES } from '../../kv/history-size.ts';
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { Raft } from '../../raft/raft.ts';
+import type { NodeOptions } from '../env.ts';
 import {
   HISTORY_BYTES_MAX,
   HISTORY_RATIO_MAX,
@@ -9,7 +11,6 @@ import {
   chooseCompactionRevision,
 } from './compaction-rules.ts';
 import type { DiskQuota } from './disk-quota.ts';
-import type { NodeOptions } from '../env.ts';
 import { computeHistoryBytes } from './heap-shares.ts';
 import type { MemoryQuota } from './memory-quota.ts';
 

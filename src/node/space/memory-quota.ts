@@ -3,20 +3,21 @@
  * leader rejects writes that add data. It decides before it proposes an entry, so replaying the log never changes a
  * result.
  */
+
 import type { StateMachine } from '../../kv/state-machine.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { VERSION_OVERHEAD_BYTES } from '../../storage/memory-engine.ts';
 import type { VersionEngine } from '../../storage/version-engine.ts';
-import type { BackPressure } from './back-pressure.ts';
-import { formatMebibytes } from './disk-quota.ts';
 import type { NodeOptions } from '../env.ts';
 import type { EventSink } from '../events.ts';
 import type { Handshakes } from '../peers/handshakes.ts';
-import { computeGarbageBytes, computeHeadroomBytes, computeReadBytes, computeResultKeys } from './heap-shares.ts';
 import type { Peers } from '../peers/peers.ts';
-import { QuotaUsage } from './quota-usage.ts';
 import type { Checkpoints } from '../snapshot/checkpoints.ts';
+import type { BackPressure } from './back-pressure.ts';
+import { formatMebibytes } from './disk-quota.ts';
+import { computeGarbageBytes, computeHeadroomBytes, computeReadBytes, computeResultKeys } from './heap-shares.ts';
+import { QuotaUsage } from './quota-usage.ts';
 
 /** Writes resume when this fraction of the quota is free. */
 const RESUME_RATIO = 1 / 32;

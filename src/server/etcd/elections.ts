@@ -2,12 +2,13 @@
  * Implements etcd's Lock and Election services. Some clients use these instead of implementing locks and elections with
  * keys and leases themselves.
  */
+
 import { createDelete, createLockTokenCompare, createPut, createTxn } from '../../kv/operation.ts';
 import type { DeepPartial, TypeOf } from '../../lib/codec/schema.ts';
-import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/grpc/etcd-errors.ts';
-import { NO_KEY, toLockServiceError } from './errors.ts';
 import * as m from '../../net/grpc/etcd-messages.ts';
+import { type Codec, type Context, type Method, type Output, respond, unary } from './context.ts';
+import { NO_KEY, toLockServiceError } from './errors.ts';
 import { Observer, createLeaderQuery } from './observer.ts';
 import { toEtcdKeyValue } from './operations.ts';
 import { type QueueEntry, QueueWaiter, wrapLockCaller } from './queue.ts';

@@ -1,9 +1,10 @@
 /** Implements gRPC's health checks, which Kubernetes and load-balancing clients use. */
+
 import type { TypeOf } from '../../lib/codec/schema.ts';
-import { type NodeService, type Reply, type Request as NodeRequest, hasStopped } from '../../net/protocol.ts';
-import { type Context, type Input, type Output, respond, unary } from './context.ts';
 import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { HealthCheckRequest, HealthCheckResponse } from '../../net/grpc/etcd-messages.ts';
+import { type NodeService, type Reply, type Request as NodeRequest, hasStopped } from '../../net/protocol.ts';
+import { type Context, type Input, type Output, respond, unary } from './context.ts';
 
 type Response = TypeOf<typeof HealthCheckResponse>;
 type ProbeKind = Extract<NodeRequest['kind'], 'ready' | 'status'>;

@@ -3,6 +3,7 @@
  * key was created first holds the lock or is the leader of the election. Clients that implement locks themselves, as
  * `etcdctl` does, create the same keys and wait in the same queue.
  */
+
 import {
   createDelete,
   createModRevisionCompare,
@@ -12,9 +13,9 @@ import {
   createTxn,
 } from '../../kv/operation.ts';
 import { createSingleKeyRange, createPrefixRange } from '../../lib/key-range.ts';
+import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import type { Watch, WatchEvent } from '../../net/protocol.ts';
 import type { Caller, Context, Input, Output } from './context.ts';
-import { EtcdError } from '../../net/grpc/etcd-errors.ts';
 import { TOO_MANY_REQUESTS, UNHEALTHY, toLockServiceError } from './errors.ts';
 
 /**

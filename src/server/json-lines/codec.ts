@@ -39,27 +39,7 @@
  * without a leader. A request about keys waits for the requests that were sent before it, unless it has
  * `"concurrent":true`. Other requests never wait.
  */
-import { toLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
-import { CorruptionError, OxideError } from '../../lib/errors.ts';
-import { createSingleKeyRange } from '../../lib/key-range.ts';
-import {
-  type Validator,
-  expectBoolean,
-  isNatural,
-  isObject,
-  expectList,
-  throwValidationError,
-  expectNatural,
-  expectFields,
-  expectEnum,
-  allowMissing,
-  describeValue,
-  expectText,
-  mapValidator,
-} from '../../lib/validate.ts';
-import { sanitize } from '../../lib/text.ts';
-import { LIMITS, type Request } from '../../net/protocol.ts';
-import { OPEN_SESSION } from '../../net/request-kinds.ts';
+
 import {
   type Compare,
   type DeleteRange,
@@ -76,6 +56,29 @@ import {
   createRangeQuery,
   createLockTxn,
 } from '../../kv/operation.ts';
+import { toLatin1, decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
+import { CorruptionError, OxideError } from '../../lib/errors.ts';
+import { createSingleKeyRange } from '../../lib/key-range.ts';
+import { sanitize } from '../../lib/text.ts';
+import {
+  type Validator,
+  expectBoolean,
+  isNatural,
+  isObject,
+  expectList,
+  throwValidationError,
+  expectNatural,
+  expectFields,
+  expectEnum,
+  allowMissing,
+  describeValue,
+  expectText,
+  mapValidator,
+} from '../../lib/validate.ts';
+import { LIMITS, type Request } from '../../net/protocol.ts';
+import { OPEN_SESSION } from '../../net/request-kinds.ts';
+import { parseJson } from '../json-parser.ts';
+import { abortTx, beginTx, decideTx } from './named-transactions.ts';
 import {
   type ParsedRequest,
   type ParsedWatch,
@@ -85,9 +88,7 @@ import {
   createScanRequest,
   createWatchRequest,
 } from './operations.ts';
-import { parseJson } from '../json-parser.ts';
 import { encodeReply } from './replies.ts';
-import { abortTx, beginTx, decideTx } from './named-transactions.ts';
 
 /** The default limit of a `Scan`. */
 const SCAN_LIMIT_DEFAULT = 1000;

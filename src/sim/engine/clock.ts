@@ -2,6 +2,7 @@
  * The clocks of a simulation. Each node has a monotonic clock, which starts at an arbitrary value and drifts. Nodes use
  * no wall clock, so wall-clock jumps need no simulation.
  */
+
 import type { Random } from '../../lib/random.ts';
 
 /**

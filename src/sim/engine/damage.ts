@@ -2,6 +2,7 @@
  * Damages the disk of a stopped node: flips a bit that a checksum covers, removes files of the log, or truncates the
  * log, which no checksum can detect.
  */
+
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import { RECORD_HEADER_BYTES } from '../../storage/wal/record.ts';

@@ -5,8 +5,10 @@
  * each operation, regardless of order, as operating systems allow (Pillai et al., "All File Systems Are Not Created
  * Equal", 2014). Faults can also be injected into individual calls.
  */
+
 import { SYNC_UNSUPPORTED_CODES, StorageError } from '../../lib/errors.ts';
 import type { Random } from '../../lib/random.ts';
+import type { File, FileSystem } from '../../storage/fs.ts';
 import {
   type FileContent,
   type DiskFile,
@@ -21,7 +23,6 @@ import {
   resize,
   resolvePendingChanges,
 } from './disk-file.ts';
-import type { File, FileSystem } from '../../storage/fs.ts';
 
 /** Thrown by the call at which the power is cut, and by every later call on that disk. */
 export class PowerCut extends Error {

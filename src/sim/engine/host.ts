@@ -2,11 +2,12 @@
  * The interface between the scheduler and the nodes. Each event is one synchronous call, whose argument and result are
  * plain data.
  */
+
 import type { NodeStatus, Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import type { NodeOptions } from '../../node/env.ts';
-import type { SafetyHooks } from '../../node/safety-hooks.ts';
 import type { NodeEvent } from '../../node/events.ts';
 import type { NodeInspector } from '../../node/inspector.ts';
+import type { SafetyHooks } from '../../node/safety-hooks.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { Rules } from '../../raft/rules.ts';
 import type { StorageChoice } from '../../storage/open-store.ts';

@@ -1,4 +1,5 @@
 /** Individual messages between simulated nodes, and the frames that carry them. */
+
 import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';

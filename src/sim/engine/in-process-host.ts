@@ -1,4 +1,5 @@
 /** A host that runs all simulated nodes on the current thread and calls them directly. */
+
 import { assert } from '../../lib/assert.ts';
 import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import type { NodeId } from '../../raft/entry.ts';

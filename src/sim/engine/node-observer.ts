@@ -1,4 +1,5 @@
 /** Observes a node after each turn. The cost is proportional to the changes of the log, not to its length. */
+
 import { at } from '../../lib/assert.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import type { NodeInspector } from '../../node/inspector.ts';

@@ -1,4 +1,5 @@
 /** A running hash over all events of a run. Identical runs have the same hash. */
+
 import { formatHex32 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import type { HostResult } from './host.ts';

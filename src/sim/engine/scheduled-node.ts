@@ -1,10 +1,11 @@
 /** The scheduler's state of each node: its clock, its input for the next turn, and when that turn is due. */
+
 import { assert, defined } from '../../lib/assert.ts';
+import { NodeClock } from '../../lib/node-clock.ts';
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Config } from '../../raft/membership.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
-import { NodeClock } from '../../lib/node-clock.ts';
 import type { HostCall, NodeOutput, Observation, QueuedRequest } from './host.ts';
 
 type Turn = Extract<HostCall, { readonly kind: 'turn' }>;

@@ -1,4 +1,5 @@
 /** The interface through which a scheduler reports everything that happens to nodes and requests. */
+
 import type { Reply, Request } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { HostResult } from './host.ts';

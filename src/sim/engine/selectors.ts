@@ -1,11 +1,12 @@
 /**
  * Parses node ids, partition groups and message selectors. The demo's command prompt and all scripts share this syntax.
  */
+
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Message } from '../../raft/messages.ts';
-import type { MessageFilter, MatchSelection } from './message-control.ts';
 import type { InFlightMessage } from './in-flight-message.ts';
+import type { MessageFilter, MatchSelection } from './message-control.ts';
 
 /** Groups of nodes that cannot reach each other. */
 export type PartitionGroups = readonly (readonly NodeId[])[];

@@ -1,4 +1,5 @@
 /** The disk of a simulated node. It survives crashes. */
+
 import { defined, unreachable } from '../../lib/assert.ts';
 import { Random } from '../../lib/random.ts';
 import { truncateLog, flipBit, flipRecentBit, removeSegments } from './damage.ts';

@@ -1,4 +1,5 @@
 /** Formats the events of a run as lines of text. */
+
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import { ENVELOPES_CODEC } from '../../net/codec.ts';
 import type { RunResult } from './host.ts';

@@ -1,4 +1,5 @@
 /** The frames that are on their way between nodes. Their messages can be listed, held and dropped. */
+
 import type { Envelope } from '../../net/protocol.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import {

@@ -2,6 +2,7 @@
  * Checks that the cluster is available while only a minority has faults, and that the number of messages is bounded.
  * liveness.ts decides when the checks apply.
  */
+
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';
 

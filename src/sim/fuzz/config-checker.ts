@@ -3,9 +3,10 @@
  * thesis §4.3). This file also counts majorities for the other checks, in the simplest way and independently of the
  * Raft core.
  */
+
 import type { LogIndex, NodeId } from '../../raft/entry.ts';
-import type { RaftStatus } from '../../raft/messages.ts';
 import { type Config, describeConfig } from '../../raft/membership.ts';
+import type { RaftStatus } from '../../raft/messages.ts';
 import type { Observation } from '../engine/host.ts';
 import { fail } from './violation.ts';
 

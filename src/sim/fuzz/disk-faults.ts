@@ -9,12 +9,13 @@
  * without noticing, and could become part of a majority that lacks an acknowledged write. The node is therefore
  * restarted in isolation, only to check that it either starts or cleanly refuses to start. Then its disk is wiped.
  */
+
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { CrashMode, DiskFault, Errno } from '../engine/disk.ts';
+import { type DiskFaultSettings, HEALTHY_DISK, type Observation } from '../engine/host.ts';
 import type { FaultSchedule } from './fault-schedule.ts';
 import { generateDuration } from './generate.ts';
-import { type DiskFaultSettings, HEALTHY_DISK, type Observation } from '../engine/host.ts';
 import type { InjectFault, FaultTarget } from './target.ts';
 
 /** An injected fault hits one of the next `FAULT_WINDOW_CALLS` disk calls. */

@@ -2,6 +2,7 @@
  * Checks the elections of a run, without using code of the Raft core. Each node votes at most once per term. Each term
  * has at most one leader, and a majority must have voted for that leader.
  */
+
 import type { NodeId, Term } from '../../raft/entry.ts';
 import { type VoterConfig, isQuorum } from './config-checker.ts';
 import { fail } from './violation.ts';

@@ -6,14 +6,15 @@
  * which may be an error. Once there is space again, writes must succeed under the same leader. Resource exhaustion must
  * never stop a node permanently.
  */
+
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import { type Request, hasStopped } from '../../net/protocol.ts';
-import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
-import type { RunState } from './run-state.ts';
-import type { ScheduledNode } from '../engine/scheduled-node.ts';
-import { fail } from './violation.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
+import { type DiskFaultSettings, HEALTHY_DISK } from '../engine/host.ts';
+import type { ScheduledNode } from '../engine/scheduled-node.ts';
+import type { RunState } from './run-state.ts';
+import { fail } from './violation.ts';
 
 const INVARIANT = 'availability';
 /** How long a resource stays exhausted, and the time limit for each response, in election timeouts. */

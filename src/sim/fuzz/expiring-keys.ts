@@ -2,8 +2,9 @@
  * Checks that keys with a time to live do not expire early. The checker writes its own keys, which the other simulated
  * clients do not use, and renews them at random times.
  */
-import type { Random } from '../../lib/random.ts';
+
 import { type Put, createExpiringPut } from '../../kv/operation.ts';
+import type { Random } from '../../lib/random.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import { fail } from './violation.ts';

@@ -1,6 +1,7 @@
 /**
  * Schedules and records the faults of a run. Fault injection is stopped before the recovery of the cluster is checked.
  */
+
 import { Random } from '../../lib/random.ts';
 
 /**

@@ -5,13 +5,14 @@
  *
  * The checker throws at the first violation, which ends the run.
  */
+
 import { assert, defined } from '../../lib/assert.ts';
 import { hasStopped } from '../../net/protocol.ts';
 import type { LogIndex, NodeId, Term } from '../../raft/entry.ts';
 import type { LogPosition, RaftStatus } from '../../raft/messages.ts';
+import type { SentVote, HostResult, Observation } from '../engine/host.ts';
 import { ConfigChecker, isQuorum } from './config-checker.ts';
 import { ElectionChecker, formatNodes } from './elections.ts';
-import type { SentVote, HostResult, Observation } from '../engine/host.ts';
 import { LogHashes, extendHash } from './log-hashes.ts';
 import { fail } from './violation.ts';
 

@@ -2,6 +2,7 @@
  * Checks two properties of leaders. A leader must not hold a lease while another node leads a later term (Raft thesis
  * §6.4.1). A leader must step down if its disk is too slow (hashicorp/raft #503).
  */
+
 import type { NodeId, Term } from '../../raft/entry.ts';
 import type { RaftStatus } from '../../raft/messages.ts';
 import type { ScheduledNode } from '../engine/scheduled-node.ts';

@@ -2,6 +2,7 @@
  * Rolling hashes of a log. The hash at an index covers all entries up to that index, so two logs can be compared in
  * constant time to check Log Matching (Raft §5.3).
  */
+
 import { at } from '../../lib/assert.ts';
 import type { LogIndex, Term } from '../../raft/entry.ts';
 

@@ -1,4 +1,5 @@
 /** Generates random membership changes. Some of them are no longer valid by the time they reach the leader. */
+
 import { at } from '../../lib/assert.ts';
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';

@@ -3,6 +3,7 @@
  * generator, depends only on the state of the cluster at that moment, and schedules its own end. So any fault can be
  * omitted without changing the random choices of the others.
  */
+
 import { createPut } from '../../kv/operation.ts';
 import { Random } from '../../lib/random.ts';
 import type { Request } from '../../net/protocol.ts';
@@ -12,11 +13,11 @@ import { listMembers } from '../../raft/membership.ts';
 import { generateClockRate } from '../engine/clock.ts';
 import type { CrashMode } from '../engine/disk.ts';
 import type { Observation } from '../engine/host.ts';
+import { PARTITIONS, type NodePair, generatePartition } from '../engine/network.ts';
 import { DiskFaults } from './disk-faults.ts';
 import { FaultSchedule } from './fault-schedule.ts';
 import { type FaultKind, generateDuration } from './generate.ts';
 import { formatChanges, generateChanges } from './member-changes.ts';
-import { PARTITIONS, type NodePair, generatePartition } from '../engine/network.ts';
 import type { FaultTarget, InjectFault } from './target.ts';
 
 /**

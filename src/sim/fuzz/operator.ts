@@ -3,14 +3,15 @@
  * works. Each method runs the simulation until its work is done, and throws a violation if that takes too long.
  * mistakes.ts decides what the operator does.
  */
+
+import { isConfigSettled } from '../../cluster/members.ts';
+import { createPut } from '../../kv/operation.ts';
 import { defined } from '../../lib/assert.ts';
 import { decodeUtf8Lossy } from '../../lib/bytes.ts';
 import type { Random } from '../../lib/random.ts';
-import { createPut } from '../../kv/operation.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import { isConfigSettled } from '../../cluster/members.ts';
 import { type Config, isVoter, listMembers } from '../../raft/membership.ts';
 import type { ClientResponse, Scheduler } from '../engine/scheduler.ts';
 import type { RunPlan } from './generate.ts';

@@ -3,6 +3,7 @@
  * observed logs prove that no node can be elected, or if a member needs a snapshot and the tables of all possible
  * senders were damaged. The comparison of the logs uses no code of the Raft core.
  */
+
 import type { NodeId } from '../../raft/entry.ts';
 import { isVoter, listMembers } from '../../raft/membership.ts';
 import type { HostResult, Observation } from '../engine/host.ts';

@@ -4,8 +4,8 @@
  */
 
 import { getErrorMessage } from '../../lib/errors.ts';
-import type { FaultSchedule, InjectedFault } from './fault-schedule.ts';
 import type { RunHash } from '../engine/run-hash.ts';
+import type { FaultSchedule, InjectedFault } from './fault-schedule.ts';
 import { InvariantViolation } from './violation.ts';
 
 /**

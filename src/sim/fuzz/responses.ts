@@ -3,8 +3,9 @@
  * writes are acknowledged with the same log index. If a client retries a command in a session, it gets the same
  * response as before.
  */
-import { isErrorCode } from '../../lib/errors.ts';
+
 import type { CommandSession } from '../../kv/command.ts';
+import { isErrorCode } from '../../lib/errors.ts';
 import type { Reply, Request } from '../../net/protocol.ts';
 import { decodeWriteOperation } from '../../net/request-kinds.ts';
 import type { LogIndex } from '../../raft/entry.ts';

@@ -2,11 +2,12 @@
  * The state that the phases of a simulated run share. `Simulation` in simulation.ts implements it, and runs the phases
  * in order.
  */
+
 import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
+import type { TrafficMeter } from './availability.ts';
 import type { RunPlan } from './generate.ts';
 import type { Nemesis } from './nemesis.ts';
-import type { TrafficMeter } from './availability.ts';
 import type { ServiceManager } from './service-manager.ts';
 import type { Workload } from './workload.ts';
 

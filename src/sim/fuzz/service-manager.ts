@@ -1,4 +1,5 @@
 /** Acts like systemd: restarts crashed nodes after a while, and kills nodes whose disk has failed. */
+
 import { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Scheduler } from '../engine/scheduler.ts';

@@ -3,6 +3,7 @@
  * and Hildebrandt, "Simplifying and Isolating Failure-Inducing Input", 2002). Each fault has its own random number
  * generator, so omitting one does not change the others.
  */
+
 import type { RunFailure, RunOptions, RunResult } from './report.ts';
 
 /** The shortest failing run that was found. */

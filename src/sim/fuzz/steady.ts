@@ -3,6 +3,7 @@
  * `oxide-kv node`, and meet only ordinary adversity. No new term may begin, no renewed lock or lease may be lost, and
  * no small write may wait long.
  */
+
 import {
   type Operation,
   type OperationResult,

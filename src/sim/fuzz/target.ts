@@ -1,8 +1,9 @@
 /** The types that all kinds of faults share: the cluster that they affect, and the function that injects a fault. */
+
 import type { Random } from '../../lib/random.ts';
 import type { NodeId } from '../../raft/entry.ts';
-import type { RunPlan } from './generate.ts';
 import type { Scheduler } from '../engine/scheduler.ts';
+import type { RunPlan } from './generate.ts';
 import type { ServiceManager } from './service-manager.ts';
 
 /** The cluster into which faults are injected. */

@@ -1,4 +1,5 @@
 /** Adds up the reports of many runs. Totals are plain data, so that worker threads can send them to the main thread. */
+
 import type { RunFailure, RunResult } from './report.ts';
 
 /**

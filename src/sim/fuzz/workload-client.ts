@@ -2,7 +2,7 @@
  * A simulated client. It sends one operation at a time, retries the operation when that is safe, and records the
  * outcome: succeeded, definitely failed, or unknown.
  */
-import type { Action, Outcome, Operation } from '../linearizability/history.ts';
+
 import type { CommandSession } from '../../kv/command.ts';
 import { type KeyValue, type Query, createCas, createDelete, createPut, createRangeQuery } from '../../kv/operation.ts';
 import { unreachable } from '../../lib/assert.ts';
@@ -13,8 +13,9 @@ import type { Reply, Request, SubmitOptions } from '../../net/protocol.ts';
 import { OPEN_SESSION, decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
-import { fail } from './violation.ts';
+import type { Action, Outcome, Operation } from '../linearizability/history.ts';
 import type { RunPlan } from './generate.ts';
+import { fail } from './violation.ts';
 
 export interface ClientOptions extends Pick<RunPlan, 'clientTimeoutMs' | 'thinkMsMax' | 'hasScans'> {
   /** If it is set, clients with a session get a key by reading the range of all keys, because a lookup cannot pause. */

@@ -2,12 +2,13 @@
  * The simulated clients of a run. They all use the same few keys, so that their operations conflict. The workload does
  * not depend on the scheduler, because it sends requests through the `send` option.
  */
-import { checkHistory } from '../linearizability/check.ts';
-import { HistoryClock, type Operation } from '../linearizability/history.ts';
+
 import { Random } from '../../lib/random.ts';
-import type { RunPlan } from './generate.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
+import { checkHistory } from '../linearizability/check.ts';
+import { HistoryClock, type Operation } from '../linearizability/history.ts';
+import type { RunPlan } from './generate.ts';
 import { fail } from './violation.ts';
 import {
   type ClientContext,

@@ -5,10 +5,11 @@
  * Keys are checked independently, because a history is linearizable if and only if the subhistory of each object is
  * (Herlihy and Wing, theorem 1). Keys that are used together in a transaction count as one object.
  */
-import { type Operation, listSteps } from './history.ts';
-import { checkOperations } from './search.ts';
+
 import { type InitialState, isRelevant } from './compile.ts';
 import { type Explanation, explainViolation } from './explanation.ts';
+import { type Operation, listSteps } from './history.ts';
+import { checkOperations } from './search.ts';
 
 interface CheckOptions {
   /** Use `unknown` if the history is a suffix of a longer one. The default is `empty`. */

@@ -6,14 +6,15 @@
  * Older operations are dropped only up to an operation that determines the key's value regardless of what came before.
  * Trimming therefore never makes a linearizable history look like a violation.
  */
+
 import type { Clock } from '../../client/clock.ts';
-import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
-import { checkHistory } from './check.ts';
-import type { Explanation } from './explanation.ts';
 import { at, unreachable } from '../../lib/assert.ts';
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { crc32 } from '../../lib/crc32.ts';
 import { hadNoEffect } from '../../lib/errors.ts';
+import { checkHistory } from './check.ts';
+import type { Explanation } from './explanation.ts';
+import { type Action, getEnd, HistoryClock, type Operation, type Outcome, type Step } from './history.ts';
 
 /** At least this many ended operations of a key are kept. */
 const KEPT_OPERATIONS_MIN = 32;

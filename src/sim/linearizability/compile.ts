@@ -6,6 +6,7 @@
  * replaced by numeric ids. The start and end times of all operations are sorted into one sequence, and each time is
  * replaced by its *position* in that sequence.
  */
+
 import { at, defined, unreachable } from '../../lib/assert.ts';
 import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 

@@ -2,9 +2,10 @@
  * Explains why a history is not linearizable. An explanation shows a few operations that prove the violation, and why
  * no order of them is valid. This code runs only after a check has found a violation.
  */
+
 import { at, unreachable } from '../../lib/assert.ts';
-import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
 import { type InitialState, compileHistory, type CompiledHistory } from './compile.ts';
+import { compareTimes, type Operation, type Step, listSteps } from './history.ts';
 import { findDeadEnd } from './search.ts';
 import { shrink, type CandidateOperation, type ShrunkHistory } from './shrink.ts';
 

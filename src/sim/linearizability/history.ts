@@ -12,6 +12,7 @@
  * {"process":3,"op":"txn","ops":[{"op":"get","key":"a","value":"1"},{"op":"set","key":"b","value":"2"}],…}
  * ```
  */
+
 import { defined, unreachable } from '../../lib/assert.ts';
 import { decodeUtf8, stripByteOrderMark } from '../../lib/bytes.ts';
 import { CorruptionError } from '../../lib/errors.ts';

@@ -14,6 +14,7 @@
  * The history is linearizable if and only if no two forward zones overlap, and no forward zone contains a backward
  * zone.
  */
+
 import { at } from '../../lib/assert.ts';
 import { type CompiledOperation, type CompiledHistory, UNKNOWN_VALUE_ID } from './compile.ts';
 

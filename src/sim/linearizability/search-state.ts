@@ -2,6 +2,7 @@
  * The data structures of the search for a linearization: the operations that have not been linearized yet, and a cache
  * of the search states that have failed. {@link CompiledOperation} defines certain and uncertain operations.
  */
+
 import { at } from '../../lib/assert.ts';
 import type { CompiledOperation } from './compile.ts';
 

@@ -16,8 +16,8 @@
  * the values of the keys and the remaining operations. A cached failure also covers the same state with fewer uncertain
  * operations left.
  */
+
 import { at, unreachable } from '../../lib/assert.ts';
-import type { Operation } from './history.ts';
 import {
   type InitialState,
   compileHistory,
@@ -27,6 +27,7 @@ import {
   type CompiledHistory,
   UNKNOWN_VALUE_ID,
 } from './compile.ts';
+import type { Operation } from './history.ts';
 import { checkRegister } from './register.ts';
 import { FailedStateCache, RemainingOperations } from './search-state.ts';
 

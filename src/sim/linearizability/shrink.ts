@@ -5,11 +5,12 @@
  * happened. A linearizable history stays linearizable when it is weakened, so a violation in the weakened history is
  * also a violation in the original.
  */
+
 import { at, unreachable } from '../../lib/assert.ts';
-import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
-import { checkOperations } from './search.ts';
 import { type InitialState, compileHistory, isRelevant, type CompiledHistory } from './compile.ts';
+import { compareTimes, getEnd, type Operation, type Step, listSteps } from './history.ts';
 import { checkRegister } from './register.ts';
+import { checkOperations } from './search.ts';
 
 /**
  * An operation that may be needed to show the violation. `weakened` is its weakest known version that still shows the

@@ -2,6 +2,7 @@
  * The registry of mutants. A mutant is a deliberately broken version of one Raft rule or safety hook. Simulations,
  * mutation tests and lessons look mutants up by name.
  */
+
 import { OxideError } from '../../lib/errors.ts';
 import { SAFETY_HOOKS } from '../../node/safety-hooks.ts';
 import { RULES } from '../../raft/rules.ts';

@@ -3,13 +3,14 @@
  * cite. "oxide-kv (Rust)" is a separate project that has the same name as this one. Like the mutants of the Raft rules,
  * these mutants are used in lessons and prove that the simulator finds such bugs.
  */
+
 import { getExhaustedResource } from '../../lib/errors.ts';
 import type { LeaderRequest } from '../../net/protocol.ts';
+import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 import { SAFETY_HOOKS, type SafetyHooks } from '../../node/safety-hooks.ts';
 import { interceptSyncs, readFileSize } from '../../storage/files.ts';
 import type { FileSystem } from '../../storage/fs.ts';
 import { SEGMENT_HEADER_BYTES, scanSegment, parseSegmentNumber } from '../../storage/wal/segment.ts';
-import { decodeWriteOperation, createWriteRequest } from '../../net/request-kinds.ts';
 
 interface SafetyHookMutant {
   /** A kebab-case name that is unique among all mutants. */

@@ -2,6 +2,7 @@
  * Checks the five safety properties of Figure 3 of the Raft paper on each frame of a trace. The trace may come from any
  * Raft implementation.
  */
+
 import type { Frame, LogEntry, SafetyProperty, ServerState, Violation } from './trace.ts';
 
 /**

@@ -1,12 +1,13 @@
 /** Turns the client requests and responses of a traced run into trace events, and checks that they are linearizable. */
+
 import type { Clock } from '../../client/clock.ts';
 import { unreachable } from '../../lib/assert.ts';
 import type { Request } from '../../net/protocol.ts';
 import type { ClientResponse } from '../engine/scheduler.ts';
 import { ClientHistory, shortenStep } from '../linearizability/client-history.ts';
 import type { Step } from '../linearizability/history.ts';
-import type { LogEntry, RequestEvent, TraceEvent, Violation } from './trace.ts';
 import { type Attempt, RequestRecorder } from './request-recorder.ts';
+import type { LogEntry, RequestEvent, TraceEvent, Violation } from './trace.ts';
 
 /**
  * The maximum number of pending attempts that are remembered. An attempt is one transmission of a request. The oldest

@@ -2,6 +2,7 @@
  * Records the trace of one run of a simulated cluster, and checks its safety properties. Recording does not affect the
  * run.
  */
+
 import type { LinkView } from '../../cluster/view.ts';
 import type { Request } from '../../net/protocol.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';

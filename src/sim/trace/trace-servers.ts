@@ -1,4 +1,5 @@
 /** Reads the state of each server of a traced run. A state or log that has not changed keeps its object identity. */
+
 import type { NodeInspector } from '../../node/inspector.ts';
 import { type Config, listMembers, getMemberRole } from '../../raft/membership.ts';
 import { RULES } from '../../raft/rules.ts';

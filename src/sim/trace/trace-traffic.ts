@@ -2,6 +2,7 @@
  * Follows each message of a traced run from its sender to its receiver. Messages are told apart by the object identity
  * of their envelopes.
  */
+
 import type { Envelope } from '../../net/protocol.ts';
 import { type InFlightMessage, decodeFrameMessages } from '../engine/in-flight-message.ts';
 import type { InProcessHost } from '../engine/in-process-host.ts';

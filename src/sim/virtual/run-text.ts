@@ -4,6 +4,7 @@
  *
  * okv2.<body>.<CRC-32 of the body>, where the body is the binary run (lib/codec/schema.ts), deflated and in base64url
  */
+
 import { encodeUtf8 } from '../../lib/bytes.ts';
 import { array, bool, createCodec, float, struct } from '../../lib/codec/schema.ts';
 import { crc32 } from '../../lib/crc32.ts';

@@ -1,4 +1,5 @@
 /** Decides which turns of a run have changed something, and after which of them a view is published. */
+
 import type { HostResult, Observation } from '../engine/host.ts';
 
 /**

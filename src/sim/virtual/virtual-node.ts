@@ -1,12 +1,13 @@
 /** The user's handle on a node in virtual time. */
-import { OxideError } from '../../lib/errors.ts';
-import type { ClusterNode } from '../../cluster/api.ts';
-import type { LogAction } from '../../cluster/network-faults.ts';
-import { checkClockState, checkDiskState } from '../../cluster/hardware.ts';
+
 import { NODE_ACTION_TEXTS, type NodeActionKind } from '../../cluster/action-texts.ts';
+import type { ClusterNode } from '../../cluster/api.ts';
+import { checkClockState, checkDiskState } from '../../cluster/hardware.ts';
+import type { LogAction } from '../../cluster/network-faults.ts';
 import type { Hardware, NodeState, NodeStatus, NodeView } from '../../cluster/view.ts';
-import type { VirtualRun } from './virtual-run.ts';
+import { OxideError } from '../../lib/errors.ts';
 import type { VirtualAction } from './api.ts';
+import type { VirtualRun } from './virtual-run.ts';
 
 /** The virtual time that a node takes to start. */
 const BOOT_MS = 50;

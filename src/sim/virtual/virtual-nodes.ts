@@ -1,6 +1,7 @@
 /** The set of nodes of a simulated cluster. It adds and removes them. */
-import { MembershipManager } from '../../cluster/members.ts';
+
 import { describeRemoval } from '../../cluster/action-texts.ts';
+import { MembershipManager } from '../../cluster/members.ts';
 import { createUnknownNodeError } from '../../cluster/options.ts';
 import type { ClusterView } from '../../cluster/view.ts';
 import { OxideError } from '../../lib/errors.ts';

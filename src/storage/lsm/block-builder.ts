@@ -1,6 +1,7 @@
 /** Encodes the blocks of a table, one at a time. `table-writer.ts` describes the format. */
-import { writeLatin1 } from '../../lib/bytes.ts';
+
 import { assert } from '../../lib/assert.ts';
+import { writeLatin1 } from '../../lib/bytes.ts';
 import type { Version } from '../version-engine.ts';
 import { ENTRY_FLAGS, RESTART_INTERVAL, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 

@@ -3,6 +3,7 @@
  * in which a hand cycles through the blocks and evicts the first one that has not been used since the hand last passed
  * it. A hit only sets a flag, and blocks that a long scan reads once are evicted first.
  */
+
 import { assert, at } from '../../lib/assert.ts';
 import type { Block } from './block.ts';
 

@@ -2,10 +2,11 @@
  * Reads blocks of tables. `table-writer.ts` describes the format. A block in memory stays encoded, and versions are
  * decoded on demand.
  */
+
 import { toLatin1, readLatin1, readUint32At } from '../../lib/bytes.ts';
 import { CorruptionError, DiskDamageError } from '../../lib/errors.ts';
-import type { Version } from '../version-engine.ts';
 import { crc32 } from '../checksum.ts';
+import type { Version } from '../version-engine.ts';
 
 /** The trailer after the content of each block: its kind (one byte) and its checksum (four bytes). */
 export const TRAILER_BYTES = 5;

@@ -10,6 +10,7 @@
  *
  * An empty filter matches every key. The hash is part of the format, and never changes within a format version.
  */
+
 import { assert, at } from '../../lib/assert.ts';
 
 const PROBES_MAX = 30;

@@ -3,13 +3,14 @@
  * deleted until the source is closed. Each file is verified before its first byte is sent. If a slice of the file must
  * be read from disk again, it is compared with the checksum from that verification.
  */
+
 import { assert, at, defined } from '../../lib/assert.ts';
 import { formatHex32 } from '../../lib/bytes.ts';
 import { DiskDamageError, SnapshotDamageError } from '../../lib/errors.ts';
 import type { SnapshotSource } from '../checkpoint.ts';
+import { crc32 } from '../checksum.ts';
 import type { File } from '../fs.ts';
 import { SNAPSHOT_SLICE_BYTES } from '../snapshot-file.ts';
-import { crc32 } from '../checksum.ts';
 import { type StreamFile, encodeHeader, listStreamFiles, computeStreamChecksum } from './checkpoint-stream.ts';
 import { getStatePath } from './file-names.ts';
 import { getTablePath } from './table-format.ts';

@@ -13,14 +13,15 @@
  *
  * The checksum of the whole stream can be computed from the header alone. The receiver assigns its own file numbers.
  */
-import { describeOtherFormat } from '../files.ts';
+
 import { assert } from '../../lib/assert.ts';
 import { concatBytes, equalBytes, fromLatin1, decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
 import { crc32Combine } from '../../lib/crc32.ts';
-import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
-import { crc32 } from '../checksum.ts';
 import { StorageError } from '../../lib/errors.ts';
+import { type Validator, tryValidate, expectNatural, parseJson, expectFields } from '../../lib/validate.ts';
 import type { SnapshotIdentity } from '../checkpoint.ts';
+import { crc32 } from '../checksum.ts';
+import { describeOtherFormat } from '../files.ts';
 import type { VerifyResult } from '../snapshot-file.ts';
 import { EMPTY_LEVELS, type LevelTable, iterateTables, applyLevelsEdit } from './levels.ts';
 import { TABLES_VALIDATOR, type TreeState } from './tree-state.ts';

@@ -2,6 +2,7 @@
  * Runs a compaction, which merges tables into new ones. A compaction uses only its job and the disk, so it can run on
  * any thread. The new tables are orphans (files that the tree does not use) until the manifest lists them.
  */
+
 import { at } from '../../lib/assert.ts';
 import {
   CorruptionError,

@@ -1,4 +1,5 @@
 /** The names of the files of an LSM tree. All of these files are in one directory. */
+
 import { TEMPORARY_SUFFIX } from '../files.ts';
 
 export function formatManifestName(number: number): string {

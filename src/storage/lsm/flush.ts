@@ -2,6 +2,7 @@
  * Writes a checkpoint. The memtable becomes a table of level 0, and the rest of the state machine goes into a state
  * file. One edit of the manifest adds both files, which makes the checkpoint atomic.
  */
+
 import { ALL_KEYS } from '../../lib/key-range.ts';
 import type { Checkpoint } from '../checkpoint.ts';
 import { removeQuietly } from '../files.ts';

@@ -4,6 +4,7 @@
  * sub-revision, so that key order is revision order. The manifest does not list these tables, so after a crash the next
  * start removes them. If the disk has no room for them, the tree is instead read several times, which is slower.
  */
+
 import { defined } from '../../lib/assert.ts';
 import { CorruptionError, OxideError, StorageError } from '../../lib/errors.ts';
 import { sortInSteps } from '../../lib/sort-in-steps.ts';

@@ -5,6 +5,7 @@
  * The header is saved as `incoming-<index>-<term>-<bytes>-<crc32>-000123.header`. Here 000123 is the number of the
  * state file. The tables take the following numbers, in the order in which the header lists them.
  */
+
 import { at } from '../../lib/assert.ts';
 import { type SnapshotIdentity, formatIncomingPrefix } from '../checkpoint.ts';
 import { readFile } from '../files.ts';

@@ -3,6 +3,7 @@
  * which are written under the names that the tree will use (incoming-files.ts). The checkpoint has no effect until it
  * is verified and installed.
  */
+
 import { assert, at, defined } from '../../lib/assert.ts';
 import { concatBytes } from '../../lib/bytes.ts';
 import { DiskDamageError } from '../../lib/errors.ts';
@@ -10,7 +11,6 @@ import { type Checkpoint, type IncomingCheckpoint, type SnapshotIdentity, sliceN
 import { removeQuietly, replaceFile } from '../files.ts';
 import type { File } from '../fs.ts';
 import type { SnapshotFields, VerifyResult } from '../snapshot-file.ts';
-import { type IncomingFiles, listIncomingPaths, formatHeaderName } from './incoming-files.ts';
 import { BlockCache } from './block-cache.ts';
 import {
   type HeaderRejection,
@@ -20,12 +20,13 @@ import {
   listStreamFiles,
   readJsonLength,
 } from './checkpoint-stream.ts';
+import { type IncomingFiles, listIncomingPaths, formatHeaderName } from './incoming-files.ts';
 import type { LevelTable } from './levels.ts';
 import { readStateFile } from './state-file.ts';
 import type { TableMeta } from './table-format.ts';
 import { Table } from './table.ts';
-import type { Tree } from './tree.ts';
 import type { StateFile } from './tree-state.ts';
+import type { Tree } from './tree.ts';
 
 const NO_BYTES = new Uint8Array(0);
 

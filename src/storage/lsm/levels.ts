@@ -3,9 +3,10 @@
  * with. Level 0 has the flushed tables, newest first, and their keys may overlap. In every other level each key is in
  * at most one table. A key's newer versions are in the lower-numbered levels.
  */
+
 import { assert, at } from '../../lib/assert.ts';
-import { compareAscending } from '../../lib/compare.ts';
 import { findLowerBound } from '../../lib/binary-search.ts';
+import { compareAscending } from '../../lib/compare.ts';
 import type { KeyRange } from '../../lib/key-range.ts';
 import { LEVELS_MAX, type LsmOptions, type TableMeta } from './table-format.ts';
 

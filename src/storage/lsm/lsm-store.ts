@@ -9,9 +9,8 @@
  * lsm/incoming-…                       a checkpoint that is being received (incoming-files.ts)
  * ```
  */
+
 import { assert } from '../../lib/assert.ts';
-import { getParentPath, removeQuietly } from '../files.ts';
-import type { FileSystem } from '../fs.ts';
 import {
   type IncomingCheckpoint,
   type CheckpointWriter,
@@ -20,7 +19,10 @@ import {
   type SnapshotIdentity,
   isSameIdentity,
 } from '../checkpoint.ts';
+import { getParentPath, removeQuietly } from '../files.ts';
+import type { FileSystem } from '../fs.ts';
 import type { SnapshotFields } from '../snapshot-file.ts';
+import { LsmCheckpointSource } from './checkpoint-source.ts';
 import { findIncomingFiles } from './incoming-files.ts';
 import { IncomingLsmCheckpoint, discardIncomingFiles } from './incoming-tables.ts';
 import { EMPTY_LEVELS, applyLevelsEdit, sumTableBytes } from './levels.ts';
@@ -28,7 +30,6 @@ import { LsmEngine } from './lsm-engine.ts';
 import { scrubTree } from './scrub.ts';
 import { readStateFile } from './state-file.ts';
 import { type Compactor, DEFAULT_LSM_OPTIONS, type LsmOptions } from './table-format.ts';
-import { LsmCheckpointSource } from './checkpoint-source.ts';
 import { Tree } from './tree.ts';
 
 interface LsmStoreOptions {

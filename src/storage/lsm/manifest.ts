@@ -12,10 +12,11 @@
  * an invalid one means corruption. If a crash left a torn tail or an edit without its sync mark, the state is written
  * to a new manifest.
  */
+
 import { assert, at } from '../../lib/assert.ts';
 import { decodeUtf8, encodeUtf8, formatHex32 } from '../../lib/bytes.ts';
-import { crc32 } from '../checksum.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
+import { crc32 } from '../checksum.ts';
 import { describeOtherFormat, readFile, removeQuietly, replaceFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { RECORD_HEADER_BYTES, RecordEncoder, decodeRecord } from '../wal/record.ts';

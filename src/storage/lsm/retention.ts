@@ -3,6 +3,7 @@
  * epoch. A reader acquires the current epoch when it begins, and the files of that epoch are not deleted until the
  * reader releases it.
  */
+
 import { assert } from '../../lib/assert.ts';
 
 /** A file that the tree no longer uses. */

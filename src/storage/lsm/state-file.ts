@@ -2,9 +2,10 @@
  * A state file holds everything in a checkpoint except the key-value versions, which are in the tables. It has the
  * format of a snapshot file (../snapshot-file.ts).
  */
-import { crc32 } from '../checksum.ts';
+
 import { CorruptionError } from '../../lib/errors.ts';
 import type { Checkpoint } from '../checkpoint.ts';
+import { crc32 } from '../checksum.ts';
 import { withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { SnapshotFile, encodeSnapshot } from '../snapshot-file.ts';

@@ -2,6 +2,7 @@
  * Holds the tables of a tree by file number, and limits how many of their files are open. A table whose file was closed
  * reopens the file on the next read.
  */
+
 import { assert, defined } from '../../lib/assert.ts';
 import { StorageError } from '../../lib/errors.ts';
 import type { File, FileSystem } from '../fs.ts';

@@ -2,6 +2,7 @@
  * The shared types of the tree. Tables are immutable sorted files of versions: `table-writer.ts` writes them and
  * describes their format, and `table.ts` reads them.
  */
+
 import { type Codec, type Schema, createCodec, custom, latin1, natural, struct } from '../../lib/codec/schema.ts';
 import type { ExhaustedResource } from '../../lib/errors.ts';
 import { type Version, compareVersions, isTombstone } from '../version-engine.ts';

@@ -3,6 +3,7 @@
  * into a number, called an abbreviated key (as in PostgreSQL). A search compares whole keys only when their abbreviated
  * keys are equal.
  */
+
 import { at } from '../../lib/assert.ts';
 import { BLOCK_BYTES_MAX, type Block, type BlockHandle } from './block.ts';
 

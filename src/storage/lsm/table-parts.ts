@@ -1,7 +1,8 @@
 /** Reads and validates the parts of a table that follow its data: filter, index, properties and footer. */
-import { describeOtherFormat } from '../files.ts';
+
 import { equalBytes, readUint64, createView, formatHex32 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
+import { describeOtherFormat } from '../files.ts';
 import type { File } from '../fs.ts';
 import {
   BLOCK_KINDS,

@@ -34,13 +34,14 @@
  *
  * A file is an orphan until the manifest lists it. The caller syncs the directory.
  */
+
 import { assert } from '../../lib/assert.ts';
 import { fromLatin1, writeUint64 } from '../../lib/bytes.ts';
 import { StorageError } from '../../lib/errors.ts';
+import { crc32 } from '../checksum.ts';
 import { readFreeBytes, removeQuietly, discardUnfinishedFile } from '../files.ts';
 import type { File, FileSystem } from '../fs.ts';
 import { PAUSE, type Version } from '../version-engine.ts';
-import { crc32 } from '../checksum.ts';
 import { BlockBuilder } from './block-builder.ts';
 import { BLOCK_BYTES_MAX, BLOCK_KINDS, type BlockKind, TRAILER_BYTES, computeBlockChecksum } from './block.ts';
 import { BloomBuilder } from './bloom.ts';

@@ -3,6 +3,7 @@
  * latin-1 strings, which JSON preserves. All fields are validated when they are read, because they may come from a
  * damaged disk or, for tables, from a peer.
  */
+
 import {
   type Validator,
   tryValidate,

@@ -4,6 +4,7 @@
  * with the records before the damage only if it knows where its log ended, and if its peers have the lost entries
  * (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018).
  */
+
 import { StorageError } from '../../lib/errors.ts';
 import { getParentPath, readFile, replaceFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';

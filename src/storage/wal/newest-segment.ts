@@ -12,6 +12,7 @@
  * therefore leave a segment that is newer than the marker, but never a marker without its segment. Moving the marker
  * is a rename, which is atomic and needs no space on a full disk.
  */
+
 import { getParentPath, syncDirectoryOrFail, withFile } from '../files.ts';
 import type { FileSystem } from '../fs.ts';
 import { SEGMENT_HEADER_BYTES, decodeSegmentHeader, formatSegmentName } from './segment.ts';

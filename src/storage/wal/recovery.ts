@@ -2,6 +2,7 @@
  * Recovery of the write-ahead log: reads all records, truncates a torn tail, and fails on corruption. It is idempotent,
  * even if a crash interrupts it.
  */
+
 import { at } from '../../lib/assert.ts';
 import { CorruptionError, DiskDamageError, StorageError } from '../../lib/errors.ts';
 import { readFile, withFile } from '../files.ts';

@@ -2,14 +2,15 @@
  * Tests the output and exit code of `oxide-kv check` for linearizable, non-linearizable, hard-to-decide and malformed
  * histories.
  */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test, vi } from 'vitest';
 import type { Operation } from '../../../src/sim/linearizability/history.ts';
 import { parseHistoryScript } from '../../sim/linearizability/history-script.ts';
 import { sharedDirectory } from '../../support/directories.ts';
-import { type CommandResult, runInProcess } from '../fake-context.ts';
 import { formatHistory } from '../../support/history.ts';
+import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 const folder = sharedDirectory();
 const file = join(folder, 'history.jsonl');

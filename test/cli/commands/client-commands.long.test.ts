@@ -2,18 +2,19 @@
  * Tests the output and exit codes of the client commands, against a real server that is backed by a fake in-memory
  * store.
  */
+
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { type OperationResult, createExpiringPut, createCas } from '../../../src/kv/operation.ts';
 import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { type NodeStatus, type Reply, createErrorReply } from '../../../src/net/protocol.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
 import { startServer } from '../../server/start-server.ts';
-import { type CommandResult, runInProcess } from '../fake-context.ts';
-import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ClientTimeouts, LONG_TIMEOUT_ARGS } from '../../support/client-timeouts.ts';
+import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 let service: FakeService;
 let server: NodeServer;

@@ -1,4 +1,5 @@
 /** `status` fails if a node has damage that cannot be repaired, but the node passes its health check. */
+
 import { expect, test } from 'vitest';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
 import { HOST, startServerWithProbes } from '../../server/turns-fixture.ts';

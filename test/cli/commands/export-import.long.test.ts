@@ -2,6 +2,7 @@
  * Tests that `oxide-kv export` and `import` round-trip a consistent copy of all keys, and that invalid lines are
  * reported.
  */
+
 import { execFileSync } from 'node:child_process';
 import {
   chmodSync,

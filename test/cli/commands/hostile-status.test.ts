@@ -1,4 +1,5 @@
 /** What a node answers must not make `status` dial or print without bound. */
+
 import { expect, test } from 'vitest';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
 import { HOST, startServerWithProbes } from '../../server/turns-fixture.ts';

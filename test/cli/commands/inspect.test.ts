@@ -1,4 +1,5 @@
 /** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
+
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
@@ -9,8 +10,8 @@ import { DirectoryLock } from '../../../src/cluster/directory/directory-lock.ts'
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { copyFixture } from '../../fixtures/copy.ts';
 import { sharedDirectory } from '../../support/directories.ts';
-import { fillDirectory } from '../offline/support.ts';
 import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
+import { fillDirectory } from '../offline/support.ts';
 
 const folder = sharedDirectory();
 

@@ -1,4 +1,5 @@
 /** Starts `oxide-kv lab run` with its real process and threads. Its dashboard is tested in `test/lab/live`. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { readSource } from '../../lab/fixtures.ts';

@@ -2,16 +2,17 @@
  * Tests the starter file that `oxide-kv lab` writes, its exit codes, and that it reruns its checks when a file is
  * saved.
  */
+
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { run } from '../../../src/cli/main.ts';
 import { CliOutput } from '../../../src/cli/io/output.ts';
 import { SaveWatcher } from '../../../src/cli/io/save-watcher.ts';
+import { run } from '../../../src/cli/main.ts';
 import { SKELETON } from '../../../src/lab/skeleton.ts';
 import { readSource } from '../../lab/fixtures.ts';
-import { temporaryDirectory } from '../../support/directories.ts';
 import { READS } from '../../lab/optional-stages.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
 import { type FakeContext, createFakeContext, runInProcess } from '../fake-context.ts';
 
 /**

@@ -1,13 +1,14 @@
 /** Tests what `oxide-kv learn` prints, and when it opens a browser. */
+
 import { Socket } from 'node:dgram';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import os, { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, onTestFinished, test, vi } from 'vitest';
 import { renderUnicodeCompact } from 'uqr';
-import { run } from '../../../src/cli/main.ts';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { getOpenCommand } from '../../../src/cli/io/open-browser.ts';
+import { run } from '../../../src/cli/main.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { requireLinux } from '../../support/requirements.ts';
 import { type FakeContextOptions, type MemorySink, createFakeContext, runInProcess } from '../fake-context.ts';

@@ -2,6 +2,7 @@
  * Tests the output and exit codes of `oxide-kv lesson`, which plays and validates a level (an exercise defined in a
  * text file). The validation itself is tested in test/learn/lessons.
  */
+
 import { expect, test } from 'vitest';
 import { parseLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { LONG } from '../../support/tags.ts';

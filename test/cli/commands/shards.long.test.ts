@@ -2,6 +2,7 @@
  * Tests commands on a sharded store, in which each cluster is one shard and `+` separates the endpoints of the
  * clusters.
  */
+
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';

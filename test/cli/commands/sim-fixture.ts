@@ -1,4 +1,5 @@
 /** Helpers for the tests of `oxide-kv sim`. */
+
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 
 export async function runSim(...argv: readonly string[]): Promise<CommandResult> {

@@ -1,6 +1,7 @@
 /**
  * Tests the `sim` command on real worker threads. The threads load compiled code, so the project must be built first.
  */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

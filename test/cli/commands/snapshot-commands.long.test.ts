@@ -1,12 +1,13 @@
 /** Tests that `oxide-kv snapshot save` and `restore` copy all data from a running cluster into a new one. */
+
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, readdirSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { readIdentity } from '../../../src/storage/data-directory.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
-import { folder, backupFile, runCommand, testRestore, useBackup } from './snapshot-suite.ts';
 import { runInProcess } from '../fake-context.ts';
+import { folder, backupFile, runCommand, testRestore, useBackup } from './snapshot-suite.ts';
 
 useBackup();
 

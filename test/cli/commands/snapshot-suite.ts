@@ -1,4 +1,5 @@
 /** What the quick and the long tests of `oxide-kv snapshot` have in common. */
+
 import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';

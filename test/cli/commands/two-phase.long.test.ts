@@ -1,4 +1,5 @@
 /** Tests `oxide-kv two-phase`, which demonstrates two-phase commit step by step on real clusters. */
+
 import { expect, test } from 'vitest';
 import { runInProcess } from '../fake-context.ts';
 

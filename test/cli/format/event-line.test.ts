@@ -1,7 +1,8 @@
 /** Tests how a server formats the lines of its console log. */
+
 import { expect, test } from 'vitest';
-import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { printWarnings } from '../../../src/cli/format/event-line.ts';
+import type { ClusterEvent } from '../../../src/cluster/view.ts';
 import { createFakeContext } from '../fake-context.ts';
 
 test("printWarnings() prints the time and node for a node's warning, and only the text for a warning about the machine", () => {

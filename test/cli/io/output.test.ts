@@ -2,12 +2,13 @@
  * Tests that output is safe for a terminal and stops quietly on a broken pipe. Also tests the suggestions for mistyped
  * words.
  */
+
 import { closeSync, openSync } from 'node:fs';
 import { Writable } from 'node:stream';
 import { describe, expect, test } from 'vitest';
+import { CliOutput, FileSink, formatSafeJson } from '../../../src/cli/io/output.ts';
 import { run } from '../../../src/cli/main.ts';
 import { computeEditDistance, findNearestWord } from '../../../src/lib/nearest.ts';
-import { CliOutput, FileSink, formatSafeJson } from '../../../src/cli/io/output.ts';
 import { requireLinux } from '../../support/requirements.ts';
 import { MemorySink, createFakeContext } from '../fake-context.ts';
 

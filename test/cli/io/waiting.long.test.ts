@@ -1,6 +1,7 @@
 /**
  * Tests that a client command that has waited for a second prints the reason, and that it prints it to standard error.
  */
+
 import { expect, test } from 'vitest';
 import { run as runCommand } from '../../../src/cli/main.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';

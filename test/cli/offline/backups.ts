@@ -1,10 +1,11 @@
 /** Builds backups in etcd’s format, restores them to a simulated disk, and starts a node on the result. */
+
 import { createHash } from 'node:crypto';
-import { concatBytes, toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
-import type { KeyValue, Query, QueryResult } from '../../../src/kv/operation.ts';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
+import { encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
+import type { KeyValue, Query, QueryResult } from '../../../src/kv/operation.ts';
+import { concatBytes, toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { type BoltBucket, encodeBoltFile } from '../../../src/storage/bolt-file.ts';
 import { openStore } from '../../../src/storage/open-store.ts';

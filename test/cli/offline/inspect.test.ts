@@ -2,6 +2,7 @@
  * Tests `inspect` on data directories that are intact, end in a torn write, are damaged at any byte, or have a newer
  * format.
  */
+
 import { describe, expect, test } from 'vitest';
 import { inspect, listNodeDirectories } from '../../../src/cli/offline/inspect.ts';
 import { Random } from '../../../src/lib/random.ts';

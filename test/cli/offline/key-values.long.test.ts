@@ -1,4 +1,5 @@
 /** Tests what `inspect --keys` rescues from damaged directories. */
+
 import { cpSync, readFileSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Findings } from '../../../src/cli/offline/findings.ts';
@@ -9,12 +10,12 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { AssertionError, at } from '../../../src/lib/assert.ts';
 import { runToEnd } from '../../../src/lib/run-to-end.ts';
-import { makeCommands } from '../../../src/raft/entry.ts';
 import { LogStore } from '../../../src/node/log/log-store.ts';
-import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
-import { Block } from '../../../src/storage/lsm/block.ts';
 import { quarantineData } from '../../../src/node/recovery/state-loss.ts';
+import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
+import { makeCommands } from '../../../src/raft/entry.ts';
 import { NodeFileSystem } from '../../../src/storage/fs.ts';
+import { Block } from '../../../src/storage/lsm/block.ts';
 import { FOOTER_BYTES } from '../../../src/storage/lsm/table-writer.ts';
 import { createStoreClient, startCluster } from '../../cluster/support.ts';
 import { ENGINES, copyFixture, describeDirectory, readKeyValues } from '../../fixtures/copy.ts';

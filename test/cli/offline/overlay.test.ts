@@ -2,11 +2,12 @@
  * Tests that `OverlayFileSystem` behaves like any other file system, and never changes the base file system underneath
  * it.
  */
+
 import { describe, expect, test } from 'vitest';
+import { OverlayFileSystem } from '../../../src/cli/offline/overlay.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { readTextFile, replaceFile } from '../../../src/storage/files.ts';
-import { OverlayFileSystem } from '../../../src/cli/offline/overlay.ts';
 import { describeFileSystem } from '../../conformance/file-system.ts';
 
 describeFileSystem('OverlayFileSystem', () => {

@@ -1,4 +1,5 @@
 /** Tests that both engines restore a backup with its revisions and leases, and that a damaged backup is rejected. */
+
 import { gzipSync } from 'node:zlib';
 import { describe, expect, test } from 'vitest';
 import { computeRestoreRevision } from '../../../src/cli/offline/restore.ts';

@@ -2,11 +2,12 @@
  * Builds small data directories of both engines, for testing the tools that read a data directory without starting a
  * node.
  */
+
+import { inspect } from '../../../src/cli/offline/inspect.ts';
+import type { NodeReport } from '../../../src/cli/offline/report.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { BASE_RECORD, WRITE_RECORD, encodeBase, encodeWrite } from '../../../src/node/log/log-replay.ts';
 import { PeerStore } from '../../../src/node/peers/peer-store.ts';
-import { inspect } from '../../../src/cli/offline/inspect.ts';
-import type { NodeReport } from '../../../src/cli/offline/report.ts';
 import { type EntryKind, makeEntry } from '../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig, toPlainConfig } from '../../../src/raft/membership.ts';
 import type { HardState } from '../../../src/raft/messages.ts';
@@ -17,8 +18,8 @@ import type { FileSystem } from '../../../src/storage/fs.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { MemoryStore } from '../../../src/storage/memory-store.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
-import { VersionWriter } from '../../support/version-model.ts';
 import { TAG } from '../../storage/wal/support.ts';
+import { VersionWriter } from '../../support/version-model.ts';
 
 export const DIRECTORY = 'data/node-1';
 const CONFIG = bootstrapConfig([1, 2, 3]);

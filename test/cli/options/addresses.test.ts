@@ -1,8 +1,9 @@
 /** Tests the parsing of addresses, and that all nodes of a cluster derive the same node ids from their addresses. */
+
 import { describe, expect, test } from 'vitest';
+import { UsageError } from '../../../src/cli/failure.ts';
 import { assignIds, checkListenHost, parseAddress } from '../../../src/cli/options/addresses.ts';
 import { isLoopback } from '../../../src/net/address.ts';
-import { UsageError } from '../../../src/cli/failure.ts';
 import { resolveReportedAddress, formatAddress } from '../../../src/net/address.ts';
 
 describe('parseAddress()', () => {

@@ -1,4 +1,5 @@
 /** Tests the output and exit codes of `demo --script`. The scripts themselves are tested in test/learn/lessons. */
+
 import { expect, test } from 'vitest';
 import { type CommandResult, runInProcess } from '../fake-context.ts';
 

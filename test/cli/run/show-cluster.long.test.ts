@@ -1,4 +1,5 @@
 /** Tests when the demo injects faults by itself. */
+
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';

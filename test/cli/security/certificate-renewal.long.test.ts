@@ -1,4 +1,5 @@
 /** A renewed certificate is served without a restart. */
+
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';

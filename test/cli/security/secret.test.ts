@@ -1,11 +1,12 @@
 /** Tests `oxide-kv node --secret` and `oxide-kv proto`. */
-import protobuf from 'protobufjs';
+
 import { chmod, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import protobuf from 'protobufjs';
 import { beforeAll, describe, expect, test } from 'vitest';
-import { encodeJoinedBatch } from '../../net/peers/peer-frames.ts';
 import { PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
 import { createNumberedEnvelope } from '../../conformance/transport.ts';
+import { encodeJoinedBatch } from '../../net/peers/peer-frames.ts';
 import { sharedDirectory, temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { LONG } from '../../support/tags.ts';

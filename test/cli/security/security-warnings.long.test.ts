@@ -1,4 +1,5 @@
 /** A node says once when a protection that its operator expects is absent. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';

@@ -1,4 +1,5 @@
 /** Tests the commands against a store that requires TLS. */
+
 import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
@@ -8,8 +9,8 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { StandaloneNodeOptions } from '../../../src/cluster/standalone-node.ts';
 import { CA_CERT, OTHER_HOST_CERT, EXPIRED_CERT, NODE_CERT } from '../../support/certificates.ts';
 import { sharedDirectory } from '../../support/directories.ts';
-import { CliProcess, runCli } from '../processes.ts';
 import { parseNodeWords } from '../parse.ts';
+import { CliProcess, runCli } from '../processes.ts';
 
 const folder = sharedDirectory();
 const resolvePath = (name: string): string => join(folder, name);

@@ -2,6 +2,7 @@
  * Tests which store the commands reach without `--endpoint`. Connections to the default ports are redirected to free
  * ports.
  */
+
 import { Socket } from 'node:net';
 import { afterEach, assert, beforeEach, expect, test, vi } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';

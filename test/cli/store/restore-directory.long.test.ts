@@ -1,4 +1,5 @@
 /** A restore works in place, and an interrupted one leaves nothing that starts as a store. */
+
 import { chmodSync, chownSync, cpSync, mkdirSync, readdirSync, statSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';

@@ -2,14 +2,15 @@
  * Tests `oxide-kv snapshot save` and `restore` with an interrupted save, repeated restores, a sharded store and the LSM
  * engine.
  */
+
 import { readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
-import { createFakeContext, runInProcess } from '../fake-context.ts';
 import { folder, runCommand, testRestore, useBackup } from '../commands/snapshot-suite.ts';
+import { createFakeContext, runInProcess } from '../fake-context.ts';
 
 useBackup();
 

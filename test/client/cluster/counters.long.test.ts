@@ -1,4 +1,5 @@
 /** Tests `increment()` on a key that several clients compete for, in virtual time. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { ClusterClient } from '../../../src/client/api.ts';
 import { sharded } from '../../../src/client/sharding/sharded.ts';

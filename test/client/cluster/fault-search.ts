@@ -3,6 +3,7 @@
  * complete nodes in virtual time. In each run, every process and the cluster meet each of their faults once. The seed
  * decides the order, the moments and the durations, so faults of different processes and of the nodes overlap.
  */
+
 import { expect, vi } from 'vitest';
 import { sleepFor } from '../../../src/client/clock.ts';
 import type { StoreClient } from '../../../src/client/store-client.ts';

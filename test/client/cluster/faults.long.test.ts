@@ -1,4 +1,5 @@
 /** Tests that locks, counters and watches keep their promises while their processes and the nodes fail. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
 import type { FencedClient } from '../../../src/client/api.ts';
 import { OxideError, ignoreExpectedError } from '../../../src/lib/errors.ts';

@@ -1,4 +1,5 @@
 /** The connection of a client to a virtual cluster, which a test can break. */
+
 import { vi } from 'vitest';
 import { PortTransport } from '../../../src/client/port-transport.ts';
 import type {

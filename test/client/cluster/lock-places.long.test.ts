@@ -1,4 +1,5 @@
 /** Tests that the place of a waiter never outlives the waiter, and what waiting for a lock costs. */
+
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { type Clock, SYSTEM_CLOCK, sleepFor } from '../../../src/client/clock.ts';
 import { LOCK_QUEUE_PREFIX } from '../../../src/client/sharding/reserved-keys.ts';

@@ -1,4 +1,5 @@
 /** Tests the queue of `lock()` and the time that `close()` leaves a callback, in virtual time. */
+
 import { once } from 'node:events';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { SYSTEM_CLOCK, sleepFor } from '../../../src/client/clock.ts';

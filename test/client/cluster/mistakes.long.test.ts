@@ -2,6 +2,7 @@
  * Tests that a client rejects a call that misuses its API, without executing it. The error’s stack trace must include
  * the caller.
  */
+
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, type Transaction, connect, sharded } from '../../../src/index.ts';
 import { at } from '../../../src/lib/assert.ts';

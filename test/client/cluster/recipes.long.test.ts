@@ -1,4 +1,5 @@
 /** Tests that the recipes in the guides work while their processes and the nodes fail. */
+
 import { test } from 'vitest';
 import { ignoreExpectedError } from '../../../src/lib/errors.ts';
 import { scaleIterations } from '../../support/iterations.ts';

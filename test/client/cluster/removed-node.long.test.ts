@@ -1,4 +1,5 @@
 /** Tests that a client gets an error when the node to which it is bound has left the cluster. */
+
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 

@@ -1,4 +1,5 @@
 /** Tests the guarantees and the restrictions of a sharded client over two real clusters. */
+
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import type { ClusterClient } from '../../../src/client/api.ts';
 import { sharded } from '../../../src/client/sharding/sharded.ts';

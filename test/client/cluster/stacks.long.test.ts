@@ -1,4 +1,5 @@
 /** Tests that the stack trace of every client error includes the application function that awaits the call. */
+
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../../src/index.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../../support/client-timeouts.ts';

@@ -1,4 +1,5 @@
 /** Tests transactions, locks, watches and expiring keys against a real store. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { sleepFor } from '../../../src/client/clock.ts';

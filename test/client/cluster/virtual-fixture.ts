@@ -1,4 +1,5 @@
 /** Runs the steps of a test in virtual time, where durations do not depend on the machine. */
+
 import { onTestFinished } from 'vitest';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 

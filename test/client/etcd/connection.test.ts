@@ -2,6 +2,7 @@
  * Tests the client against a fake etcd that returns errors, stops responding, or fragments its responses. The other
  * client tests also run against etcd, through `test/support/transports.ts`.
  */
+
 import { Socket } from 'node:net';
 import { describe, expect, test } from 'vitest';
 import { connect } from '../../../src/client/connect.ts';

@@ -1,12 +1,13 @@
 /** A fake etcd member, which records its requests and lets the test choose the responses. */
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import type { HeaderField } from '../../../src/net/http2/frames.ts';
+
 import type { ProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import { STATUS_CODES, EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
 import * as messages from '../../../src/net/grpc/etcd-messages.ts';
 import { encodeWithPrefix } from '../../../src/net/grpc/grpc-call.ts';
 import { MessageSplitter, createTrailers } from '../../../src/net/grpc/grpc-frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
+import type { HeaderField } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { getServerEndpoint, openTcpServer } from '../servers.ts';
 
 type AnyCodec = ProtobufCodec<unknown>;

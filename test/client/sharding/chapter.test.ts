@@ -1,4 +1,5 @@
 /** Compares the diagram and the two crashes in src/client/sharding/README.md with the requests that clients send. */
+
 import { expect, test } from 'vitest';
 import { COORDINATOR_RECORD_PREFIX, LOCK_PREFIX } from '../../../src/client/sharding/reserved-keys.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';

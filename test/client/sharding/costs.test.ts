@@ -2,9 +2,10 @@
  * Tests the costs of a sharded transaction: the number of log entries, the number of round trips, and how long a dead
  * client blocks other clients.
  */
+
 import { describe, expect, test } from 'vitest';
-import type { TransactionAttempt } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
+import type { TransactionAttempt } from '../../../src/client/transaction.ts';
 import { VirtualShards } from './virtual-shards.ts';
 
 /** The latency of each request, and therefore also of a batch of parallel requests. */

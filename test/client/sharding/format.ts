@@ -1,4 +1,5 @@
 /** Formats and hashes the requests, responses and key-values of the model in model.ts. */
+
 import type { KeyValue, Txn, TxnResult } from '../../../src/kv/operation.ts';
 import { toLatin1 } from '../../../src/lib/bytes.ts';
 

@@ -1,4 +1,5 @@
 /** Models a shard as a single Map, without replication. Each transaction is one atomic step. */
+
 import type {
   Compare,
   DeleteRange,

@@ -3,15 +3,16 @@
  * which response is lost, which client dies, which request arrives late, and which key expires. The clients run the
  * real code of src/client/sharding/two-phase.ts.
  */
+
 import type { Clock } from '../../../src/client/clock.ts';
-import type { StoreConnection } from '../../../src/client/transaction.ts';
 import { TwoPhaseCommit } from '../../../src/client/sharding/two-phase.ts';
+import type { StoreConnection } from '../../../src/client/transaction.ts';
 import type { Txn } from '../../../src/kv/operation.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { type ErrorCode, OxideError } from '../../../src/lib/errors.ts';
+import { hash, identifyKeyValue, identifyResponse, formatJson, formatTxn } from './format.ts';
 import { ModelShard } from './model-shard.ts';
 import { type ObservedTransaction, isSerializable } from './serializable.ts';
-import { hash, identifyKeyValue, identifyResponse, formatJson, formatTxn } from './format.ts';
 
 /** The keys are assigned to the shards round-robin: with two shards, a and c are on shard 0. */
 export const KEYS = ['a', 'b', 'c', 'd'];

@@ -2,6 +2,7 @@
  * Searches for a run of the model in which two-phase commit is incorrect. The search is either random, or exhaustive
  * within a small scenario.
  */
+
 import { at } from '../../../src/lib/assert.ts';
 import { hash } from './format.ts';
 import { type Action, type Transition, ProtocolViolation, Model, type ModelOptions } from './model.ts';

@@ -2,6 +2,7 @@
  * Tests how clients initialize new clusters as the shards of one store, by writing a shard number to each cluster
  * (src/client/sharding/shard-ids.ts). This must work even if clients die or are given different lists of clusters.
  */
+
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { discoverShards } from '../../../src/client/sharding/shard-ids.ts';
 import type { StoreConnection } from '../../../src/client/transaction.ts';

@@ -2,6 +2,7 @@
  * Checks src/client/sharding/two-phase.ts in a model that controls every step, and checks that the model detects every
  * mutant of the protocol.
  */
+
 import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { SEED } from '../../support/seed.ts';

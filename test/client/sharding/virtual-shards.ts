@@ -1,4 +1,5 @@
 /** Runs shards and their clients in one thread and in virtual time. Only requests and sleeps advance the clock. */
+
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { Clock } from '../../../src/client/clock.ts';
 import type { StoreConnection } from '../../../src/client/transaction.ts';

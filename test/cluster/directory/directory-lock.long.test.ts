@@ -2,6 +2,7 @@
  * Tests the data directory lock with real processes, including ones that are killed, become zombies, or run on another
  * machine.
  */
+
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';

@@ -1,9 +1,10 @@
 /** Tests how the driver schedules a node's turns (iterations of the node's main loop) on a real thread. */
+
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, onTestFinished, test } from 'vitest';
-import { Driver, type WorkerReport } from '../../../src/cluster/thread/driver.ts';
 import { SharedHardwareFaults } from '../../../src/cluster/hardware.ts';
+import { Driver, type WorkerReport } from '../../../src/cluster/thread/driver.ts';
 import { NodeClock } from '../../../src/lib/node-clock.ts';
 import { type EventLevel, NOTICE, type NodeEvent } from '../../../src/node/events.ts';
 import type { Node } from '../../../src/node/node.ts';

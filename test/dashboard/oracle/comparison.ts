@@ -1,4 +1,5 @@
 /** Compares a frame of the dashboard with what the nodes and their data directories say. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { NodeSummary } from '../../../src/dashboard/state/dashboard-state.ts';
 import type { KeyRow, KeyspaceView } from '../../../src/dashboard/state/keyspace.ts';

@@ -1,4 +1,5 @@
 /** The rules that must hold on every frame of the dashboard, whether or not the cluster has settled. */
+
 import { stripVTControlCharacters } from 'node:util';
 import { renderToString } from 'ink';
 import { createElement } from 'react';

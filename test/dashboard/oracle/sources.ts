@@ -3,6 +3,7 @@
  * its client port, as `nc` would, and reads the data directory of each node that does not respond. The supervisor
  * provides only the ids and addresses of the nodes.
  */
+
 import { existsSync } from 'node:fs';
 import { createConnection, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';

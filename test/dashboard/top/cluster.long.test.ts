@@ -1,4 +1,5 @@
 /** Attaches the source of `top` to a real cluster. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { RemoteSource } from '../../../src/dashboard/top/source.ts';
 import { Cluster } from '../../../src/index.ts';

@@ -1,14 +1,15 @@
 /** Tests what `top` makes of the answers of nodes, without a cluster. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
+import type { UiState } from '../../../src/dashboard/state/dashboard-state.ts';
+import { measureWidth } from '../../../src/dashboard/terminal/text.ts';
 import { EventDetector } from '../../../src/dashboard/top/events.ts';
 import { RemoteKeyspace, type Replica } from '../../../src/dashboard/top/keyspace.ts';
 import { type Member, updateMembers } from '../../../src/dashboard/top/members.ts';
 import type { ProbeState } from '../../../src/dashboard/top/probe.ts';
 import { parseStatus } from '../../../src/dashboard/top/status.ts';
 import { inspectMember, summarizeMembers, summarizeRemoteCluster } from '../../../src/dashboard/top/summary.ts';
-import type { UiState } from '../../../src/dashboard/state/dashboard-state.ts';
-import { measureWidth } from '../../../src/dashboard/terminal/text.ts';
 import type { NodeStatus } from '../../../src/net/protocol.ts';
 import { toStatusDocument } from '../../../src/server/json-lines/replies.ts';
 import { createFakeContext, runInProcess } from '../../cli/fake-context.ts';

@@ -1,4 +1,5 @@
 /** A mistake in Python or Go that has nothing to do with Raft must be reported with its cause and the student's line. */
+
 import { basename } from 'node:path';
 import { type TestContext, describe, expect, test } from 'vitest';
 import type { Language } from '../../../src/lab/languages.ts';

@@ -1,4 +1,5 @@
 /** Starts the process that compiles a student's node. The tests that need Python or Go are long tests. */
+
 import { dirname } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { compile } from '../../../src/lab/adapters/compile.ts';

@@ -1,4 +1,5 @@
 /** Writes variants of the node that exists in all three languages. */
+
 import { onTestFinished } from 'vitest';
 import type { Language } from '../../../src/lab/languages.ts';
 import { requirePrograms } from '../../support/requirements.ts';

@@ -1,4 +1,5 @@
 /** Tests the processes around a node in Python or Go: their isolation, their exchange, and that none is left behind. */
+
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -9,11 +10,11 @@ import { ChildProgram } from '../../../src/lab/adapters/child-program.ts';
 import { compile } from '../../../src/lab/adapters/compile.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
 import { requireLinux } from '../../support/requirements.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { WatchedCluster } from '../live/runs.ts';
 import { writeFiles } from '../student-files.ts';
 import { findCodeError } from '../verdicts.ts';
 import { ADAPTED_LANGUAGES, writeNode } from './nodes.ts';
-import { sampleRows } from '../../support/tags.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 const WAIT = { timeout: 200_000, interval: 100 };

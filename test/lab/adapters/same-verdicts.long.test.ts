@@ -1,13 +1,14 @@
 /** One algorithm must get the same verdict and the same steps, whatever its language and its number of workers. */
+
 import { describe, expect, test } from 'vitest';
 import type { Language } from '../../../src/lab/languages.ts';
 import type { LabResult, Stage } from '../../../src/lab/protocol.ts';
 import { formatReport } from '../../../src/lab/report/report.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
 import type { Progress } from '../../../src/lab/search/parts.ts';
+import { DEEP, sampleRows } from '../../support/tags.ts';
 import type { Edit } from '../fixtures.ts';
 import { ADAPTED_LANGUAGES, NEEDS_LANGUAGES, writeNode } from './nodes.ts';
-import { DEEP, sampleRows } from '../../support/tags.ts';
 
 type Variant = { readonly name: string; readonly stage: Stage } & Readonly<Record<Language, readonly Edit[]>>;
 

@@ -2,6 +2,7 @@
  * Tests that a report identifies the node and the step in which a mistake was made, and cites only the rule of Figure 2
  * that was violated. Stalled elections are diagnosed too, and harmless deviations get a note.
  */
+
 import { expect, test } from 'vitest';
 import { diagnose } from '../../../src/lab/diagnose/diagnose.ts';
 import { RULES } from '../../../src/lab/diagnose/figure2.ts';

@@ -1,4 +1,5 @@
 /** Tests `oxide-kv lab run` in a real terminal. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { BIN } from '../../cli/processes.ts';
 import { openPty, pollScreen } from '../../support/pty.ts';

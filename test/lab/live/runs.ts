@@ -1,4 +1,5 @@
 /** Drives live clusters of the lab, for its tests and for `npm run tool -- lab live hour`. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LiveCluster } from '../../../src/lab/live/cluster.ts';
 import { type LiveEvent, type LiveView, NODE_IDS, type NodeAction } from '../../../src/lab/live/protocol.ts';

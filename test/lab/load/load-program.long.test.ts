@@ -2,6 +2,7 @@
  * Tests that a student's code either loads and runs, or produces an error that shows the source line and suggests a
  * fix.
  */
+
 import { describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
 import type { CodeError, NodeEvent, NodeState, EventResult } from '../../../src/lab/protocol.ts';

@@ -1,12 +1,13 @@
 /** Tests the web page that shows a failure, and the trace that the page builds from it. */
+
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
+import type { Failure, NodeState, FailureStep } from '../../../src/lab/protocol.ts';
 import { deleteFailurePage, serializeFailure, writeFailurePage } from '../../../src/lab/report/failure-page.ts';
 import { createTrace } from '../../../src/lab/report/failure-trace.ts';
-import type { Failure, NodeState, FailureStep } from '../../../src/lab/protocol.ts';
-import { writeFiles } from '../student-files.ts';
 import { LONG } from '../../support/tags.ts';
+import { writeFiles } from '../student-files.ts';
 
 const STATE: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
 const TICK_STEP: FailureStep = {

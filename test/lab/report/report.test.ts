@@ -2,11 +2,12 @@
  * Tests what a report shows of a run, and that nothing in the student's code can break the report's layout or control
  * the terminal.
  */
+
 import { expect, test } from 'vitest';
+import { measureWidth } from '../../../src/dashboard/terminal/text.ts';
 import type { Failure, LabResult, NodeState, FailureStep } from '../../../src/lab/protocol.ts';
 import { formatReport } from '../../../src/lab/report/report.ts';
 import { NO_SITUATIONS } from '../../../src/lab/search/situations.ts';
-import { measureWidth } from '../../../src/dashboard/terminal/text.ts';
 
 const FOLLOWER: NodeState = { role: 'follower', currentTerm: 0, votedFor: null, log: [], commitIndex: 0 };
 const createMessageInput = (id: number): FailureStep['input'] => ({ kind: 'message', id, isRepeated: false });

@@ -2,9 +2,10 @@
  * Tests stage 4 of the lab, which crashes a node whenever it has sent a message that depends on state it has not
  * persisted. Such a run fails only if the lost state leads to a safety violation.
  */
+
 import { expect, test } from 'vitest';
-import { Adversary } from '../../../src/lab/search/adversary.ts';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
+import { Adversary } from '../../../src/lab/search/adversary.ts';
 import { PersistenceChecker } from '../../../src/lab/search/persistence.ts';
 import { type FailedRun, playRun } from '../../../src/lab/search/shrink.ts';
 import { LabSimulation } from '../../../src/lab/search/simulation.ts';

@@ -1,17 +1,18 @@
 /** Tests that the scripts for the receiver steps find mistakes without the help of random runs, and explain them. */
+
 import { expect, test } from 'vitest';
 import { diagnose } from '../../../src/lab/diagnose/diagnose.ts';
 import { RULES } from '../../../src/lab/diagnose/figure2.ts';
-import { planReceiverRuns } from '../../../src/lab/search/focused-runs.ts';
-import { loadProgram } from '../../../src/lab/load/load-program.ts';
 import { findNotes } from '../../../src/lab/diagnose/notes.ts';
+import { loadProgram } from '../../../src/lab/load/load-program.ts';
 import type { Stage, StudentProgram } from '../../../src/lab/protocol.ts';
+import { planReceiverRuns } from '../../../src/lab/search/focused-runs.ts';
 import type { FailedRun } from '../../../src/lab/search/shrink.ts';
+import { LONG } from '../../support/tags.ts';
 import { BUGS, DEVIATIONS } from '../bugs.ts';
 import { SOLUTIONS, withFixture } from '../fixtures.ts';
 import { SCRIPTED_BUGS } from '../optional-stages.ts';
 import { SHAPE_BUGS } from '../shapes.ts';
-import { LONG } from '../../support/tags.ts';
 
 function findFailedRun(program: StudentProgram, stage: Stage, seed: string): FailedRun | undefined {
   for (const play of planReceiverRuns(stage)) {

@@ -1,4 +1,5 @@
 /** Tests that a pass depends on what happened in the runs, and that a report names the first cause. */
+
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/lab/diagnose/figure2.ts';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';

@@ -1,4 +1,5 @@
 /** Tests the random walk on its own, without the adversary. */
+
 import { expect, test } from 'vitest';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
 import { playRun } from '../../../src/lab/search/shrink.ts';

@@ -1,5 +1,6 @@
 // Slow timers as in course labs, a timer for each peer, commands wait for the next round, at most three entries a message,
 // nextIndex runs ahead of the replies, fast backup by conflicting term, commit by median, an outbox, and applying on a timer.
+
 import type { Entry, Io } from './types.ts';
 
 export default class Raft {

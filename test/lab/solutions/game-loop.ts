@@ -1,5 +1,6 @@
 // Written like a game: messages and commands only wait in an inbox, and all work happens in one tick every 20 ms. A tick reads
 // the inbox, updates the state, saves, and then sends. Deadlines are counted in frames.
+
 import type { Entry, Io } from './types.ts';
 
 const FRAME_MS = 20;

@@ -1,5 +1,6 @@
 // Writes are expensive, so a change only marks the state as dirty, and one write 10 ms later covers all changes until then.
 // Whatever depends on the write waits for it as a callback. A message holds at most ten entries, and a rejection halves nextIndex.
+
 import type { Entry, Io, Message } from './types.ts';
 
 class Disk {

@@ -1,4 +1,5 @@
 // Written in a hurry: one long handler, and a log that is saved at every AppendEntries.
+
 import type { Entry, Io, Message } from './types.ts';
 
 export default class Raft {

@@ -1,5 +1,6 @@
 // As simple and slow as Raft can be: plain functions over a record, one entry per message, and nothing is sent in answer to a
 // reply. The leader therefore moves one entry forwards or backwards per heartbeat. A reply quotes its request.
+
 import type { Entry, Io } from './types.ts';
 
 function save(n: Raft) {

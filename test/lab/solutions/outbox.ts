@@ -1,5 +1,6 @@
 // Handlers never send. They put letters into an outbox, and a short timer sends one envelope to each peer. An envelope holds
 // all letters for that peer, and a letter holds at most eight entries. A follower that refuses asks for everything after its commitIndex.
+
 import type { Entry, Io } from './types.ts';
 
 export default class Raft {

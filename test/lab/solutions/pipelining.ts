@@ -1,4 +1,5 @@
 // The log and each follower's pipeline are classes of their own. After a rejection, a pipeline starts again at its last acknowledgement. It keeps up to three messages of four entries in flight. Heartbeats are separate messages without entries.
+
 import type { Entry, Io } from './types.ts';
 
 const WINDOW = 3;

@@ -1,5 +1,6 @@
 // After etcd: one step function for each role, pre-vote for the next term, followers that ignore candidates while they have a
 // leader, a leader that steps down without a quorum, a no-op at the start of a term, and at most four entries a message.
+
 import type { Entry, Io } from './types.ts';
 
 const TIMEOUT_MS = 200;

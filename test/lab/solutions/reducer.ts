@@ -1,5 +1,6 @@
 // A pure reducer over a frozen state, after the pseudocode of Kleppmann's lecture notes: lengths instead of indexes, a vote
 // that is undefined when there is none, and a timer with a new name for each timeout, so that no timer is ever cleared.
+
 import type { Entry, Io } from './types.ts';
 
 const INITIAL = {

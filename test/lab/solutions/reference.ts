@@ -1,4 +1,5 @@
 // Figure 2, word for word: no no-op entry, all missing entries in one message, and nextIndex goes back by one.
+
 import type { Entry, Io, Message } from './types.ts';
 
 type MessageOfType<T> = Extract<Message, { type: T }>;

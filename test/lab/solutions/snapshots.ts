@@ -1,4 +1,5 @@
 // The reference solution with Figure 13. log[0] stands for the entry at snapshotIndex.
+
 import type { Entry, Io, Message } from './types.ts';
 
 type MessageOfType<T> = Extract<Message, { type: T }>;

@@ -1,5 +1,6 @@
 // One ticking timer, a log without placeholder, own message names, pre-vote, followers that stick to a living leader,
 // a leader that resigns without a quorum, a no-op, and one entry per message.
+
 import type { Entry, Io } from './types.ts';
 
 export default class Raft {

@@ -1,4 +1,5 @@
 /** Runs the exercise "The class is the cluster" from its text. Each laptop is a loopback address. */
+
 import { randomInt } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,5 @@
 /** Tests the explanations of why a server accepts or rejects a message. */
+
 import { expect, test } from 'vitest';
 import { previewDelivery } from '../../../src/learn/lessons/delivery-preview.ts';
 import { defined } from '../../../src/lib/assert.ts';

@@ -2,6 +2,7 @@
  * Tests under random faults that every prediction of `previewDelivery()` comes true, and that no safety check raises a
  * false alarm.
  */
+
 import { expect, test } from 'vitest';
 import { expectTruePredictions, expectVariedPredictions } from './predictions.ts';
 

@@ -2,6 +2,7 @@
  * A story is the step-by-step explanation of a run. These tests check the stories of handwritten traces and of each
  * level's solution, and the descriptions of the Raft rules.
  */
+
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type DiagramContent, buildDiagramContent } from '../../../src/learn/lessons/diagram-content.ts';
 import { playLevel } from '../../../src/learn/lessons/level-play.ts';
@@ -9,8 +10,8 @@ import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { describeRule } from '../../../src/learn/lessons/rules.ts';
 import { layOutDiagram, measureCommand } from '../../../src/learn/web/pictures/space-time-layout.ts';
 import { defined } from '../../../src/lib/assert.ts';
-import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import type { Executor } from '../../../src/script/executor.ts';
+import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import type { Frame, LogEntry, ServerState, Trace, TraceEvent, Violation } from '../../../src/sim/trace/trace.ts';
 import { findViolation } from '../../sim/trace/find-violation.ts';
 import { LONG } from '../../support/tags.ts';

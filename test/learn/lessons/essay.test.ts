@@ -1,14 +1,15 @@
 /**
  * Plays each section of the essay, and checks that the state of the servers matches its texts and each of its captions.
  */
+
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { ALL_SECTIONS, listRuns, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/script/executor.ts';
 import { waitForNextLine } from '../../../src/script/script.ts';
-import { startExecutor } from './start-executor.ts';
 import { LONG } from '../../support/tags.ts';
+import { startExecutor } from './start-executor.ts';
 
 let executor: Executor;
 

@@ -2,12 +2,13 @@
  * Tests that the level "Figure 8" reproduces that figure of the Raft paper, in whichever way a student performs its
  * steps.
  */
+
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { listFigureSteps } from '../../../src/learn/lessons/figure-8.ts';
 import { parseAction, startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { playLevel } from '../../../src/learn/lessons/level-play.ts';
-import { findFeedback } from '../../../src/learn/lessons/pauses.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { findFeedback } from '../../../src/learn/lessons/pauses.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/script/executor.ts';
 import { waitForNextLine } from '../../../src/script/script.ts';

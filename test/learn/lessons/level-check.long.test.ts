@@ -1,4 +1,5 @@
 /** Tests the optional headers of a level, and the problems that `lesson check` reports for a faulty level. */
+
 import { expect, test } from 'vitest';
 import { startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { checkLevel } from '../../../src/learn/lessons/level-check.ts';

@@ -1,8 +1,9 @@
 /** A level in a link is untrusted. It is parsed like a file, within size limits, and is shown only as text. */
+
 import { deflateRawSync } from 'node:zlib';
 import { expect, test } from 'vitest';
-import { parseLevel } from '../../../src/learn/lessons/level.ts';
 import { createLevelFragment, parseLevelFragment } from '../../../src/learn/lessons/level-link.ts';
+import { parseLevel } from '../../../src/learn/lessons/level.ts';
 
 const LEVEL_SOURCE = `# Away with n1
 # cluster: 3 nodes, seed 1, n1 n2 first

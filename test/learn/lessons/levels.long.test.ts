@@ -3,6 +3,7 @@
  * If the level disables a Raft rule, the solution must fail once that rule is enabled. The typical wrong attempts must
  * not solve the level.
  */
+
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { parseGoals } from '../../../src/learn/lessons/lesson.ts';

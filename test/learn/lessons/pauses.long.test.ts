@@ -1,15 +1,16 @@
 /** Checks that a level pauses by itself wherever the student has to act. */
+
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { parseAction, parseGoals, startLesson } from '../../../src/learn/lessons/lesson.ts';
 import type { Level } from '../../../src/learn/lessons/level.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
-import { findRuleEffect } from '../../../src/learn/lessons/rule-effect.ts';
 import { formatPauseReason, type PauseReason, watchForPause } from '../../../src/learn/lessons/pauses.ts';
+import { findRuleEffect } from '../../../src/learn/lessons/rule-effect.ts';
 import { at } from '../../../src/lib/assert.ts';
 import type { Executor } from '../../../src/script/executor.ts';
 import { waitForNextLine } from '../../../src/script/script.ts';
-import { startExecutor } from './start-executor.ts';
 import { RULE_EFFECTS } from './rule-effects.ts';
+import { startExecutor } from './start-executor.ts';
 
 const LEVELS_WITH_DISABLED_RULE = LEVELS.filter(({ mutantName }) => mutantName !== undefined);
 

@@ -2,11 +2,12 @@
  * Compares what `previewDelivery()` predicts for a message with what the real node then does, in runs with random
  * faults.
  */
+
 import { expect } from 'vitest';
 import { previewDelivery } from '../../../src/learn/lessons/delivery-preview.ts';
 import { at } from '../../../src/lib/assert.ts';
-import type { RunSetup } from '../../../src/sim/virtual/api.ts';
 import type { Frame, Message, ServerState } from '../../../src/sim/trace/trace.ts';
+import type { RunSetup } from '../../../src/sim/virtual/api.ts';
 import { runRandomCommands, withExecutor } from '../../sim/trace/traced-executor.ts';
 
 interface Delivery {

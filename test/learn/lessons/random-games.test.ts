@@ -2,6 +2,7 @@
  * Plays random games. A game is a sequence of random commands in the last level, where no Raft rule is disabled. A
  * safety violation in a game is therefore a real bug in the store.
  */
+
 import { expect, test } from 'vitest';
 import { parseAction, startLesson } from '../../../src/learn/lessons/lesson.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';

@@ -1,4 +1,5 @@
 /** The sheet refers to figures and levels that exist, and to the parts of the paper that they cover. */
+
 import { expect, test } from 'vitest';
 import { EXAM_QUESTIONS } from '../../../src/learn/lessons/exam.ts';
 import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';

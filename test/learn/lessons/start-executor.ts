@@ -1,7 +1,8 @@
 /** Starts the simulated cluster on which tests play lessons. */
+
 import { onTestFinished } from 'vitest';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { Executor } from '../../../src/script/executor.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 /** Starts a cluster with in-memory disks. The returned executor can be reused for many lessons. */

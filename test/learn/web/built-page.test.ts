@@ -2,6 +2,7 @@
  * Runs the script of the built page without a browser, on just enough of a DOM for React to draw the essay once. This
  * shows that the bundle starts. Layout, input and the figures' runs need a browser, and have long tests.
  */
+
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';

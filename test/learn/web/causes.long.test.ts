@@ -1,9 +1,10 @@
 /** Checks, without a browser, that the figures of logs draw the cause of every change, and nothing that distracts. */
+
 import { expect, test } from 'vitest';
 import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
-import { findCauses, findClientCall, listLinks } from '../../../src/learn/web/pictures/causes.ts';
 import { MESSAGE_WIDTH, placeFault, placeMessage } from '../../../src/learn/web/essay/log-figure-layout.ts';
 import { findStepStart, recordSection } from '../../../src/learn/web/essay/recording.ts';
+import { findCauses, findClientCall, listLinks } from '../../../src/learn/web/pictures/causes.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { ServerState } from '../../../src/sim/trace/trace.ts';
 

@@ -1,4 +1,5 @@
 /** The page works from any web server, whatever charset the server declares. */
+
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';

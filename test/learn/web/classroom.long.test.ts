@@ -1,8 +1,9 @@
 /** Tests the classroom mode with a teacher and two students, each in a separate browser context. */
+
 import type { Browser, Locator, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import type { Slide } from '../../../src/learn/lessons/slides.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';

@@ -1,4 +1,5 @@
 /** Compares the logs on the page with the logs inside the nodes, at every step of the solution of every level. */
+
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { playLevel } from '../../../src/learn/lessons/level-play.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';

@@ -1,4 +1,5 @@
 /** Draws the table of logs, and reads back from its markup what a student would see. */
+
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { Logs } from '../../../src/learn/web/pictures/logs.tsx';

@@ -1,4 +1,5 @@
 /** Uses the built page in Firefox, which prints without running the microtasks of `beforeprint`. */
+
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { FIRST_PART, listRuns, type Part, SECOND_PART } from '../../../src/learn/lessons/parts.ts';

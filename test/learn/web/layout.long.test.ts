@@ -1,4 +1,5 @@
 /** Opens every level, and free play, of the built page on a laptop and on a phone, and checks what is in view. */
+
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';

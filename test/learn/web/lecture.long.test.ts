@@ -1,4 +1,5 @@
 /** Gives the lecture with the keys of a presenter's remote. The votes are tested in classroom.long.test.ts. */
+
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { FIRST_PART, PARTS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';

@@ -2,6 +2,7 @@
  * Checks that playback stops at the message that a lesson is about, and that a move shows its effect while time is
  * paused.
  */
+
 import { afterEach, describe, expect, test } from 'vitest';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { parseLevel } from '../../../src/learn/lessons/level.ts';

@@ -1,4 +1,5 @@
 /** These functions run in the page, so they use nothing from outside themselves, except what they add to `window`. */
+
 import type Axe from 'axe-core';
 
 declare global {

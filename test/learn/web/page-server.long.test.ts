@@ -1,4 +1,5 @@
 /** Tests the server of `oxide-kv learn` with honest and with hostile clients. */
+
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type IncomingMessage, request } from 'node:http';
@@ -6,14 +7,14 @@ import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { ALL_SECTIONS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
-import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
+import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
+import { ALL_SECTIONS, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { requireLinux } from '../../support/requirements.ts';
 import { blockPorts } from '../../support/blocked-ports.ts';
+import { requireLinux } from '../../support/requirements.ts';
 
 const QUESTIONS = ALL_SECTIONS.flatMap(({ name, question }) =>
   question === undefined ? [] : [{ name, keys: [...question.choices.keys()] }],

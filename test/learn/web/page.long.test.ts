@@ -1,20 +1,21 @@
 /** Uses the built page in Chromium, as a student would. */
+
 import { readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { writeFailurePage } from '../../../src/lab/report/failure-page.ts';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
+import { writeFailurePage } from '../../../src/lab/report/failure-page.ts';
 import { checkProgram } from '../../../src/lab/search/search.ts';
 import { ESSAY, SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { ALL_SECTIONS, findAnswerStepIndex, listCaptions } from '../../../src/learn/lessons/parts.ts';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
-import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { type Edit, withFixture } from '../../lab/fixtures.ts';
-import { inspectSection, installProbe, listAccessibilityFaults } from './page-probes.ts';
 import { READS } from '../../lab/optional-stages.ts';
+import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { inspectSection, installProbe, listAccessibilityFaults } from './page-probes.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');

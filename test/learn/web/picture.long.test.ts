@@ -1,15 +1,16 @@
 /** Tests that what the page draws of real runs is what the paper says. */
+
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { afterEach, expect, test } from 'vitest';
-import { findForwardingNote } from '../../../src/learn/web/pictures/client-corner.tsx';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { formatText } from '../../../src/learn/web/common/prose.tsx';
 import { recordSection } from '../../../src/learn/web/essay/recording.ts';
+import { findForwardingNote } from '../../../src/learn/web/pictures/client-corner.tsx';
 import { Cluster } from '../../../src/learn/web/pictures/cluster-picture.tsx';
 import { Inspector } from '../../../src/learn/web/pictures/inspector.tsx';
-import type { Player } from '../../../src/learn/web/play/player.ts';
-import { formatText } from '../../../src/learn/web/common/prose.tsx';
 import { Votes } from '../../../src/learn/web/pictures/votes.tsx';
+import type { Player } from '../../../src/learn/web/play/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame, ServerState } from '../../../src/sim/trace/trace.ts';
 import { drawLogs } from './drawn-logs.ts';

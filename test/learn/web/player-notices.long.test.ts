@@ -1,4 +1,5 @@
 /** Tests the notices, predictions and replays of the player in lessons that take long to play. */
+
 import { afterEach, describe, expect, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { at, defined } from '../../../src/lib/assert.ts';

@@ -1,4 +1,5 @@
 /** Tests the player, which runs the lessons behind the web page, without a browser. */
+
 import { afterEach, describe, expect, test } from 'vitest';
 import { parseAction } from '../../../src/learn/lessons/lesson.ts';
 import { actsOnCluster } from '../../../src/learn/lessons/level.ts';

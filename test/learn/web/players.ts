@@ -1,4 +1,5 @@
 /** Opens headless players for tests, and closes them. */
+
 import { expect } from 'vitest';
 import { Player } from '../../../src/learn/web/play/player.ts';
 import { defined } from '../../../src/lib/assert.ts';

@@ -1,7 +1,9 @@
 /** Tests how the page draws logs, votes, messages and the client, on handwritten traces. */
+
 import { createElement } from 'react';
 import { renderToStaticMarkup } from 'react-dom/server';
 import { expect, test } from 'vitest';
+import { findLeader } from '../../../src/learn/lessons/run-history.ts';
 import { listIntervals } from '../../../src/learn/web/essay/history.tsx';
 import { findClientCall } from '../../../src/learn/web/pictures/causes.ts';
 import { Client } from '../../../src/learn/web/pictures/client-corner.tsx';
@@ -11,7 +13,6 @@ import {
   placeLabel,
   placeMessages,
 } from '../../../src/learn/web/pictures/cluster-layout.ts';
-import { findLeader } from '../../../src/learn/lessons/run-history.ts';
 import { Inspector } from '../../../src/learn/web/pictures/inspector.tsx';
 import { findSplitVote } from '../../../src/learn/web/pictures/votes.tsx';
 import type { Frame, PendingMessage, ServerState, TraceEvent } from '../../../src/sim/trace/trace.ts';

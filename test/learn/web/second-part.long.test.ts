@@ -1,4 +1,5 @@
 /** Checks, without a browser, what the figures of the second part draw besides servers and logs. */
+
 import { expect, test } from 'vitest';
 import { listCaptions, SECOND_PART } from '../../../src/learn/lessons/parts.ts';
 import { findLecturePart, formatSlideFragment, listSlides } from '../../../src/learn/lessons/slides.ts';

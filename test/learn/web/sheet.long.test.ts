@@ -1,4 +1,5 @@
 /** Prints the sheet and the essay in Chromium, and opens them as a student whose teacher withholds the answers. */
+
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';

@@ -3,6 +3,7 @@
  * sequences of offered moves, a small seeded share is played in every fifth level, or all of them if the environment
  * has `EVERYTHING=1`, which takes hours.
  */
+
 import { readFileSync } from 'node:fs';
 import { afterEach, expect, test, vi } from 'vitest';
 import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
@@ -10,13 +11,13 @@ import { type Level, parseLevel } from '../../../src/learn/lessons/level.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { DEAD_END_REASON } from '../../../src/learn/lessons/pauses.ts';
 import * as playbackSpeed from '../../../src/learn/web/play/playback-speed.ts';
-import { checkAsStudent, checkNotice } from '../../../src/learn/web/play/student-check.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
+import { checkAsStudent, checkNotice } from '../../../src/learn/web/play/student-check.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { Executor } from '../../../src/script/executor.ts';
+import { sampleRows } from '../../support/tags.ts';
 import { ADVICE_WALKS } from './advice-walks.ts';
 import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
-import { sampleRows } from '../../support/tags.ts';
 
 const IS_COMPLETE = process.env['EVERYTHING'] === '1';
 

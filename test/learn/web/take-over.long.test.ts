@@ -1,11 +1,12 @@
 /** Checks the pace of the essay's figures, and the runs in which a reader continues them. */
+
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
 import { CrashRun, describeAvailability } from '../../../src/learn/web/essay/crash-run.ts';
+import { createStillFragment, recordSection, STILL_MS } from '../../../src/learn/web/essay/recording.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
-import { createStillFragment, recordSection, STILL_MS } from '../../../src/learn/web/essay/recording.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
 import { closePlayers, openPlayer } from './players.ts';

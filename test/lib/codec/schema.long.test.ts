@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../../src/lib/assert.ts';
-import { OxideError } from '../../../src/lib/errors.ts';
 import { createJsonCodec } from '../../../src/lib/codec/json.ts';
+import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
 import {
   type Schema,
   bigInteger,
@@ -29,7 +29,7 @@ import {
   taggedUnion,
   converted,
 } from '../../../src/lib/codec/schema.ts';
-import { createProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
+import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { generateValue } from '../../support/any-value.ts';
 

@@ -1,4 +1,5 @@
 /** Runs the Kubernetes API server, which keeps its state in etcd, and creates objects while the leader is killed. */
+
 import { generateKeyPairSync } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';

@@ -1,4 +1,5 @@
 /** Runs two npm clients of etcd: `etcd3`, and `@keyv/etcd`, which is built on it. */
+
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { installPackage } from '../../support/npm-packages.ts';

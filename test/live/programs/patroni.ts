@@ -2,6 +2,7 @@
  * Runs Patroni, which records in etcd which of two PostgreSQL servers is the primary. The primary must keep its role
  * when the Raft leader is killed. When the primary's process exits, the replica must take over.
  */
+
 import { spawnSync } from 'node:child_process';
 import { chmodSync, realpathSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,5 @@
 /** The interface and helpers for third-party programs that use the cluster in place of etcd. */
+
 import { spawnSync } from 'node:child_process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '../../../src/lib/assert.ts';

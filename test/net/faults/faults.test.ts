@@ -2,6 +2,7 @@
  * Tests the table of link faults, which treats each direction separately, is shared between threads, and is
  * deterministic for a seed.
  */
+
 import { describe, expect, test } from 'vitest';
 import { AssertionError } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';

@@ -1,9 +1,11 @@
 /** Tests the messages between clients and nodes in different processes. */
+
 import { expect, test } from 'vitest';
-import { at } from '../../../src/lib/assert.ts';
 import { type Txn, createRangeQuery } from '../../../src/kv/operation.ts';
+import { at } from '../../../src/lib/assert.ts';
 import { ERROR_CODES } from '../../../src/lib/errors.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
+import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
 import {
   type RemoteReply,
   encodeCallHeaders,
@@ -13,9 +15,8 @@ import {
   encodeNodeItems,
   acceptsCluster,
 } from '../../../src/net/grpc/client-stream.ts';
-import { FieldReader } from '../../../src/net/http2/hpack.ts';
-import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
 import { MessageSplitter, PREFIX_BYTES } from '../../../src/net/grpc/grpc-frames.ts';
+import { FieldReader } from '../../../src/net/http2/hpack.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import { createGetRequest } from '../../support/requests.ts';
 import { LONG } from '../../support/tags.ts';

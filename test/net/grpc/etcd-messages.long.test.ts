@@ -2,11 +2,12 @@
  * Tests that etcd's messages have etcd's Protobuf and JSON encodings, survive a round trip, and withstand hostile
  * input.
  */
+
 import { describe, expect, test } from 'vitest';
-import { OxideError } from '../../../src/lib/errors.ts';
-import type { SchemaNode } from '../../../src/lib/codec/schema-node.ts';
 import type { JsonCodec } from '../../../src/lib/codec/json.ts';
 import type { ProtobufCodec } from '../../../src/lib/codec/protobuf.ts';
+import type { SchemaNode } from '../../../src/lib/codec/schema-node.ts';
+import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import * as messages from '../../../src/net/grpc/etcd-messages.ts';
 import { generateValue } from '../../support/any-value.ts';

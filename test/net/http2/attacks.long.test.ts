@@ -1,8 +1,9 @@
 /** Tests known attacks on HTTP/2 servers. Each attack must hit a limit, and must not affect other connections. */
+
 import { describe, expect, test, vi } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import {
   type TestConnection,
   REQUEST,

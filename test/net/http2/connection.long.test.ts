@@ -1,13 +1,14 @@
 /** Tests the HTTP/2 server with third-party clients and with our own. */
+
 import { execFile } from 'node:child_process';
-import { Client, type ClientUnaryCall, credentials } from '@grpc/grpc-js';
 import { type ClientHttp2Session, type Settings, connect, constants } from 'node:http2';
 import { type Server, type Socket, connect as connectSocket, createServer } from 'node:net';
 import { promisify } from 'node:util';
+import { Client, type ClientUnaryCall, credentials } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import { type HeaderField, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
+import { type HeaderField, Http2Code } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { REQUEST } from '../../support/http2-frames.ts';
 import { requirePrograms } from '../../support/requirements.ts';
 

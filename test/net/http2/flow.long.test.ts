@@ -1,12 +1,13 @@
 /** Tests that flow control never leaks window space, so that paused or cancelled streams cannot stall a connection. */
+
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Flag, FrameType, Http2Code } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
-import { scaleIterations } from '../../support/iterations.ts';
+import { Flag, FrameType, Http2Code } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { REQUEST, buildFrame, openTestConnection, buildHeaders } from '../../support/http2-frames.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 /** This is more than the initial flow-control window of a stream. */
 const RESPONSE_BYTES = 5_000_000;

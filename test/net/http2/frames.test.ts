@@ -2,12 +2,13 @@
  * Tests how a server responds to each kind of valid or invalid frame. The titles cite the sections of RFC 9113 and
  * RFC 7541.
  */
+
 import { describe, expect, test, vi } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { isBytes } from '../../../src/lib/bytes.ts';
-import { IGNORE_STREAM } from '../../../src/net/http2/stream.ts';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { type HeaderField, Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
+import { IGNORE_STREAM } from '../../../src/net/http2/stream.ts';
 import {
   TestConnection,
   PREFACE,

@@ -2,15 +2,16 @@
  * Fuzzes the input of an HTTP/2 connection. The connection must never throw, since an exception would end the node's
  * thread.
  */
+
 import { Duplex } from 'node:stream';
 import { expect, test } from 'vitest';
 import { assert } from '../../../src/lib/assert.ts';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { Http2Connection, type Http2Stream, type StreamListener } from '../../../src/net/http2/connection.ts';
 import { Flag, FrameType, Http2Code, Setting } from '../../../src/net/http2/frames.ts';
-import { scaleIterations } from '../../support/iterations.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { PREFACE, REQUEST, buildFrame, buildHeaders, buildSettings, uint32 } from '../../support/http2-frames.ts';
+import { scaleIterations } from '../../support/iterations.ts';
 
 const { endStream, endHeaders, padded, ack } = Flag;
 const RESPONSE = encodeFields([{ name: ':status', value: '200' }]);

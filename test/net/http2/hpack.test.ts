@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { toLatin1 } from '../../../src/lib/bytes.ts';
-import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
-import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
-import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { type HeaderField, Http2Code, Http2Error } from '../../../src/net/http2/frames.ts';
+import { FieldReader, encodeFields } from '../../../src/net/http2/hpack.ts';
+import { decodeHuffman } from '../../../src/net/http2/huffman.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { LONG } from '../../support/tags.ts';
 

@@ -1,9 +1,10 @@
 /** Tests that frames arrive intact through real MessagePorts, and that large ones are transferred instead of copied. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { MessageChannel } from 'node:worker_threads';
 import { expect, test } from 'vitest';
-import { packFrame } from '../../../src/net/peers/msgpack.ts';
 import { postFrame } from '../../../src/net/peers/frame-port.ts';
+import { packFrame } from '../../../src/net/peers/msgpack.ts';
 
 test.each([
   [100, 'copied', 100],

@@ -1,4 +1,5 @@
 /** Checks that frames which no encoder would produce are rejected, each for the right reason. */
+
 import { describe, expect, it } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { BinaryWriter } from '../../../src/lib/codec/reader-writer.ts';

@@ -1,4 +1,5 @@
 /** Tests the MessagePack frames between threads. Every kind of message must survive a round trip. */
+
 import { unpack } from 'msgpackr/unpack';
 import { describe, expect, test } from 'vitest';
 import { assert } from '../../../src/lib/assert.ts';

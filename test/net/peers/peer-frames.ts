@@ -1,11 +1,12 @@
 /** Encodes the bytes that nodes send to each other, for tests that write to a raw socket. */
+
 import { concatBytes } from '../../../src/lib/bytes.ts';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Flag, FrameType } from '../../../src/net/http2/frames.ts';
 import { writePrefix } from '../../../src/net/grpc/grpc-frames.ts';
+import { Flag, FrameType } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { encodeBatch } from '../../../src/net/peers/peer-messages.ts';
-import type { Envelope } from '../../../src/net/protocol.ts';
 import { PROTOCOL_VERSION } from '../../../src/net/peers/socket.ts';
+import type { Envelope } from '../../../src/net/protocol.ts';
 import { PREFACE, buildFrame, buildSettings } from '../../support/http2-frames.ts';
 
 /** Encodes the SETTINGS and HEADERS frames that a client or server sends first, with the given header fields. */

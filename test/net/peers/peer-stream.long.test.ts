@@ -2,24 +2,25 @@
  * Fuzzes the input of a `PeerCall`, the gRPC stream between two nodes. It must never throw, since an exception would
  * end the node's thread.
  */
+
 import { Duplex } from 'node:stream';
 import { describe, expect, test } from 'vitest';
+import { LEASES_MAX, RANGE_BYTES_MAX, type QueryResult } from '../../../src/kv/operation.ts';
+import { KEY_VALUE_OVERHEAD_BYTES } from '../../../src/kv/range.ts';
 import { at } from '../../../src/lib/assert.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import { Flag, FrameType } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { ENVELOPES_CODEC, envelope } from '../../../src/net/codec.ts';
 import { PREFIX_BYTES, writePrefix } from '../../../src/net/grpc/grpc-frames.ts';
-import { PeerCall } from '../../../src/net/peers/peer-stream.ts';
+import { Flag, FrameType } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { BATCH_ITEMS_MAX, countItems, decodeBatch } from '../../../src/net/peers/peer-messages.ts';
-import { encodeJoinedBatch } from './peer-frames.ts';
+import { PeerCall } from '../../../src/net/peers/peer-stream.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';
-import { LEASES_MAX, RANGE_BYTES_MAX, type QueryResult } from '../../../src/kv/operation.ts';
-import { KEY_VALUE_OVERHEAD_BYTES } from '../../../src/kv/range.ts';
 import { generateValue } from '../../support/any-value.ts';
 import { PREFACE, buildFrame, buildSettings } from '../../support/http2-frames.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { encodeJoinedBatch } from './peer-frames.ts';
 
 const OWN_HANDSHAKE = { protocolVersion: 5, id: 1, runId: 5, version: '0.9.0' };
 /** The checksum takes one byte for its tag and five for its value. */

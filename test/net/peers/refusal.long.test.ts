@@ -1,4 +1,5 @@
 /** Tests when the socket transport reports that a peer refuses connections. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { HELLO } from '../../conformance/transport.ts';

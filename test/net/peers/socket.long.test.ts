@@ -2,16 +2,24 @@ import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { FrameType } from '../../../src/net/http2/frames.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { FrameType } from '../../../src/net/http2/frames.ts';
 import { type Handshake, PeerCall } from '../../../src/net/peers/peer-stream.ts';
-import type { Envelope } from '../../../src/net/protocol.ts';
 import { PROTOCOL_VERSION } from '../../../src/net/peers/socket.ts';
+import type { Envelope } from '../../../src/net/protocol.ts';
 import { HELLO, describeTransport, readEnvelopeNumber, createNumberedEnvelope } from '../../conformance/transport.ts';
 import { LinkProxy } from '../../live/proxy.ts';
 import { PREFACE, buildFrame, buildSettings } from '../../support/http2-frames.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { until } from '../../support/until.ts';
+import {
+  HOST,
+  TestNode,
+  UNKNOWN_NODE_ID,
+  createLocalPeer,
+  createTransportFixture,
+  waitForRefusedDial,
+} from '../test-node.ts';
 import {
   createCallHeaders,
   encodeCallStart,
@@ -21,14 +29,6 @@ import {
   encodeOpeningFrames,
   encodeJoinedBatch,
 } from './peer-frames.ts';
-import {
-  HOST,
-  TestNode,
-  UNKNOWN_NODE_ID,
-  createLocalPeer,
-  createTransportFixture,
-  waitForRefusedDial,
-} from '../test-node.ts';
 
 const cleanups: (() => Promise<unknown>)[] = [];
 

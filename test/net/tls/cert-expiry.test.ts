@@ -1,4 +1,5 @@
 /** Tests the warnings about expiring certificates. */
+
 import { expect, test } from 'vitest';
 import { describeCertExpiry } from '../../../src/net/tls/cert-expiry.ts';
 import { CHAIN, EXPIRED_CERT, NODE_CERT } from '../../support/certificates.ts';

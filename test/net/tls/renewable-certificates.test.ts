@@ -1,4 +1,5 @@
 /** Tests which renewals replace the certificates in use. */
+
 import { afterEach, expect, test, vi } from 'vitest';
 import { RenewableCertificates } from '../../../src/net/tls/renewable-certificates.ts';
 import { EXPIRED_CERT, NODE_CERT, UNTRUSTED_CERT } from '../../support/certificates.ts';

@@ -1,4 +1,5 @@
 /** Tests that nodes with a shared secret communicate normally, and that nobody without the secret can connect. */
+
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { type Socket, connect, createServer } from 'node:net';

@@ -2,20 +2,21 @@
  * Checks that a node with peers keeps the intact part of a damaged log, and abstains from elections until the rest is
  * restored.
  */
-import { createPut } from '../../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createPut } from '../../../src/kv/operation.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Request } from '../../../src/net/protocol.ts';
-import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { LogStore } from '../../../src/node/log/log-store.ts';
+import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
 import { makeEntry } from '../../../src/raft/entry.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
 import { scanSegment } from '../../../src/storage/wal/segment.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { SoloNode, createDisk, createPutEntries } from '../solo.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { failNthCall } from '../../support/disk-faults.ts';
 
 const putRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'));
 const FIRST_SEGMENT = 'data/wal/000001.wal';

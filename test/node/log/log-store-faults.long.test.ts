@@ -1,4 +1,5 @@
 /** Makes each file system call of a workload fail in turn, and checks that the log loses nothing that was synced. */
+
 import { describe, expect, test } from 'vitest';
 import { StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';

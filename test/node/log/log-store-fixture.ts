@@ -1,16 +1,17 @@
 /** A replica's log and checkpoints on a simulated disk, with helpers that write to the log and recover it. */
+
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { Checkpoints } from '../../../src/node/snapshot/checkpoints.ts';
-import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
 import { LogStore, type RecoveredLog } from '../../../src/node/log/log-store.ts';
+import { SAFETY_HOOKS } from '../../../src/node/safety-hooks.ts';
+import { Checkpoints } from '../../../src/node/snapshot/checkpoints.ts';
 import { type Entry, makeEntry } from '../../../src/raft/entry.ts';
 import { type Config, bootstrapConfig } from '../../../src/raft/membership.ts';
 import type { HardState, LogPosition, Write } from '../../../src/raft/messages.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { Checkpoint } from '../../../src/storage/checkpoint.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
 import { MemoryStore } from '../../../src/storage/memory-store.ts';
-import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { finishCheckpoint } from '../../support/checkpoints.ts';
 
 export const CONFIG: Config = bootstrapConfig([1, 2, 3]);

@@ -1,14 +1,16 @@
 /** Checks that a replica recovers everything that it wrote and synced, after a crash, a power cut or a disk fault. */
+
 import { describe, expect, test } from 'vitest';
+import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { toPlainConfig } from '../../../src/raft/membership.ts';
 import type { LogPosition } from '../../../src/raft/messages.ts';
-import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { type CrashFileSystem, type Fault, PowerCut } from '../../../src/sim/engine/disk.ts';
-import { deliverSnapshot, buildSnapshotBytes } from '../../support/snapshots.ts';
+import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
+import { deliverSnapshot, buildSnapshotBytes } from '../../support/snapshots.ts';
+import { LONG } from '../../support/tags.ts';
 import {
   CONFIG,
   HARD_STATE,
@@ -21,7 +23,6 @@ import {
   append,
   formatLog,
 } from './log-store-fixture.ts';
-import { LONG } from '../../support/tags.ts';
 
 /** The serialized state of a state machine that has applied nothing. */
 const EMPTY_STATE = new StateMachine(new MemoryEngine()).formatStateLines();

@@ -1,4 +1,5 @@
 /** Checks that a log notices the loss of its segments, and that no crash or full disk looks like such a loss. */
+
 import { describe, expect, test } from 'vitest';
 import { CorruptionError, DiskDamageError, StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';

@@ -2,6 +2,7 @@
  * Checks that each start of a node adds a boot id to the data directory, even if the disk is full or the power fails.
  * Peers use the boot ids to detect a node that runs on an old copy of its directory.
  */
+
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { BootIds, readBootIds } from '../../../src/node/peers/boot-ids.ts';

@@ -1,12 +1,13 @@
 /** Tests what a node does while slow syncs, or slow writes to the storage engine, block its event loop. */
-import { createPrefixRange } from '../../../src/lib/key-range.ts';
+
 import { isDeepStrictEqual } from 'node:util';
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
+import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { interceptSyncs } from '../../../src/storage/files.ts';
-import { openStore } from '../../../src/storage/open-store.ts';
 import { MemoryStore } from '../../../src/storage/memory-store.ts';
+import { openStore } from '../../../src/storage/open-store.ts';
 import { type Version, isTombstone } from '../../../src/storage/version-engine.ts';
 import { SoloNode, createDisk, createHello, createPutEntries, createSnapshotPart } from '../solo.ts';
 

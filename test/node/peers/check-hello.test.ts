@@ -1,4 +1,5 @@
 /** Checks the verdict on a hello from n2 to n1, with one row for each situation. */
+
 import { describe, expect, test } from 'vitest';
 import type { EnvelopeOf, RejectionCause } from '../../../src/net/protocol.ts';
 import {

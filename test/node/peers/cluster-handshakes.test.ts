@@ -2,6 +2,7 @@
  * Tests how handshakes decide which peers a node accepts and votes for. Unlike handshakes.test.ts, these tests run
  * complete nodes.
  */
+
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

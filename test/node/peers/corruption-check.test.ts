@@ -2,6 +2,7 @@
  * Checks that replicas compare hashes of their states, and that a replica that differs from the majority detects its
  * corruption.
  */
+
 import { describe, expect, test } from 'vitest';
 import { CorruptionAlarmError } from '../../../src/lib/errors.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';

@@ -1,4 +1,5 @@
 /** Gives simulated nodes different states, and checks which of them go on serving. */
+
 import { expect, test } from 'vitest';
 import { createPut, createRangeQuery } from '../../../src/kv/operation.ts';
 import type { ReadRequest, Reply, Request, WatchEvent } from '../../../src/net/protocol.ts';

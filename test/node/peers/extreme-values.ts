@@ -1,4 +1,5 @@
 /** Derives test values from a schema: an ordinary one, and then one for each extreme of each field. */
+
 import { unreachable } from '../../../src/lib/assert.ts';
 import type { Field } from '../../../src/lib/codec/schema-node.ts';
 

@@ -1,4 +1,5 @@
 /** Checks that whatever a node holds against another process ends when that process is gone. */
+
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import type { EnvelopeOf, Reply } from '../../../src/net/protocol.ts';

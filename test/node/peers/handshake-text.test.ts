@@ -1,4 +1,5 @@
 /** Checks what nodes say and log when they were started with different addresses. */
+
 import { describe, expect, test } from 'vitest';
 import { describeClusterMismatch, describeMajorityLoss } from '../../../src/node/peers/handshake-text.ts';
 import { RejectionLog } from '../../../src/node/peers/rejection-log.ts';

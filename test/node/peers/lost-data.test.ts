@@ -1,4 +1,5 @@
 /** Checks when a rejection for lost data counts, what it forbids, when it ends, and which remedy it names. */
+
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import type { EnvelopeOf } from '../../../src/net/protocol.ts';

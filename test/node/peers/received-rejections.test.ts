@@ -1,4 +1,5 @@
 /** Tests what a rejection by n2 does to n1, and when n1 replaces or forgets it. */
+
 import { describe, expect, test } from 'vitest';
 import type { EnvelopeOf, RejectionCause } from '../../../src/net/protocol.ts';
 import type { OwnState } from '../../../src/node/peers/check-hello.ts';

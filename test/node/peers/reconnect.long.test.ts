@@ -2,6 +2,7 @@
  * Tests that a follower resends the requests that a broken connection has lost, without waiting for a timer. Times are
  * virtual.
  */
+
 import { expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

@@ -1,4 +1,5 @@
 /** Starts simulated nodes on restored directories, and checks that only those of one restore form a cluster. */
+
 import { describe, expect, test } from 'vitest';
 import { createPut, createRangeQuery } from '../../../src/kv/operation.ts';
 import type { ReadRequest, Request, WatchEvent } from '../../../src/net/protocol.ts';
@@ -7,6 +8,7 @@ import type { NodeId } from '../../../src/raft/entry.ts';
 import { openDataDirectory } from '../../../src/storage/data-directory.ts';
 import { createDisk, restore } from '../../cli/offline/backups.ts';
 import type { NodeNetwork } from '../../support/node-network.ts';
+import { LONG } from '../../support/tags.ts';
 import {
   BACKUP,
   STARTS,
@@ -18,7 +20,6 @@ import {
   restoreNode,
   startRestoredNodes,
 } from './restored-cluster.ts';
-import { LONG } from '../../support/tags.ts';
 
 const RESTORE_REMEDY = 'stop all nodes, restore once, and copy the directories';
 const ALL_KEYS = { start: '', end: undefined };

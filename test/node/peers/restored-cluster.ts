@@ -1,4 +1,5 @@
 /** Starts simulated nodes on directories that were restored from a backup. */
+
 import { expect } from 'vitest';
 import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
 import { runToEnd } from '../../../src/lib/run-to-end.ts';

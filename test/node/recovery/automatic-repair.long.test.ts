@@ -1,4 +1,5 @@
 /** Checks that automatic repair never sets aside data that is intact, or that no peer can restore. */
+
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { CorruptionError } from '../../../src/lib/errors.ts';

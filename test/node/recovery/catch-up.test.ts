@@ -1,4 +1,5 @@
 /** A restarted node never shows a state that is older than one that it has shown before. */
+
 import { describe, expect, test } from 'vitest';
 import { NEWEST_REVISION_QUERY, createPut } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';

@@ -1,4 +1,5 @@
 /** A simulated cluster whose keys are all in the files of its checkpoints, where nobody reads them. */
+
 import { expect } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

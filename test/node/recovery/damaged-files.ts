@@ -1,14 +1,15 @@
 /** Helpers that damage the files of simulated nodes, and check what the nodes then do. */
-import { createPut } from '../../../src/kv/operation.ts';
+
 import { expect, vi } from 'vitest';
-import { crc32 } from '../../../src/storage/checksum.ts';
+import { createPut } from '../../../src/kv/operation.ts';
+import { StateMachine } from '../../../src/kv/state-machine.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import { crc32 } from '../../../src/storage/checksum.ts';
 import { DEFAULT_LSM_OPTIONS, type LsmOptions } from '../../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../../src/storage/open-store.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { StateMachine } from '../../../src/kv/state-machine.ts';
 import { SoloNode, createDisk, createPutEntries, createSnapshotPart } from '../solo.ts';
 
 export const createPutRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(40)));

@@ -2,6 +2,7 @@
  * Deletes or empties each file and folder of a stopped node in turn. The node must then either start with everything
  * that it has acknowledged, or know what it has lost, or refuse to start. `inspect` must come to the same verdict.
  */
+
 import { describe, expect, test } from 'vitest';
 import { inspect } from '../../../src/cli/offline/inspect.ts';
 import { BackupRestorer } from '../../../src/cli/offline/restore.ts';

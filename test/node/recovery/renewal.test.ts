@@ -1,4 +1,5 @@
 /** A node writes its old files again from memory, which repairs any damage in them. */
+
 import { describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

@@ -1,4 +1,5 @@
 /** The scrubber finds damage that nobody reads, and never gives up data that the peers could not replace. */
+
 import { expect, test } from 'vitest';
 import { createRangeQuery } from '../../../src/kv/operation.ts';
 import { ALL_KEYS } from '../../../src/lib/key-range.ts';

@@ -2,6 +2,7 @@
  * Checks that a node with damaged data restarts without that data if it has peers. It must not vote until a snapshot
  * has repaired it.
  */
+
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';

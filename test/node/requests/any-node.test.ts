@@ -2,6 +2,7 @@
  * Tests writes that a client sends to a follower. The follower forwards them to the leader, retries them after a leader
  * change, and normally responds only after it has applied them itself.
  */
+
 import { describe, expect, test } from 'vitest';
 import type { CommandSession } from '../../../src/kv/command.ts';
 import { createCas, createDelete, createPut } from '../../../src/kv/operation.ts';

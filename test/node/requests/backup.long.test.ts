@@ -2,13 +2,14 @@
  * Tests backups in etcd's format. A backup must contain exactly the state from the moment it began, despite concurrent
  * writes, or else fail.
  */
+
 import { describe, expect, test } from 'vitest';
-import { ALL_KEYS } from '../../../src/lib/key-range.ts';
-import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
-import { crc32c } from '../../../src/lib/crc32.ts';
-import { Random } from '../../../src/lib/random.ts';
 import { decodeLeaseRow, decodeVersionRow } from '../../../src/kv/etcd-rows.ts';
 import { type Operation, type QueryResult, createExpiringPut, createPut } from '../../../src/kv/operation.ts';
+import { toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { crc32c } from '../../../src/lib/crc32.ts';
+import { ALL_KEYS } from '../../../src/lib/key-range.ts';
+import { Random } from '../../../src/lib/random.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { BoltReader } from '../../../src/storage/bolt-reader.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';

@@ -1,4 +1,5 @@
 /** Tests operations and queries on complete nodes, and the commands that a leader proposes without a client request. */
+
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import {

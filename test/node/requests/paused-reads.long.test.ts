@@ -3,6 +3,7 @@
  * Meanwhile keys are written, the history is compacted, checkpoints are written, and a follower installs snapshots from
  * the leader. Every result must equal that of a state machine that never pauses, and that of the naive model.
  */
+
 import { inspect, isDeepStrictEqual } from 'node:util';
 import { afterEach, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';

@@ -1,4 +1,5 @@
 /** Checks what happens to reads and watches that need more than one turn. */
+
 import { describe, expect, test, vi } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { type Operation, type Query, createPut, createRangeQuery, createTxn } from '../../../src/kv/operation.ts';

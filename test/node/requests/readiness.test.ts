@@ -1,6 +1,7 @@
 /** Tests the readiness check on complete nodes in virtual time, while nodes are partitioned, removed or wiped. */
-import { createPut, createRangeQuery } from '../../../src/kv/operation.ts';
+
 import { expect, test } from 'vitest';
+import { createPut, createRangeQuery } from '../../../src/kv/operation.ts';
 import type { Reply } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { READ_NEWEST_REVISION } from '../../../src/node/requests/requests.ts';

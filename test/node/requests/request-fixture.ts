@@ -1,7 +1,9 @@
 /** A fixture for the request tracking of a node, with a fake Raft core that only records its inputs. */
-import { Random } from '../../../src/lib/random.ts';
+
 import { expect } from 'vitest';
+import { createPut } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
+import { Random } from '../../../src/lib/random.ts';
 import {
   type LeaderHint,
   type LeaderRequest,
@@ -10,12 +12,11 @@ import {
   type WriteRequest,
   createErrorReply,
 } from '../../../src/net/protocol.ts';
-import { BackPressure } from '../../../src/node/space/back-pressure.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { RequestTracker } from '../../../src/node/requests/requests.ts';
+import { BackPressure } from '../../../src/node/space/back-pressure.ts';
 import type { Input, RequestOutcome, Rejection } from '../../../src/raft/messages.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
-import { createPut } from '../../../src/kv/operation.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 /** The id of the first request. Later ids count up from it. */
 export const FIRST_ID = 1000;

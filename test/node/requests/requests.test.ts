@@ -2,6 +2,7 @@
  * Checks that every request gets exactly one reply. A write that may have taken effect must never get a definite error,
  * which would tell the client that it had no effect.
  */
+
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import type { Result } from '../../../src/kv/command.ts';

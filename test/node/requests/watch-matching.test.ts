@@ -1,4 +1,5 @@
 /** Checks that matching many changes to many watches costs about their sum, and not their product. */
+
 import { expect, test } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { createPut } from '../../../src/kv/operation.ts';

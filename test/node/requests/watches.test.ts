@@ -1,6 +1,7 @@
 /**
  * Checks that each watch receives exactly the changes in its range, in order, even if its client is slow or nodes fail.
  */
+
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { type HistoryPosition, type Operation, createPut } from '../../../src/kv/operation.ts';

@@ -1,4 +1,5 @@
 /** Checks that a node and its store agree on the newest checkpoint. */
+
 import { expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Checkpoints } from '../../../src/node/snapshot/checkpoints.ts';

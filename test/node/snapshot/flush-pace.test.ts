@@ -1,11 +1,12 @@
 /** Checks how a node spreads the flush of a memtable over its turns. */
+
 import { expect, test } from 'vitest';
 import { TXN_OPERATIONS_MAX, createPut, createTxn } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { LsmStore } from '../../../src/storage/lsm/lsm-store.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
-import { SoloNode } from '../solo.ts';
 import { LONG } from '../../support/tags.ts';
+import { SoloNode } from '../solo.ts';
 
 /** A memtable of this size holds about 12,800 small versions, which take 25 steps to write. */
 const MEMTABLE_BYTES = 4 * 2 ** 20;

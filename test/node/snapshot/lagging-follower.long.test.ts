@@ -2,6 +2,7 @@
  * Checks that a follower that is far behind receives its snapshot despite faults on either side, without needless
  * resends. The tests run complete nodes in virtual time.
  */
+
 import { describe, expect, test } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { createPut } from '../../../src/kv/operation.ts';

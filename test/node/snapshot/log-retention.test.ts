@@ -1,4 +1,5 @@
 /** Checks that log compaction waits for followers that are catching up from a snapshot, but never indefinitely. */
+
 import { describe, expect, test } from 'vitest';
 import { LogRetention, type RetentionInputs } from '../../../src/node/snapshot/log-retention.ts';
 import type { PeerProgress } from '../../../src/raft/messages.ts';

@@ -1,4 +1,5 @@
 /** The disk space that is reserved for the next snapshot is enough for it, whatever the values are. */
+
 import { expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { encodeJsonBytes } from '../../../src/lib/codec/json-bytes.ts';

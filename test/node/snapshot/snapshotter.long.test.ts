@@ -1,4 +1,5 @@
 /** Checks when a node saves a snapshot. */
+
 import { expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

@@ -2,6 +2,7 @@
  * Connects a snapshot sender and a receiver over a faulty link, in virtual time and without nodes. The test decides
  * what happens to each envelope.
  */
+
 import { assert } from '../../../src/lib/assert.ts';
 import { equalBytes } from '../../../src/lib/bytes.ts';
 import type { Envelope } from '../../../src/net/protocol.ts';

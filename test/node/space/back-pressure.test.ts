@@ -2,6 +2,7 @@
  * Tests write throttling. When the storage engine falls behind, the leader admits only a fraction of the earlier write
  * rate and delays the rest. It rejects writes only at 100 percent pressure.
  */
+
 import { describe, expect, test } from 'vitest';
 import { createLockTxn, createPut, createUnlockTxn } from '../../../src/kv/operation.ts';
 import { at } from '../../../src/lib/assert.ts';

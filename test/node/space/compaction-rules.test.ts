@@ -1,4 +1,5 @@
 /** Each rule of history compaction has a situation in which the decision is wrong without it. */
+
 import { expect, test } from 'vitest';
 import {
   COMPACTION_RULES,

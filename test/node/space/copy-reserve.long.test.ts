@@ -1,4 +1,5 @@
 /** The quota admits no more data than a follower can receive beside its own. */
+
 import { describe, expect, test } from 'vitest';
 import { type Operation, createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

@@ -1,6 +1,7 @@
 /**
  * A low disk shortens the history and causes no election. A leader with a full disk steps down, and compacts nothing.
  */
+
 import { expect, test } from 'vitest';
 import { createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';

@@ -2,16 +2,17 @@
  * Checks that a node survives a full disk. It delays its votes and acknowledgements until there is space, and then
  * continues without a restart.
  */
-import { createGetRequest, extractValue } from '../../support/requests.ts';
-import { createDelete, createPut } from '../../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createDelete, createPut } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { Call } from '../../../src/sim/engine/disk.ts';
+import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
 import type { StorageChoice } from '../../../src/storage/open-store.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
+import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { SoloNode, omitHellosAndAlarms, createPutEntries, createSnapshotPart } from '../solo.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 
 const GET_BEFORE_KEY: Request = createGetRequest('before');
 const putRequest = (key: string): Request => createWriteRequest(createPut(key, 'v'.repeat(300)));

@@ -1,4 +1,5 @@
 /** Checks that a full store rejects only what adds data, and never expires a lease whose renewals it has rejected. */
+
 import { describe, expect, test } from 'vitest';
 import {
   type Operation,

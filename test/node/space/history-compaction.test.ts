@@ -1,4 +1,5 @@
 /** The size limit of the history depends on the changes, and not on how they are divided into transactions. */
+
 import { expect, test } from 'vitest';
 import { Store } from '../../../src/kv/store.ts';
 import { HISTORY_BYTES_MAX, HISTORY_REVISIONS } from '../../../src/node/space/compaction-rules.ts';

@@ -1,6 +1,7 @@
 /**
  * Checks that a store warns before a quota stops its writes, and that a small member does not stop them by surprise.
  */
+
 import { expect, test } from 'vitest';
 import { createDelete, createPut, createTxn, createRangeQuery } from '../../../src/kv/operation.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';

@@ -1,4 +1,5 @@
 /** Checks that deleting makes room without further writes, and that the store's own compaction waits for watchers. */
+
 import { describe, expect, test } from 'vitest';
 import { type Operation, createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';

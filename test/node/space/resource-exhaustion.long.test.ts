@@ -2,16 +2,17 @@
  * Tests clusters that run out of disk space or file descriptors. The leader must keep its role, reads must continue,
  * and writes must resume when the resource is available again.
  */
-import { createGetRequest, extractValue } from '../../support/requests.ts';
-import { createDelete, createPut } from '../../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createDelete, createPut } from '../../../src/kv/operation.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { Call } from '../../../src/sim/engine/disk.ts';
 import { DEFAULT_LSM_OPTIONS } from '../../../src/storage/lsm/table-format.ts';
 import { NodeNetwork, type NodeNetworkOptions } from '../../support/node-network.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { createGetRequest, extractValue } from '../../support/requests.ts';
 import { SoloNode, createHello, createDisk, omitHellosAndAlarms, createPutEntries } from '../solo.ts';
 
 const ENGINES = [

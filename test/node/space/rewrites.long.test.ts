@@ -1,4 +1,5 @@
 /** Checks that the `lsm` engine leaves overwritten values to its regular merges, but not deleted ones. */
+
 import { expect, test } from 'vitest';
 import { type Operation, createDelete, createPut } from '../../../src/kv/operation.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';

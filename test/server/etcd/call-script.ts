@@ -17,6 +17,7 @@
  * placeholders.ts describes the placeholders for revisions and leases. Each response is printed with its header's
  * revision first. `"x*1000"` stands for a thousand x's.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { STATUS_CODES } from '../../../src/net/grpc/etcd-errors.ts';

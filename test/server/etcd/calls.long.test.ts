@@ -1,4 +1,5 @@
 /** A leader and a follower give the same responses to gRPC calls as etcd does. */
+
 import { describe } from 'vitest';
 import { testCalls } from './call-script.ts';
 import { ROLES, useCluster } from './script-cluster.ts';

@@ -2,9 +2,10 @@
  * Tests the lock service with a third-party gRPC client, through every node and across a leader crash. Also checks that
  * a real etcd still gives the responses that the scripts in scripts/calls expect.
  */
+
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials } from '@grpc/grpc-js';
-import { readFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
@@ -13,11 +14,11 @@ import { METHODS } from '../../../src/server/etcd/methods.ts';
 import { PORT_COUNT, StoreCluster } from '../../bench/store-cluster.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
+import { requirePrograms } from '../../support/requirements.ts';
 import { runScriptAsync } from '../../support/script-parsing.ts';
 import { CallScript } from './call-script.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { base64 as b64 } from './placeholders.ts';
-import { requirePrograms } from '../../support/requirements.ts';
 
 const CLIENT_COUNT = 9;
 const ROUNDS = 6;

@@ -4,6 +4,7 @@
  *
  * The gRPC status codes in this file are OK (0), UNKNOWN (2), DEADLINE_EXCEEDED (4) and UNAVAILABLE (14).
  */
+
 import { connect } from 'node:net';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -11,12 +12,12 @@ import { createPut } from '../../../src/kv/operation.ts';
 import { getValueAtPath } from '../../../src/lib/validate.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
+import { LONG } from '../../support/tags.ts';
 import { until } from '../../support/until.ts';
 import { startServer } from '../start-server.ts';
 import { type Call, GrpcClient } from './grpc-client.ts';
 import { base64 as b64 } from './placeholders.ts';
 import { StoreService } from './store-service.ts';
-import { LONG } from '../../support/tags.ts';
 
 const LOCK = '/v3lockpb.Lock/Lock';
 const UNLOCK = '/v3lockpb.Lock/Unlock';

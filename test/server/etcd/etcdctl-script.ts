@@ -20,6 +20,7 @@
  * placeholders for revisions and leases. In JSON output, keys and values are shown as text, and headers show only the
  * revision.
  */
+
 import { spawnSync } from 'node:child_process';
 import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { CliProcess, type ProcessResult } from '../../cli/processes.ts';

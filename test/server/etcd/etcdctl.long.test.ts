@@ -2,6 +2,7 @@
  * Checks that `etcdctl` prints the same output for every script as with a real etcd, whether it talks to a leader or a
  * follower.
  */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

@@ -1,4 +1,5 @@
 /** Runs the programs in go-client.go, which use etcd's Go client, against a real cluster. */
+
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

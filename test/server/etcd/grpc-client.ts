@@ -2,12 +2,13 @@
  * A gRPC client for etcd's API, built on this project's HTTP/2 implementation. That implementation is tested separately
  * with third-party clients.
  */
+
 import { type Socket, connect } from 'node:net';
-import { encodeFields } from '../../../src/net/http2/hpack.ts';
-import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { isObject } from '../../../src/lib/validate.ts';
 import { MessageSplitter, PREFIX_BYTES, writePrefix } from '../../../src/net/grpc/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
+import type { HeaderField } from '../../../src/net/http2/frames.ts';
+import { encodeFields } from '../../../src/net/http2/hpack.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 
 /** The result of a call. Responses are in the JSON form of the gateway. */

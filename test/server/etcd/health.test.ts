@@ -1,7 +1,8 @@
 /** Tests gRPC's health checks for readiness and liveness. */
+
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { findHealthProblem } from '../../../src/server/etcd/health.ts';
 import { createErrorReply } from '../../../src/net/protocol.ts';
+import { findHealthProblem } from '../../../src/server/etcd/health.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { until } from '../../support/until.ts';
 import { STATUS } from '../fake-service.ts';

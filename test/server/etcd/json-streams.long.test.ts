@@ -2,6 +2,7 @@
  * In a streaming call through the JSON gateway, each message of the body is processed as it arrives, over HTTP/1.1 and
  * HTTP/2.
  */
+
 import { request as requestHttp1 } from 'node:http';
 import { connect as connectHttp2 } from 'node:http2';
 import type { Readable } from 'node:stream';
@@ -10,9 +11,9 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import { NO_LEADER } from '../../../src/net/request-kinds.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { openRawConnection } from '../raw-connection.ts';
+import { waitForServerClock } from '../server-clock.ts';
 import { startServer } from '../start-server.ts';
 import { StoreService } from './store-service.ts';
-import { waitForServerClock } from '../server-clock.ts';
 
 let service: StoreService;
 let server: NodeServer;

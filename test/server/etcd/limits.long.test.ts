@@ -4,6 +4,7 @@
  * The gRPC status codes in this file are OK (0), INVALID_ARGUMENT (3), DEADLINE_EXCEEDED (4), RESOURCE_EXHAUSTED (8)
  * and UNAVAILABLE (14).
  */
+
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';

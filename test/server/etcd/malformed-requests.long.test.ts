@@ -2,16 +2,17 @@
  * Sends many nonsensical and corrupted requests. The server must respond to each of them, because an uncaught exception
  * would crash the node.
  */
+
 import { expect, test } from 'vitest';
-import { isObject } from '../../../src/lib/validate.ts';
 import { Random } from '../../../src/lib/random.ts';
+import { isObject } from '../../../src/lib/validate.ts';
+import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
+import { type AdmissionController, ConnectionAdmission } from '../../../src/server/admission.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { type CallOutput, type ClientState, openCall } from '../../../src/server/etcd/call.ts';
 import { Context, isLongLived } from '../../../src/server/etcd/context.ts';
-import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
 import { toClientError } from '../../../src/server/etcd/errors.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
-import { type AdmissionController, ConnectionAdmission } from '../../../src/server/admission.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { StoreService } from './store-service.ts';
 

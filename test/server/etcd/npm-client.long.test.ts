@@ -1,4 +1,5 @@
 /** Runs `etcd3`, a third-party client from npm, against a real cluster. */
+
 import { beforeAll, expect, onTestFinished, test } from 'vitest';
 import type { ClusterNode } from '../../../src/cluster/api.ts';
 import { sharedCluster } from '../../cluster/support.ts';

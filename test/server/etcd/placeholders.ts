@@ -3,6 +3,7 @@
  * vary between runs become placeholders. `@0` is the revision at which a script begins, and `@1` the next one. `L1` and
  * `H1` are the first lease and the first hash that appear. `~` stands for any time, size or id.
  */
+
 import { assert, at } from '../../../src/lib/assert.ts';
 import { METHODS } from '../../../src/server/etcd/methods.ts';
 import type { GrpcClient } from './grpc-client.ts';

@@ -1,4 +1,5 @@
 /** A snapshot from `etcdctl snapshot save` can be restored into a real etcd, which then gives the same responses. */
+
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
@@ -7,9 +8,9 @@ import { runInProcess } from '../../cli/fake-context.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
+import { requirePrograms } from '../../support/requirements.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { callMethod, base64 as b64, asFields } from './placeholders.ts';
-import { requirePrograms } from '../../support/requirements.ts';
 
 const needsEtcd = requirePrograms('etcd', 'etcdctl');
 

@@ -5,6 +5,7 @@
  * the scripts run against a real etcd on these local ports, and delete all its keys. Add `-u` to record its responses.
  * Start a new etcd for each test file, because the members of etcd 3.5.16 disagree on their revision after a run.
  */
+
 import { afterAll, beforeAll } from 'vitest';
 import { Cluster, type ClusterHandle } from '../../../src/index.ts';
 import { defined } from '../../../src/lib/assert.ts';

@@ -2,14 +2,15 @@
  * The `Snapshot` RPC streams a backup only as fast as the client reads it, and sends the SHA-256 hash only if the
  * backup is complete.
  */
+
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
-import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
 import { STREAM_WINDOW_BYTES } from '../../../src/net/http2/stream.ts';
-import { LONG } from '../../support/tags.ts';
+import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
+import { LONG } from '../../support/tags.ts';
 import { startServer } from '../start-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';

@@ -1,8 +1,9 @@
 /** A fake node for tests of etcd's API. Its in-memory store applies every write at once, without a cluster. */
-import { unreachable } from '../../../src/lib/assert.ts';
+
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import type { Operation } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
+import { unreachable } from '../../../src/lib/assert.ts';
 import type {
   ErrorReply,
   NodeSummary,
@@ -15,8 +16,8 @@ import type {
   WatchRequest,
 } from '../../../src/net/protocol.ts';
 import { NO_MEMORY } from '../../../src/net/protocol.ts';
-import { createResultReply } from '../../../src/node/requests/replies.ts';
 import { Metrics } from '../../../src/node/metrics.ts';
+import { createResultReply } from '../../../src/node/requests/replies.ts';
 import { Watches } from '../../../src/node/requests/watches.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { STATUS, openFailingBackup } from '../fake-service.ts';

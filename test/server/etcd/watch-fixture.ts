@@ -1,8 +1,12 @@
 /** A fake node and a client without a socket, for the tests of watch streams. */
+
 import { expect } from 'vitest';
 import { encodeCommand } from '../../../src/kv/command-codec.ts';
 import { type Operation, createPut } from '../../../src/kv/operation.ts';
 import { StateMachine } from '../../../src/kv/state-machine.ts';
+import type { TypeOf } from '../../../src/lib/codec/schema.ts';
+import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
+import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/grpc/etcd-messages.ts';
 import type {
   NodeSummary,
   NodeService,
@@ -12,14 +16,11 @@ import type {
 } from '../../../src/net/protocol.ts';
 import { Metrics } from '../../../src/node/metrics.ts';
 import { Watches } from '../../../src/node/requests/watches.ts';
+import { AdmissionController } from '../../../src/server/admission.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
 import { Context, type Output } from '../../../src/server/etcd/context.ts';
-import type { EtcdError } from '../../../src/net/grpc/etcd-errors.ts';
-import { AdmissionController } from '../../../src/server/admission.ts';
-import { MemoryBudget } from '../../../src/server/memory-budget.ts';
-import type { TypeOf } from '../../../src/lib/codec/schema.ts';
-import { WatchCreateRequest, WatchRequest, WatchResponse } from '../../../src/net/grpc/etcd-messages.ts';
 import { WatchStream } from '../../../src/server/etcd/watches.ts';
+import { MemoryBudget } from '../../../src/server/memory-budget.ts';
 import { MemoryEngine } from '../../../src/storage/memory-engine.ts';
 import { openFailingBackup } from '../fake-service.ts';
 

@@ -2,6 +2,7 @@
  * Each watch of etcd's API receives exactly the changes that it asked for, however slowly its client reads. The memory
  * and CPU time that the server spends on a slow client are bounded.
  */
+
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
 import type { TypeOf } from '../../../src/lib/codec/schema.ts';

@@ -1,4 +1,5 @@
 /** Tests which requests the server rejects and with which messages, and compares the parser with `JSON.parse`. */
+
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { OxideError } from '../../../src/lib/errors.ts';

@@ -1,20 +1,21 @@
 /** Tests the exact output of the JSON-lines server, over real sockets. */
+
 import { Socket } from 'node:net';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { fromLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
 import { ListenError } from '../../../src/net/address.ts';
 import { LIMITS, type Reply } from '../../../src/net/protocol.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { SERVER_LIMITS } from '../../../src/server/connection.ts';
-import { JsonConnection } from '../../../src/server/json-lines/connection.ts';
-import type { NodeServer } from '../../../src/server/node-server.ts';
 import { ServerMetrics } from '../../../src/server/counters.ts';
+import { JsonConnection } from '../../../src/server/json-lines/connection.ts';
 import { MemoryBudget } from '../../../src/server/memory-budget.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { TurnScheduler } from '../../../src/server/turns.ts';
 import { until } from '../../support/until.ts';
 import { FakeService } from '../fake-service.ts';
 import { sendAndReadLines, openRawConnection, sendAndReadAll } from '../raw-connection.ts';
-import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { startServer } from '../start-server.ts';
 
 let service: FakeService;

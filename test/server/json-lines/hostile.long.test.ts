@@ -2,6 +2,7 @@
  * Tests clients that are buggy, malicious or speak another protocol. After each test, the server must still respond to
  * a well-behaved client, must not have executed `SMUGGLED_SET`, and must not use much more memory than before.
  */
+
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
@@ -10,8 +11,8 @@ import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
-import type { NodeServer } from '../../../src/server/node-server.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';
+import type { NodeServer } from '../../../src/server/node-server.ts';
 import { collectGarbage } from '../../support/garbage.ts';
 import { until } from '../../support/until.ts';
 import { FakeService } from '../fake-service.ts';

@@ -1,4 +1,5 @@
 /** Tests transactions, locks and watches in the JSON-lines protocol, against a real store. */
+
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Cluster } from '../../../src/index.ts';
 import { FakeService } from '../fake-service.ts';

@@ -2,12 +2,13 @@
  * Tests the gRPC stream of the native protocol, which our own client uses, with clients that are buggy, slow or
  * malicious.
  */
+
 import { type Socket, connect } from 'node:net';
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { createPut } from '../../../src/kv/operation.ts';
-import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { createPrefixRange } from '../../../src/lib/key-range.ts';
+import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
 import {
   type RemoteReply,
   encodeCallHeaders,
@@ -15,9 +16,9 @@ import {
   encodeClientItems,
   parseRejection,
 } from '../../../src/net/grpc/client-stream.ts';
-import type { ClientItem, NodeItem } from '../../../src/net/client-messages.ts';
 import { MessageSplitter, parseGrpcStatus } from '../../../src/net/grpc/grpc-frames.ts';
 import { Http2Connection, type Http2Stream } from '../../../src/net/http2/connection.ts';
+import type { HeaderField } from '../../../src/net/http2/frames.ts';
 import { type Request, type WatchEvent, createErrorReply } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import type { ServerLimits } from '../../../src/server/connection.ts';

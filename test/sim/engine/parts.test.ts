@@ -1,9 +1,10 @@
 /** Tests the parts of the scheduler in isolation: the queue, clocks, the network, disk damage and the run hash. */
-import { createGetRequest } from '../../support/requests.ts';
-import { toLatin1 } from '../../../src/lib/bytes.ts';
+
 import { describe, expect, test } from 'vitest';
-import { Random } from '../../../src/lib/random.ts';
+import { toLatin1 } from '../../../src/lib/bytes.ts';
 import { NodeClock } from '../../../src/lib/node-clock.ts';
+import { Random } from '../../../src/lib/random.ts';
+import { ENVELOPES_CODEC } from '../../../src/net/codec.ts';
 import { flipBit } from '../../../src/sim/engine/damage.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { EventQueue } from '../../../src/sim/engine/event-queue.ts';
@@ -16,8 +17,8 @@ import {
   generatePartition,
 } from '../../../src/sim/engine/network.ts';
 import { RunHash } from '../../../src/sim/engine/run-hash.ts';
-import { ENVELOPES_CODEC } from '../../../src/net/codec.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
+import { createGetRequest } from '../../support/requests.ts';
 
 const NODES = [1, 2, 3, 4, 5];
 const HEALTHY_LINK: LinkQuality = {

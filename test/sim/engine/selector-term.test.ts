@@ -2,6 +2,7 @@
  * Tests the syntax with which a message selector names a term. The level "Figure 8" tests what such a selector holds
  * back.
  */
+
 import { expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { formatSelector, parseSelector } from '../../../src/sim/engine/selectors.ts';

@@ -1,11 +1,11 @@
 /** Tests a single simulated node: the results that it returns to the scheduler, and how it reacts to disk faults. */
-import { createGetRequest, extractValue } from '../../support/requests.ts';
-import { createPut } from '../../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createPut } from '../../../src/kv/operation.ts';
 import { at } from '../../../src/lib/assert.ts';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { ENVELOPES_CODEC } from '../../../src/net/codec.ts';
 import type { Envelope, Request } from '../../../src/net/protocol.ts';
+import { createWriteRequest } from '../../../src/net/request-kinds.ts';
 import {
   type DiskFaultSettings,
   HEALTHY_DISK,
@@ -15,7 +15,8 @@ import {
 } from '../../../src/sim/engine/host.ts';
 import { SimDisk } from '../../../src/sim/engine/sim-disk.ts';
 import { SimNode } from '../../../src/sim/engine/sim-node.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
+import { createGetRequest, extractValue } from '../../support/requests.ts';
 
 const SETTINGS: SimNodeSettings = {
   id: 1,

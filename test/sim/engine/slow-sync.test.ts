@@ -1,13 +1,14 @@
 /** Tests that a node with a slow disk sends no frames or replies before its sync is done. */
+
 import { describe, expect, test } from 'vitest';
+import { OPEN_SESSION } from '../../../src/net/request-kinds.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
-import { groupOutputBatches } from '../../../src/sim/engine/scheduled-node.ts';
 import type { HostCall, HostResult, NodeHost } from '../../../src/sim/engine/host.ts';
 import { FAULTLESS_LINK } from '../../../src/sim/engine/network.ts';
-import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
+import { groupOutputBatches } from '../../../src/sim/engine/scheduled-node.ts';
 import type { SchedulerObserver } from '../../../src/sim/engine/scheduler-observer.ts';
+import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
 import { FakeNode } from './fake-node.ts';
-import { OPEN_SESSION } from '../../../src/net/request-kinds.ts';
 
 const HEALTHY_LINK = {
   latencyMsMin: 1,

@@ -1,4 +1,5 @@
 /** Tests the checkers that limit the number of messages between nodes, and the time between acknowledged writes. */
+
 import { describe, test } from 'vitest';
 import { AvailabilityChecker, TrafficMeter } from '../../../src/sim/fuzz/availability.ts';
 import { expectViolation } from './fake-cluster.ts';

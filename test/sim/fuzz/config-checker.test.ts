@@ -1,6 +1,7 @@
 /**
  * Tests that the checker accepts valid sequences of cluster configurations, and detects each kind of invalid sequence.
  */
+
 import { describe, test } from 'vitest';
 import type { Config } from '../../../src/raft/membership.ts';
 import type { FakeNode } from '../engine/fake-node.ts';

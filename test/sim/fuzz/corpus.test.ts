@@ -2,6 +2,7 @@
  * Checks that the corpus has a seed for every mutant (a deliberately injected bug), and replays those seeds. Each run
  * must fail with its mutant, and pass without it.
  */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';

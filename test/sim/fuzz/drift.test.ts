@@ -1,6 +1,7 @@
 /**
  * Tests that a timer that is pending when a clock changes its rate fires when that clock reaches the timer's deadline.
  */
+
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import type { NodeHost } from '../../../src/sim/engine/host.ts';

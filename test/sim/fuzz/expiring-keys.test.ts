@@ -2,12 +2,13 @@
  * Tests the checker that detects keys that expire before their TTL. It runs against a fake store that expires keys too
  * early.
  */
-import { createGetReply, createPutReply } from '../../support/requests.ts';
+
 import { expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
 import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 import { ExpiringKeys } from '../../../src/sim/fuzz/expiring-keys.ts';
+import { createGetReply, createPutReply } from '../../support/requests.ts';
 import { expectViolation } from './fake-cluster.ts';
 
 /**

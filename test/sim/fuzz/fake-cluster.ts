@@ -1,4 +1,5 @@
 /** Helpers for hand-written runs of a few fake nodes, which the invariant checker observes. */
+
 import { expect } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { InvariantChecker } from '../../../src/sim/fuzz/invariants.ts';

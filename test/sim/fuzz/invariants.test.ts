@@ -2,10 +2,11 @@
  * Violates each invariant by hand, and checks that the violation is reported under the right name. States that look odd
  * but are legal must pass.
  */
+
 import { describe, expect, test } from 'vitest';
+import { LONG } from '../../support/tags.ts';
 import type { FakeNode } from '../engine/fake-node.ts';
 import { FakeCluster, expectViolation } from './fake-cluster.ts';
-import { LONG } from '../../support/tags.ts';
 
 const POWER_CUT = { cause: 'powerCut', reason: 'the power was cut' } as const;
 

@@ -2,12 +2,13 @@
  * Tests the leader checker. It detects a leader lease that outlasts the next election, and a leader that does not step
  * down although its disk is too slow.
  */
+
 import { describe, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
-import { LeaderChecker } from '../../../src/sim/fuzz/leadership.ts';
 import { ScheduledNode } from '../../../src/sim/engine/scheduled-node.ts';
+import { LeaderChecker } from '../../../src/sim/fuzz/leadership.ts';
 import { FakeNode } from '../engine/fake-node.ts';
 import { expectViolation } from './fake-cluster.ts';
 

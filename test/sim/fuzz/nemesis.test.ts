@@ -1,4 +1,5 @@
 /** Tests that the simulated operator replaces the machine of a node only once that node is no longer a member. */
+
 import { expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import type { NodeHost } from '../../../src/sim/engine/host.ts';

@@ -1,4 +1,5 @@
 /** Checks that the fuzzer accepts an outage only if damage really prevents a recovery. */
+
 import { expect, test } from 'vitest';
 import { bootstrapConfig } from '../../../src/raft/membership.ts';
 import type { LostLog } from '../../../src/raft/messages.ts';

@@ -1,4 +1,5 @@
 /** Runs the fuzzer with arbitrary seeds, which `npm run test:search` varies. */
+
 import { expect, test } from 'vitest';
 import { generateCorePlan } from '../../../src/sim/fuzz/core/plan.ts';
 import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';

@@ -2,14 +2,15 @@
  * Tests `ResponseChecker`. It requires that each request gets one response of the right kind, and that a retried
  * command gets the same response as the first attempt.
  */
-import { createGetReply, createGetRequest, createCasMismatchReply, createPutReply } from '../../support/requests.ts';
-import { createCas, createPut } from '../../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
+import { createCas, createPut } from '../../../src/kv/operation.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { ResponseChecker } from '../../../src/sim/fuzz/responses.ts';
-import { expectViolation } from './fake-cluster.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { ResponseChecker } from '../../../src/sim/fuzz/responses.ts';
+import { createGetReply, createGetRequest, createCasMismatchReply, createPutReply } from '../../support/requests.ts';
+import { expectViolation } from './fake-cluster.ts';
 
 function createSetRequest(session?: readonly [id: number, seq: number, ackedBelow?: number]): Request {
   const put = createPut('k', 'v');

@@ -1,4 +1,5 @@
 /** Tests parsing lists of seeds, and splitting them into batches. */
+
 import { describe, expect, it } from 'vitest';
 import { countSeeds, splitIntoBatches, parseSeeds } from '../../../src/sim/fuzz/seeds.ts';
 

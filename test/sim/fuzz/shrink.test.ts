@@ -1,4 +1,5 @@
 /** Tests that shrinking finds the shortest list of faults that still causes the same failure. */
+
 import { describe, expect, it } from 'vitest';
 import type { RunFailure, RunOptions, RunResult } from '../../../src/sim/fuzz/report.ts';
 import { shrink } from '../../../src/sim/fuzz/shrink.ts';

@@ -1,4 +1,5 @@
 /** Tests the simulator that runs complete nodes, not only their Raft cores. `npm run sim:gate` runs more seeds. */
+
 import { describe, expect, test } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';

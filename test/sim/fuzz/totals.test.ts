@@ -1,4 +1,5 @@
 /** Tests adding up the totals of many runs. */
+
 import { describe, expect, it } from 'vitest';
 import type { RunResult } from '../../../src/sim/fuzz/report.ts';
 import { EMPTY_TOTALS, addTotals, createTotals } from '../../../src/sim/fuzz/totals.ts';

@@ -2,7 +2,19 @@
  * Tests the simulated clients against an in-memory store. Each test decides whether the store responds correctly,
  * rejects requests, loses data or returns wrong results.
  */
+
+import { describe, expect, test } from 'vitest';
 import { decodeCommand } from '../../../src/kv/command-codec.ts';
+import type { Command } from '../../../src/kv/command.ts';
+import type { Operation as KvOperation } from '../../../src/kv/operation.ts';
+import { assert, at, unreachable } from '../../../src/lib/assert.ts';
+import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts';
+import { Random } from '../../../src/lib/random.ts';
+import type { Reply, Request } from '../../../src/net/protocol.ts';
+import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
+import type { ClientResponse } from '../../../src/sim/engine/scheduler.ts';
+import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.ts';
+import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
 import {
   createDeleteReply,
   createGetReply,
@@ -10,18 +22,7 @@ import {
   createCasMismatchReply,
   createPutReply,
 } from '../../support/requests.ts';
-import { describe, expect, test } from 'vitest';
-import { assert, at, unreachable } from '../../../src/lib/assert.ts';
-import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts';
-import { Random } from '../../../src/lib/random.ts';
-import type { Reply, Request } from '../../../src/net/protocol.ts';
-import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
-import type { ClientResponse } from '../../../src/sim/engine/scheduler.ts';
-import { Workload, type WorkloadOptions } from '../../../src/sim/fuzz/workload.ts';
 import { expectViolation } from './fake-cluster.ts';
-import type { Command } from '../../../src/kv/command.ts';
-import type { Operation as KvOperation } from '../../../src/kv/operation.ts';
-import { decodeWriteOperation } from '../../../src/net/request-kinds.ts';
 
 interface PendingRequest {
   readonly node: number;

@@ -1,11 +1,12 @@
 /** Tests that the linearizability checker accepts exactly the histories that a correct store could produce. */
+
 import { describe, expect, test } from 'vitest';
 import { at, unreachable } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { type Operation, type Step, listSteps } from '../../../src/sim/linearizability/history.ts';
-import type { Explanation } from '../../../src/sim/linearizability/explanation.ts';
 import { checkHistory } from '../../../src/sim/linearizability/check.ts';
 import { compileHistory } from '../../../src/sim/linearizability/compile.ts';
+import type { Explanation } from '../../../src/sim/linearizability/explanation.ts';
+import { type Operation, type Step, listSteps } from '../../../src/sim/linearizability/history.ts';
 import { checkRegister } from '../../../src/sim/linearizability/register.ts';
 import { search } from '../../../src/sim/linearizability/search.ts';
 import { scaleIterations } from '../../support/iterations.ts';

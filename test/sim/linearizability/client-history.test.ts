@@ -2,20 +2,21 @@
  * Tests that responses are checked as they arrive, in bounded memory, and that writes of other programs cause no false
  * violations.
  */
-import { createPutReply } from '../../support/requests.ts';
-import { createPut } from '../../../src/kv/operation.ts';
+
 import { describe, expect, test } from 'vitest';
-import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
 import type { Clock } from '../../../src/client/clock.ts';
-import { ClientHistory } from '../../../src/sim/linearizability/client-history.ts';
-import type { Request } from '../../../src/net/protocol.ts';
-import { RequestRecorder } from '../../../src/sim/trace/request-recorder.ts';
+import { createPut } from '../../../src/kv/operation.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { generateCorrectHistory, REALISTIC_HISTORY_PARAMS, parseHistoryScript } from './history-script.ts';
-import { scaleIterations } from '../../support/iterations.ts';
+import type { Request } from '../../../src/net/protocol.ts';
 import { createWriteRequest } from '../../../src/net/request-kinds.ts';
+import { ClientHistory } from '../../../src/sim/linearizability/client-history.ts';
+import { type Operation, listSteps } from '../../../src/sim/linearizability/history.ts';
+import { RequestRecorder } from '../../../src/sim/trace/request-recorder.ts';
+import { scaleIterations } from '../../support/iterations.ts';
+import { createPutReply } from '../../support/requests.ts';
 import { LONG } from '../../support/tags.ts';
+import { generateCorrectHistory, REALISTIC_HISTORY_PARAMS, parseHistoryScript } from './history-script.ts';
 
 const CLOCK: Clock = { nowMs: () => 0, runSoon: (run) => run(), runEvery: () => () => undefined };
 

@@ -1,4 +1,5 @@
 /** Parses histories from short texts and generates random ones, for the tests of the linearizability checker. */
+
 import { at, unreachable } from '../../../src/lib/assert.ts';
 import type { Random } from '../../../src/lib/random.ts';
 import type { Action, Operation, Outcome, Step } from '../../../src/sim/linearizability/history.ts';

@@ -2,6 +2,7 @@
  * Tests histories as JSON lines. A formatted history parses back unchanged, and invalid input throws only a
  * HistoryError.
  */
+
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
@@ -13,9 +14,9 @@ import {
   HistoryError,
   HistoryReader,
 } from '../../../src/sim/linearizability/history.ts';
+import { formatHistory, parseHistory } from '../../support/history.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { type HistoryParams, generateCorrectHistory, parseHistoryScript } from './history-script.ts';
-import { formatHistory, parseHistory } from '../../support/history.ts';
 
 const HISTORY_PARAMS: HistoryParams = {
   operationCount: 60,

@@ -2,6 +2,7 @@
  * Tests the search of the linearizability checker: its limits, its speed, its cache of failed search states, and the
  * shrinking of violations.
  */
+
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';

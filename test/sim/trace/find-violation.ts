@@ -1,4 +1,5 @@
 /** Checks a whole trace at once, whereas a traced run checks each frame as it is recorded. */
+
 import { SafetyChecker } from '../../../src/sim/trace/safety.ts';
 import type { Trace, Violation } from '../../../src/sim/trace/trace.ts';
 

@@ -1,6 +1,7 @@
 /**
  * Tests the checks of the safety properties, on hand-written trace frames and on real nodes with one rule switched off.
  */
+
 import { describe, expect, test } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame, ServerState } from '../../../src/sim/trace/trace.ts';

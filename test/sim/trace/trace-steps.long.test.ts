@@ -1,4 +1,5 @@
 /** Tests that the trace of a simulated cluster matches its run, and that tracing does not change the run. */
+
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';

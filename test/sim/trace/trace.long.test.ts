@@ -1,4 +1,5 @@
 /** Tests that the memory of a trace is bounded, and that a trace matches its run under random faults. */
+
 import { expect, test, describe } from 'vitest';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { FRAMES_MAX } from '../../../src/sim/trace/trace-recorder.ts';

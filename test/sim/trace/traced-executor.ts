@@ -1,13 +1,14 @@
 /** A traced cluster for tests, driven by the lines of a script or by random faults. */
+
 import { defined } from '../../../src/lib/assert.ts';
 import { OxideError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseCommand } from '../../../src/script/commands.ts';
 import { Executor } from '../../../src/script/executor.ts';
 import { waitForNextLine } from '../../../src/script/script.ts';
-import type { RunSetup } from '../../../src/sim/virtual/api.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
+import type { RunSetup } from '../../../src/sim/virtual/api.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 /** Runs `use` on a new cluster, and stops the cluster afterwards. */

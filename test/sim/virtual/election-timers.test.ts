@@ -2,11 +2,12 @@
  * Tests the command `timeout`, which fires a node's election timer. Most of these tests switch off extensions of basic
  * Raft, such as pre-vote.
  */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
+import { parseScript, runScript } from '../../../src/script/script.ts';
 import { InProcessHost } from '../../../src/sim/engine/in-process-host.ts';
 import { Scheduler } from '../../../src/sim/engine/scheduler.ts';
-import { parseScript, runScript } from '../../../src/script/script.ts';
 import { buildSchedulerOptions } from '../../../src/sim/virtual/run-settings.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 import { LONG } from '../../support/tags.ts';

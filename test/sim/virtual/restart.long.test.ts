@@ -1,4 +1,5 @@
 /** Tests that a run on a simulated cluster does not depend on the runs before it. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { parseAction } from '../../../src/learn/lessons/lesson.ts';
 import { waitForNextLine } from '../../../src/script/script.ts';

@@ -1,10 +1,11 @@
 /** Tests that a run survives its encoding as text, and that an invalid text is rejected with a reason. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { parseScript, runScript } from '../../../src/script/script.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
 import { decodeRun, encodeRun, packBytes, type SharedRun, unpackBytes } from '../../../src/sim/virtual/run-text.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';
 

@@ -1,11 +1,12 @@
 /** Tests that a cluster in virtual time can end its run and begin another. */
+
 import { afterEach, describe, expect, test } from 'vitest';
-import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 import type { ClusterEvent } from '../../../src/cluster/view.ts';
-import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
+import type { ActionResult } from '../../../src/script/action.ts';
 import { parseCommand } from '../../../src/script/commands.ts';
 import { Executor } from '../../../src/script/executor.ts';
-import type { ActionResult } from '../../../src/script/action.ts';
+import { mutantRegistry } from '../../../src/sim/mutants/index.ts';
+import { VirtualCluster, type VirtualClusterOptions } from '../../../src/sim/virtual/virtual-cluster.ts';
 
 const executors: Executor[] = [];
 

@@ -1,4 +1,5 @@
 /** Tests how a simulated cluster adds and replaces nodes, and which ids they get. */
+
 import { expect, onTestFinished, test } from 'vitest';
 import { LINK_NODE_ID_MAX } from '../../../src/net/faults/faults.ts';
 import { VirtualCluster } from '../../../src/sim/virtual/virtual-cluster.ts';

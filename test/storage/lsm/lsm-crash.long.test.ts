@@ -2,9 +2,9 @@
  * Tests that the LSM tree recovers a valid state after a power cut, a disk error or a full disk at any file system
  * call.
  */
+
 import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-
 import { StorageError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { type CrashFileSystem, type Errno, type CallInterceptor, PowerCut } from '../../../src/sim/engine/disk.ts';
@@ -20,7 +20,9 @@ import {
   saveCheckpoint,
   verifyIncoming,
 } from '../../support/checkpoints.ts';
+import { failNthCall } from '../../support/disk-faults.ts';
 import { scaleIterations } from '../../support/iterations.ts';
+import { listSeeds } from '../../support/seed.ts';
 import { FullHistoryEngine, VersionWriter, collectResults, finishBackgroundWork } from '../../support/version-model.ts';
 import {
   DIRECTORY,
@@ -33,8 +35,6 @@ import {
   randomOptions,
   writeRandomVersions,
 } from './lsm-support.ts';
-import { failNthCall } from '../../support/disk-faults.ts';
-import { listSeeds } from '../../support/seed.ts';
 
 const OPTIONS: LsmOptions = {
   ...TINY_OPTIONS,

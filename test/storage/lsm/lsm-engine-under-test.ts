@@ -1,4 +1,5 @@
 /** Adapts the LSM tree to the engine conformance tests. */
+
 import type { Random } from '../../../src/lib/random.ts';
 import type { CheckpointWriter } from '../../../src/storage/checkpoint.ts';
 import type { EngineUnderTest } from '../../support/version-model.ts';

@@ -1,8 +1,9 @@
 /** Tests the LSM store as a whole: which files it keeps, when it deletes them, and which errors it reports. */
+
 import { describe, expect, test } from 'vitest';
-import { ALL_KEYS } from '../../../src/lib/key-range.ts';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
+import { ALL_KEYS } from '../../../src/lib/key-range.ts';
 import { Random } from '../../../src/lib/random.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { formatManifestName } from '../../../src/storage/lsm/file-names.ts';

@@ -1,4 +1,5 @@
 /** Tests compaction with enough data to fill several levels. */
+
 import { describe, expect, test } from 'vitest';
 import { LATEST_REVISION, collectResults, describeVersion } from '../../support/version-model.ts';
 import { TINY_OPTIONS, createFilledStore, getLsmStats, countTablesPerLevel } from './lsm-support.ts';

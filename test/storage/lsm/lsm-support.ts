@@ -2,6 +2,7 @@
  * Helpers for the tests of the LSM tree. They create stores with very small or random size limits, and check which
  * files a store keeps.
  */
+
 import { expect } from 'vitest';
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { Random } from '../../../src/lib/random.ts';

@@ -1,6 +1,6 @@
 /** Tests that the manifest returns exactly the edits that were appended, or reports what is wrong. */
+
 import { beforeAll, describe, expect, test } from 'vitest';
-import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { encodeUtf8, formatHex32 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
@@ -16,6 +16,7 @@ import {
   formatEdit,
   parseEdit,
 } from '../../../src/storage/lsm/tree-state.ts';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { RecordEncoder } from '../../../src/storage/wal/record.ts';
 import { failNthCall } from '../../support/disk-faults.ts';
 import { getStride, scaleIterations } from '../../support/iterations.ts';

@@ -1,4 +1,5 @@
 /** Compares merging, visibility and compaction filtering with naive implementations that see all versions at once. */
+
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';

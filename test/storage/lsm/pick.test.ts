@@ -2,8 +2,8 @@
  * Tests the choice of compactions and the arrangement of levels. The levels and the expected choices are written as
  * text.
  */
-import { describe, expect, test } from 'vitest';
 
+import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import {
   EMPTY_LEVELS,

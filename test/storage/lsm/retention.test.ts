@@ -1,4 +1,5 @@
 /** Tests that a file that is no longer part of the LSM tree stays on disk for as long as a reader may use it. */
+
 import { describe, expect, test } from 'vitest';
 import { Random } from '../../../src/lib/random.ts';
 import { FileRetention, type UnusedFile } from '../../../src/storage/lsm/retention.ts';

@@ -1,15 +1,16 @@
 /** Tests the Bloom filter, the block cache, and the table cache with its limit on open files. */
+
 import { describe, expect, test } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
+import type { File } from '../../../src/storage/fs.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';
 import { BloomBuilder, isValidFilter, mayContain } from '../../../src/storage/lsm/bloom.ts';
 import { TableCache } from '../../../src/storage/lsm/table-cache.ts';
 import type { TableMeta } from '../../../src/storage/lsm/table-format.ts';
 import type { Table } from '../../../src/storage/lsm/table.ts';
-import type { File } from '../../../src/storage/fs.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
-import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { randomBelow, createTableDisk, openTable, normalizeVersions, put, writeVersions } from './table-support.ts';
 
 function addTables(cache: TableCache, metas: readonly TableMeta[]): readonly Table[] {

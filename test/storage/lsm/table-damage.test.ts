@@ -1,4 +1,5 @@
 /** Tests that any damage to a table is detected, and never causes a wrong read result. */
+
 import { crc32 } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';

@@ -1,4 +1,5 @@
 /** Tests when a scan of a table reads ahead, by the sizes of its read calls. */
+
 import { describe, expect, test, vi } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';

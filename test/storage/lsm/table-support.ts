@@ -2,6 +2,7 @@
  * Helpers for the tests of SSTables. They create single versions and random runs (sorted sequences of versions), write
  * them to tables, and compute the expected results with a linear search.
  */
+
 import type { Random } from '../../../src/lib/random.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { BlockCache } from '../../../src/storage/lsm/block-cache.ts';

@@ -1,11 +1,12 @@
 /** Tests how the table writer uses the disk, and which input it rejects. */
+
 import { describe, expect, test } from 'vitest';
-import { Random } from '../../../src/lib/random.ts';
 import { StorageError } from '../../../src/lib/errors.ts';
+import { Random } from '../../../src/lib/random.ts';
 import type { Call } from '../../../src/sim/engine/disk.ts';
+import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { TableFileWriter } from '../../../src/storage/lsm/table-writer.ts';
 import type { Version } from '../../../src/storage/version-engine.ts';
-import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import { createTableDisk, openTable, normalizeVersions, put, tombstone, writeVersions } from './table-support.ts';
 
 function createWriter(fs: CrashFileSystem): TableFileWriter {

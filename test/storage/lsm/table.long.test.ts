@@ -1,4 +1,5 @@
 /** Tests that lookups and scans of a table return the versions that were written. */
+
 import { describe, expect, test, vi } from 'vitest';
 import { at } from '../../../src/lib/assert.ts';
 import { Random } from '../../../src/lib/random.ts';

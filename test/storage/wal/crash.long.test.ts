@@ -2,16 +2,16 @@
  * Tests that the write-ahead log survives a power cut at every file system call of short scenarios, and at random calls
  * of long random scenarios.
  */
-import { describe, expect, test } from 'vitest';
 
+import { describe, expect, test } from 'vitest';
 import { StorageError, getErrorCode } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
-import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { CrashFileSystem, CallInterceptor } from '../../../src/sim/engine/disk.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
+import { Wal } from '../../../src/storage/wal/wal.ts';
+import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 import { scaleIterations } from '../../support/iterations.ts';
 import { TAG, newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
-import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 /**
  * Runs `scenario` with a power cut at each file system call in turn, several times for each call. `check` receives the

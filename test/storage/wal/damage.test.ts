@@ -1,15 +1,16 @@
 /** Tests which records can be salvaged from a damaged log, and how the log is truncated so that it opens again. */
+
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { PowerCut } from '../../../src/sim/engine/disk.ts';
 import type { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
-import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
-import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { findDamage, quarantineDamage } from '../../../src/storage/wal/damage.ts';
 import type { TruncationPoint } from '../../../src/storage/wal/damage.ts';
-import { TAG, newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
+import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
+import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
 import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
+import { TAG, newDisk, openWal, appendText, recoverTexts, decodeTexts } from './support.ts';
 
 /**
  * Creates three segments with the records a1 b1 c1, a2 b2 c2 and a3 b3 c3. Returns the disk and the offset of each

@@ -1,13 +1,13 @@
 /** Tests the preallocation of segment files. A preallocated file ends with zeros after its last record. */
-import { describe, expect, test } from 'vitest';
-import { crashWorstCase } from '../../support/disk-faults.ts';
-import { LONG } from '../../support/tags.ts';
 
-import { concatBytes } from '../../../src/lib/bytes.ts';
+import { describe, expect, test } from 'vitest';
 import { defined } from '../../../src/lib/assert.ts';
+import { concatBytes } from '../../../src/lib/bytes.ts';
+import { findDamage } from '../../../src/storage/wal/damage.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES } from '../../../src/storage/wal/segment.ts';
-import { findDamage } from '../../../src/storage/wal/damage.ts';
+import { crashWorstCase } from '../../support/disk-faults.ts';
+import { LONG } from '../../support/tags.ts';
 import {
   TAG,
   createDiskWithSegments,

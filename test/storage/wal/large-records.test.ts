@@ -1,4 +1,5 @@
 /** A torn tail is cut, and damage is found and salvaged, whatever the size and the contents of the record. */
+
 import { describe, expect, test } from 'vitest';
 import { CorruptionError } from '../../../src/lib/errors.ts';
 import { findDamage } from '../../../src/storage/wal/damage.ts';

@@ -1,12 +1,13 @@
 /**
  * Helpers for the WAL tests. They create simulated disks, and write and read records whose payloads are short strings.
  */
+
 import { encodeUtf8 } from '../../../src/lib/bytes.ts';
+import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 import type { FileSystem } from '../../../src/storage/fs.ts';
+import type { WalRecord } from '../../../src/storage/wal/segment.ts';
 import { Wal } from '../../../src/storage/wal/wal.ts';
 import type { OpenWalResult } from '../../../src/storage/wal/wal.ts';
-import type { WalRecord } from '../../../src/storage/wal/segment.ts';
-import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
 
 export const TAG = 0x5eed_1234;
 

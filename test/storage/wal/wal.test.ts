@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest';
-
 import { concatBytes, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { crc32 } from '../../../src/lib/crc32.ts';
 import { CorruptionError, StorageError } from '../../../src/lib/errors.ts';
+import { Random } from '../../../src/lib/random.ts';
 import { RECORD_HEADER_BYTES } from '../../../src/storage/wal/record.ts';
 import { SEGMENT_HEADER_BYTES, encodeSegmentHeader } from '../../../src/storage/wal/segment.ts';
 import type { Wal } from '../../../src/storage/wal/wal.ts';
-import { Random } from '../../../src/lib/random.ts';
+import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 import {
   TAG,
   createDiskWithSegments,
@@ -18,7 +18,6 @@ import {
   decodeTexts,
   createThreeSegments,
 } from './support.ts';
-import { crashWorstCase, failNthCall } from '../../support/disk-faults.ts';
 
 const FIRST_SEGMENT = 'wal/000001.wal';
 

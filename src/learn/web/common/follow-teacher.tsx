@@ -1,4 +1,5 @@
 /** Keeps a student's essay at the section that the teacher shows on the projector. */
+
 import { type ReactNode, useEffectEvent, useLayoutEffect, useRef } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { ClassState } from '../../lessons/classroom.ts';

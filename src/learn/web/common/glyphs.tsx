@@ -2,6 +2,7 @@
  * The shapes that all pictures share. A colour always means a term: `createTermStyle` sets the CSS variable `--c`, and
  * the shapes inside that element paint with it.
  */
+
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
 import type { Message } from '../../../sim/trace/trace.ts';
 

@@ -1,4 +1,5 @@
 /** The addresses that open the lecture, and the way back to it from a cluster that the teacher has taken over. */
+
 import { LECTURE_FRAGMENT } from '../../lessons/slides.ts';
 import { getOrSetStoredValue } from '../common/progress.ts';
 

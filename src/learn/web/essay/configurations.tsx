@@ -1,4 +1,5 @@
 /** The two configurations of a membership change, beside the logs: who belongs to each, and who counts at present. */
+
 import type { ReactNode } from 'react';
 import type { Frame, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { findLogEnd, hasEntry } from '../../lessons/run-history.ts';

@@ -1,4 +1,5 @@
 /** Continues the run of the first figure, in which the reader crashes and restarts servers. It does not use the DOM. */
+
 import { defined } from '../../../lib/assert.ts';
 import type { Frame, ServerState } from '../../../sim/trace/trace.ts';
 import { parseStudentCommand, Run } from '../play/run.ts';

@@ -1,4 +1,5 @@
 /** The history of the clients, in which each operation is an interval from its request to its response. */
+
 import type { ReactNode } from 'react';
 import { formatAsEntry } from '../../../sim/trace/trace-clients.ts';
 import type { Trace } from '../../../sim/trace/trace.ts';

@@ -5,9 +5,10 @@
  * Each link of a server has a vertical lane of its own. A message keeps out of the row of the server that has sent the
  * request, where those links meet, so the messages of one round cannot cover each other.
  */
+
 import { at } from '../../../lib/assert.ts';
-import type { Flight } from '../pictures/causes.ts';
 import type { Point } from '../common/glyphs.tsx';
+import type { Flight } from '../pictures/causes.ts';
 
 export const HEIGHT = 232;
 export const CLIENT_WIDTH = 28;

@@ -1,21 +1,11 @@
 /** The logs in a figure of the essay, with the links and their messages to the left, and the client to the right. */
+
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import { at } from '../../../lib/assert.ts';
 import type { Frame, Message, ServerState } from '../../../sim/trace/trace.ts';
 import { readField } from '../../lessons/delivery-preview.ts';
-import type { Section } from '../../lessons/section.ts';
 import { findLeader, findLogEnd } from '../../lessons/run-history.ts';
-import {
-  type Causes,
-  type ClientCall,
-  findCauses,
-  findClientCall,
-  findPartitionRow,
-  type Flight,
-  type Link,
-  listLinks,
-} from '../pictures/causes.ts';
-import { chooseBadge, describeRole, getLegendLabel } from '../pictures/cluster-picture.tsx';
+import type { Section } from '../../lessons/section.ts';
 import {
   Box,
   createTermStyle,
@@ -28,8 +18,20 @@ import {
   Term,
   useMedia,
 } from '../common/glyphs.tsx';
-import { type Column, findRemovedEntries, findSnapshotState } from '../pictures/log-columns.ts';
 import { Paragraphs } from '../common/prose.tsx';
+import {
+  type Causes,
+  type ClientCall,
+  findCauses,
+  findClientCall,
+  findPartitionRow,
+  type Flight,
+  type Link,
+  listLinks,
+} from '../pictures/causes.ts';
+import { chooseBadge, describeRole, getLegendLabel } from '../pictures/cluster-picture.tsx';
+import { type Column, findRemovedEntries, findSnapshotState } from '../pictures/log-columns.ts';
+import { Heading, Row } from '../pictures/logs.tsx';
 import { findConfigurations, listTallies, VoterCells } from './configurations.tsx';
 import { History, listIntervals } from './history.tsx';
 import {
@@ -48,7 +50,6 @@ import {
   routeClient,
   routeLink,
 } from './log-figure-layout.ts';
-import { Heading, Row } from '../pictures/logs.tsx';
 import { findStepStart, type Recording, type Still } from './recording.ts';
 
 interface LogFigureProps {

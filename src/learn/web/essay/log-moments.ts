@@ -1,4 +1,5 @@
 /** Sets the pace of a figure of logs: slow while a message that it draws is on its way, and skipping all other time. */
+
 import { at } from '../../../lib/assert.ts';
 import type { Frame, Trace } from '../../../sim/trace/trace.ts';
 import { type Exchange, hasClientMessage, listFlights, type Moment } from '../pictures/causes.ts';

@@ -1,4 +1,5 @@
 /** Moves through the stills of a recording in real time. */
+
 import { useEffect, useState } from 'react';
 import { useMedia } from '../common/glyphs.tsx';
 import { type Step, STILL_MS } from './recording.ts';

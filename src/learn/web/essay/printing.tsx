@@ -2,6 +2,7 @@
  * Provides the recordings for a print. No browser lets `beforeprint` wait for the event loop. Most of them run its
  * microtasks, which is enough to simulate. Firefox does not, so it prints only what has been recorded before.
  */
+
 import { useEffect } from 'react';
 import { flushSync } from 'react-dom';
 import { getErrorMessage } from '../../../lib/errors.ts';

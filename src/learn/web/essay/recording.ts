@@ -2,16 +2,17 @@
  * Simulates the script of a section once, and cuts the run into the stills that its figure plays. A recording needs no
  * simulator.
  */
+
 import { at, defined } from '../../../lib/assert.ts';
 import { waitForNextLine } from '../../../script/script.ts';
 import type { Frame, Trace, Violation } from '../../../sim/trace/trace.ts';
-import type { Section } from '../../lessons/section.ts';
 import { parseAction } from '../../lessons/lesson.ts';
 import { listRuns } from '../../lessons/parts.ts';
+import type { Section } from '../../lessons/section.ts';
 import { type Exchange, listExchanges, type Moment } from '../pictures/causes.ts';
-import { listLogMoments } from './log-moments.ts';
 import { Run } from '../play/run.ts';
 import { formatMoment, RUN_SEPARATOR } from '../play/scene.ts';
+import { listLogMoments } from './log-moments.ts';
 
 /** What a figure shows for `STILL_MS` of real time. */
 export interface Still extends Moment {

@@ -1,4 +1,5 @@
 /** The three roles of a server, and the events that change its role, as in Figure 4 of the paper. */
+
 import type { ReactNode } from 'react';
 
 const ROLES = [

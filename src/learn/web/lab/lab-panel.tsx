@@ -2,20 +2,19 @@
  * The panel beside a failing run of the student's Raft node (`oxide-kv lab`). It explains the failure and the current
  * step.
  */
-import type { ReactNode } from 'react';
-import { unreachable } from '../../../lib/assert.ts';
-import { spell } from '../../../lab/languages.ts';
-import { listChanges } from '../../../lab/report/diagram.ts';
 
+import type { ReactNode } from 'react';
+import { spell } from '../../../lab/languages.ts';
 import type { CodeError, EmbeddedFailure, SentMessage, FailureStep } from '../../../lab/protocol.ts';
+import { listChanges } from '../../../lab/report/diagram.ts';
 import {
   describeCrash,
   describeStateMachineCalls,
   formatMessage,
   getRereadTitle,
 } from '../../../lab/report/report-text.ts';
+import { unreachable } from '../../../lib/assert.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
-
 import { formatText } from '../common/prose.tsx';
 
 interface LabPanelProps {

@@ -2,22 +2,23 @@
  * Shows, step by step, a failing run of the node that the student wrote (`oxide-kv lab`). The run is a recording, so
  * nothing can change it.
  */
+
 import { type ReactNode, useEffect, useMemo, useState } from 'react';
-import type { Trace } from '../../../sim/trace/trace.ts';
 import type { EmbeddedFailure, FailureStep } from '../../../lab/protocol.ts';
 import { createTrace, findLastPosition, STEP_MS } from '../../../lab/report/failure-trace.ts';
-import { findServer, readHistory } from '../../lessons/run-history.ts';
+import type { Trace } from '../../../sim/trace/trace.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
-import { useKeys } from '../play/app.tsx';
-import { Cluster } from '../pictures/cluster-picture.tsx';
+import { findServer, readHistory } from '../../lessons/run-history.ts';
 import type { Selection } from '../common/glyphs.tsx';
-import { Brand, ThemeButton } from '../play/header.tsx';
+import { Cluster } from '../pictures/cluster-picture.tsx';
 import { Inspector } from '../pictures/inspector.tsx';
-import { LabPanel } from './lab-panel.tsx';
 import { Logs } from '../pictures/logs.tsx';
-import { findFrameIndex } from '../play/playback-speed.ts';
 import { SpaceTimeDiagram } from '../pictures/space-time.tsx';
 import { Timeline } from '../pictures/timeline-bar.tsx';
+import { useKeys } from '../play/app.tsx';
+import { Brand, ThemeButton } from '../play/header.tsx';
+import { findFrameIndex } from '../play/playback-speed.ts';
+import { LabPanel } from './lab-panel.tsx';
 
 /** While the run plays, each step is shown for this much real time. */
 const PLAY_STEP_MS = 1200;

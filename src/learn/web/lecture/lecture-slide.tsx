@@ -1,20 +1,21 @@
 /** One slide of the lecture: a figure that fills the screen, and a short text below it. */
+
 import { type ReactNode, useEffect, useEffectEvent, useLayoutEffect, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { getErrorMessage } from '../../../lib/errors.ts';
 import type { ClassSummary } from '../../lessons/classroom.ts';
-import type { Section } from '../../lessons/section.ts';
-import type { Question } from '../../lessons/lesson.ts';
 import { FIGURE_8_NAME } from '../../lessons/figure-8.ts';
+import type { Question } from '../../lessons/lesson.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { ALL_SECTIONS, FIRST_PART, SECOND_PART } from '../../lessons/parts.ts';
 import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
+import type { Section } from '../../lessons/section.ts';
 import { CLOSING_QUESTIONS, findShownStep, LECTURE_FRAGMENT, type Slide } from '../../lessons/slides.ts';
-import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
-import { usePlayback } from '../essay/playback.tsx';
 import { formatText } from '../common/prose.tsx';
+import { usePlayback } from '../essay/playback.tsx';
 import { createStillFragment, type Recording, recordSection, type Still } from '../essay/recording.ts';
 import { StillPicture } from '../essay/still-picture.tsx';
+import { JoinPanel, type LectureClass, ProgressPanel } from './lecture-class.tsx';
 
 /** What the figure of a slide shows at present. All fields are undefined while its run is being recorded. */
 interface SlideFigure {

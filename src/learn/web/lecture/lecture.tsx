@@ -1,4 +1,5 @@
 /** The lecture: slides for a projector, through which one key leads. */
+
 import { type ReactNode, useEffect, useEffectEvent, useMemo, useState } from 'react';
 import { at } from '../../../lib/assert.ts';
 import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';

@@ -1,4 +1,5 @@
 /** The client in the corner of the cluster picture: its latest request, and the outcome of that request. */
+
 import { type ReactNode, useMemo } from 'react';
 import { REQUEST_TIMEOUT_MS } from '../../../script/executor.ts';
 import { isSentForClient } from '../../../sim/trace/trace-messages.ts';

@@ -1,6 +1,7 @@
 /**
  * The geometry of the cluster picture. Servers are placed on a ring, and messages at free positions along their links.
  */
+
 import type { PendingMessage } from '../../../sim/trace/trace.ts';
 import type { Point } from '../common/glyphs.tsx';
 

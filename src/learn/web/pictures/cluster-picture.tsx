@@ -1,6 +1,19 @@
 /** The picture of the cluster: servers, links, election timers, and the messages on their way. */
+
 import { type ReactNode, type SVGProps, useMemo } from 'react';
 import type { Frame, Message, ServerState, Trace } from '../../../sim/trace/trace.ts';
+import {
+  PositionedGroup,
+  Box,
+  RpcGlyph,
+  type IconName,
+  InlineSvg,
+  type Selection,
+  SvgIcon,
+  Stroke,
+  useIsPhone,
+  useMedia,
+} from '../common/glyphs.tsx';
 import { Client } from './client-corner.tsx';
 import {
   type Area,
@@ -15,18 +28,6 @@ import {
   placeMessages,
   type Ring,
 } from './cluster-layout.ts';
-import {
-  PositionedGroup,
-  Box,
-  RpcGlyph,
-  type IconName,
-  InlineSvg,
-  type Selection,
-  SvgIcon,
-  Stroke,
-  useIsPhone,
-  useMedia,
-} from '../common/glyphs.tsx';
 
 interface ClusterProps {
   readonly frame: Frame;

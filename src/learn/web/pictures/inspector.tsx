@@ -1,12 +1,13 @@
 /** The selected server or message, with its fields as Figure 2 of the paper names them. */
+
 import { type ReactNode, useState } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../../sim/trace/trace.ts';
 import { findLogEnd } from '../../lessons/run-history.ts';
-import { describeRole } from './cluster-picture.tsx';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from '../common/glyphs.tsx';
-import { MoreButton } from './more-button.tsx';
 import { formatText } from '../common/prose.tsx';
 import type { ToolAction } from '../common/tool-action.ts';
+import { describeRole } from './cluster-picture.tsx';
+import { MoreButton } from './more-button.tsx';
 import { listVoterGroups } from './votes.tsx';
 
 interface InspectorProps {

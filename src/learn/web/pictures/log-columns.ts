@@ -1,4 +1,5 @@
 /** Decides what the table of logs shows: the indexes that get a column, and the entries that were just overwritten. */
+
 import type { LogEntry, ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { findEntry, findLogEnd, hasEntry, isSameEntry } from '../../lessons/run-history.ts';
 

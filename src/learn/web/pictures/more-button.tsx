@@ -1,4 +1,5 @@
 /** The button behind which free play keeps its less common actions. */
+
 import type { ReactNode } from 'react';
 import { Icon } from '../common/glyphs.tsx';
 

@@ -3,11 +3,12 @@
  * that explain a run. Each server has a lane along the time axis. The axis preserves only the order of events: each
  * event gets the space that its label needs, regardless of how much time has passed. Lengths are in SVG units.
  */
+
 import { at } from '../../../lib/assert.ts';
 import type { Frame, LogEntry } from '../../../sim/trace/trace.ts';
-import { type Delivery, isLeading, listEvents } from '../../lessons/run-history.ts';
-import type { Step } from '../../lessons/diagram-steps.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
+import type { Step } from '../../lessons/diagram-steps.ts';
+import { type Delivery, isLeading, listEvents } from '../../lessons/run-history.ts';
 
 /**
  * A section of a server's lane during which the server keeps its role and term. Consecutive terms that have no message

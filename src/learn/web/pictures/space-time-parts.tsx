@@ -2,11 +2,12 @@
  * The parts of the space-time diagram. They are positioned by lane and time, so they work with a horizontal or a
  * vertical time axis.
  */
+
 import type { ReactNode, SVGProps } from 'react';
 import type { Message, ServerState } from '../../../sim/trace/trace.ts';
-import { findEntry, findServer } from '../../lessons/run-history.ts';
-import { formatServers } from '../../lessons/diagram-steps.ts';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';
+import { formatServers } from '../../lessons/diagram-steps.ts';
+import { findEntry, findServer } from '../../lessons/run-history.ts';
 import { PositionedGroup, Box, EntryBox, RpcGlyph, type Point, SvgIcon, createTermStyle } from '../common/glyphs.tsx';
 import { type Band, type Layout, formatTerms, measureCommand, shortenCommand } from './space-time-layout.ts';
 

@@ -1,4 +1,5 @@
 /** The space-time diagram of a run, with one lane for each server. Time runs to the right, or downwards on a phone. */
+
 import { type ReactNode, useMemo, useState } from 'react';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';
 import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from '../common/glyphs.tsx';

@@ -1,4 +1,5 @@
 /** The timeline of a run: its terms and events, and the playback controls. */
+
 import { type CSSProperties, type ReactNode, useMemo } from 'react';
 import type { Trace, Violation } from '../../../sim/trace/trace.ts';
 import { Icon, type IconName, createTermStyle, useIsPhone } from '../common/glyphs.tsx';

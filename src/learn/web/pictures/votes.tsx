@@ -1,4 +1,5 @@
 /** The votes of an election in which several candidates compete (§5.2). */
+
 import type { ReactNode } from 'react';
 import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { Term, createTermStyle } from '../common/glyphs.tsx';

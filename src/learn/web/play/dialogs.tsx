@@ -1,12 +1,13 @@
 /** The dialogs of the page: the list of levels, the safety properties, the glossary and the link to a run. */
+
 import { type ReactNode, useEffect, useState } from 'react';
 import type { Frame } from '../../../sim/trace/trace.ts';
 import { GLOSSARY } from '../../lessons/glossary.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule, PROPERTIES } from '../../lessons/rules.ts';
 import { Icon } from '../common/glyphs.tsx';
-import type { Player, PlayerView } from '../play/player.ts';
 import { PaperReference, Paragraphs } from '../common/prose.tsx';
+import type { Player, PlayerView } from '../play/player.ts';
 import type { Scene } from '../play/scene.ts';
 
 export type DialogName = 'levels' | 'safety' | 'glossary' | 'share';

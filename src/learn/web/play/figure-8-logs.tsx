@@ -1,8 +1,9 @@
 /** The logs at each step of Figure 8, side by side as in the paper. */
+
 import type { ReactNode } from 'react';
 import type { FigureStep } from '../../lessons/figure-8.ts';
-import { Heading, Row } from '../pictures/logs.tsx';
 import { formatText } from '../common/prose.tsx';
+import { Heading, Row } from '../pictures/logs.tsx';
 
 /** Draws the steps. Like the figure, it shows at most three indexes, even if the student has written more entries. */
 export function FigureSteps({ steps }: { readonly steps: readonly FigureStep[] }): ReactNode {

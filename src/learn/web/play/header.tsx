@@ -1,13 +1,14 @@
 /** The header shows the navigation, how this cluster differs from the paper, and whether the safety properties hold. */
+
 import type { ReactNode } from 'react';
 import { EXTENSIONS } from '../../../sim/virtual/api.ts';
 import { ESSAY_FRAGMENT } from '../../lessons/essay.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule } from '../../lessons/rules.ts';
-import type { PanelProps } from './dialogs.tsx';
 import { Icon } from '../common/glyphs.tsx';
 import { getLecturePlace } from '../common/lecture-address.ts';
+import type { PanelProps } from './dialogs.tsx';
 
 export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
   const levelNumber = LEVELS.findIndex(({ name }) => name === scene.name) + 1;

@@ -1,16 +1,17 @@
 /** The lesson beside the picture: its text, prediction, goal and feedback, and the buttons to continue. */
+
 import { type ReactNode, useEffect, useRef } from 'react';
+import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import { FREE_PLAY_NAME } from '../../lessons/lesson-names.ts';
 import { parseGoals, type Question } from '../../lessons/lesson.ts';
 import { isLevel, type Level, countSolutionActions, describeTask } from '../../lessons/level.ts';
 import { LEVELS } from '../../lessons/levels.ts';
-import type { DiagramContent } from '../../lessons/diagram-content.ts';
-import { findForwardingNote } from '../pictures/client-corner.tsx';
-import type { PanelProps } from './dialogs.tsx';
 import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs } from '../common/prose.tsx';
-import type { Scene } from './scene.ts';
+import { findForwardingNote } from '../pictures/client-corner.tsx';
 import { DiagramSteps } from '../pictures/space-time.tsx';
+import type { PanelProps } from './dialogs.tsx';
+import type { Scene } from './scene.ts';
 import { Toolbox } from './toolbox.tsx';
 
 /**

@@ -1,4 +1,5 @@
 /** Decides how fast a trace is played, and at which of its frames single-stepping stops. */
+
 import type { Frame, Message, Trace } from '../../../sim/trace/trace.ts';
 import { summarizeProgress } from '../../lessons/dead-end.ts';
 

@@ -4,15 +4,16 @@
  * To undo a command, to insert a command in the past or to open a shared link, the page starts a new run and replays
  * the commands. Replaying also restores the clients that were waiting for a response.
  */
+
 import { at } from '../../../lib/assert.ts';
 import { OxideError } from '../../../lib/errors.ts';
-import { mutantRegistry } from '../../../sim/mutants/index.ts';
 import { type Action, isOmittedFromCommandLog, performAction } from '../../../script/action.ts';
 import { parseCommand } from '../../../script/commands.ts';
 import { Executor } from '../../../script/executor.ts';
 import { waitForNextLine } from '../../../script/script.ts';
-import type { TimedCommand } from '../../../sim/virtual/api.ts';
+import { mutantRegistry } from '../../../sim/mutants/index.ts';
 import type { Trace } from '../../../sim/trace/trace.ts';
+import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { VirtualCluster } from '../../../sim/virtual/virtual-cluster.ts';
 import { startLesson } from '../../lessons/lesson.ts';
 import type { Playthrough, Scene } from './scene.ts';

@@ -1,13 +1,14 @@
 /** Resolves the fragment of the page's URL to the scene that it names. The fragment is untrusted input. */
+
 import { OxideError } from '../../../lib/errors.ts';
 import type { TimedCommand } from '../../../sim/virtual/api.ts';
 import { decodeRun } from '../../../sim/virtual/run-text.ts';
-import { NO_TASK } from '../../lessons/section.ts';
 import { FREE_PLAY_NAME, LINKED_LEVEL_NAME } from '../../lessons/lesson-names.ts';
 import type { LessonSetup } from '../../lessons/lesson.ts';
 import { isLevelFragment, parseLevelFragment } from '../../lessons/level-link.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { ALL_SECTIONS, listRuns } from '../../lessons/parts.ts';
+import { NO_TASK } from '../../lessons/section.ts';
 
 /** What the player shows: a level, or free play (`free`), which has no goals. */
 export interface Scene {

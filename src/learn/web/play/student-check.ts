@@ -3,6 +3,7 @@
  * Run, and waits at the normal speed until time stops. The statements in every notice, and in the explanation of a win,
  * are then compared with the servers on the screen, without the conditions that chose the text.
  */
+
 import { Random } from '../../../lib/random.ts';
 import type { ServerState } from '../../../sim/trace/trace.ts';
 import { parseAction, parseGoals } from '../../lessons/lesson.ts';

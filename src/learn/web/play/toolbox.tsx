@@ -1,10 +1,11 @@
 /**
  * The tools that need no selected server or message: retried requests, partitions, one-way links and typed commands.
  */
+
 import { type ReactNode, useState } from 'react';
 import type { ToolAction } from '../common/tool-action.ts';
-import type { PanelProps } from './dialogs.tsx';
 import { MoreButton } from '../pictures/more-button.tsx';
+import type { PanelProps } from './dialogs.tsx';
 import {
   createPartitionCommand,
   healsNothing,

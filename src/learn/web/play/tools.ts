@@ -2,6 +2,7 @@
  * Turns the commands that a scene allows into buttons: for the selected server, the selected message and the whole
  * cluster.
  */
+
 import { at, defined } from '../../../lib/assert.ts';
 import { formatAction } from '../../../script/action.ts';
 import { matchesCommand } from '../../../script/commands.ts';

@@ -4,6 +4,7 @@
  * a turn, a core handles a batch of inputs and produces one output.) The checker shares no code with the Raft
  * implementation. To stay fast, it examines only what has changed.
  */
+
 import { at, defined } from '../../../lib/assert.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, decodeConfig, describeConfig } from '../../../raft/membership.ts';
@@ -11,9 +12,9 @@ import type { Message, RaftStatus, Write } from '../../../raft/messages.ts';
 import { isQuorum } from '../config-checker.ts';
 import { ElectionChecker } from '../elections.ts';
 import { checkMonotonic } from '../invariants.ts';
+import { fail } from '../violation.ts';
 import { type ModelSnapshot, hashWithEntry, decodeProposalId } from './model-log.ts';
 import type { Replica } from './replica.ts';
-import { fail } from '../violation.ts';
 
 /** No run has this many entries, so a term and an index can be encoded in one small integer. */
 const INDEX_LIMIT = 16_384;

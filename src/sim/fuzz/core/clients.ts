@@ -2,11 +2,12 @@
  * The clients of a simulated run. They send requests at random intervals, without waiting for responses. Most requests
  * go to the leader, and some go to a deposed leader.
  */
+
 import { Random } from '../../../lib/random.ts';
 import type { Event } from '../../../raft/messages.ts';
-import type { Replica } from './replica.ts';
-import type { OutputObserver } from './observers.ts';
 import type { CoreCluster } from './core-cluster.ts';
+import type { OutputObserver } from './observers.ts';
+import type { Replica } from './replica.ts';
 
 /** The maximum number of requests in a run, which keeps its log short. */
 const REQUESTS_MAX = 800;

@@ -3,32 +3,33 @@
  * without any I/O. The cluster passes each input to its core, executes the core's output, and reports everything to the
  * checker. The clients, the faults and the recovery check in healing.ts control the cluster through its methods.
  */
+
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
+import { describeEvent, explainLogLoss } from '../../../node/event-text.ts';
 import { type LogIndex, type NodeId } from '../../../raft/entry.ts';
 import { type MemberChange, bootstrapConfig, listMembers } from '../../../raft/membership.ts';
 import type { Event, Input, RequestOutcome, Output, Write } from '../../../raft/messages.ts';
 import { Raft } from '../../../raft/raft.ts';
-import { describeEvent, explainLogLoss } from '../../../node/event-text.ts';
 import type { MutantRegistry } from '../../engine/host.ts';
+import { checkLease } from '../leadership.ts';
+import { PathCoverage } from '../report.ts';
+import { fail } from '../violation.ts';
 import { CoreChecker } from './checker.ts';
-import { encodeCommand } from './model-log.ts';
-import { Replica, rejectsHandshake } from './replica.ts';
-import type { CorePlan } from './plan.ts';
-import { CoreNetwork } from './links.ts';
-import type { ScriptHooks, OutputObserver } from './observers.ts';
-import { type TrackedRequest, RequestTracker } from './requests.ts';
-import { StabilityChecker } from './stability.ts';
 import { ModelDisk } from './disk.ts';
+import { CoreNetwork } from './links.ts';
+import { encodeCommand } from './model-log.ts';
+import type { ScriptHooks, OutputObserver } from './observers.ts';
+import type { CorePlan } from './plan.ts';
 import { RealLog } from './real-log.ts';
 import { syncModelAfterPowerCut } from './recovery-check.ts';
+import { Replica, rejectsHandshake } from './replica.ts';
+import { type TrackedRequest, RequestTracker } from './requests.ts';
+import { StabilityChecker } from './stability.ts';
 import { DiskSyncs } from './syncs.ts';
 import { Timeline } from './timeline.ts';
-import { SnapshotTransfers } from './transfers.ts';
 import { formatMessageLine, formatOutcome } from './trace.ts';
-import { PathCoverage } from '../report.ts';
-import { checkLease } from '../leadership.ts';
-import { fail } from '../violation.ts';
+import { SnapshotTransfers } from './transfers.ts';
 
 export class CoreCluster {
   readonly plan: CorePlan;

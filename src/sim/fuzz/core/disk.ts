@@ -2,12 +2,13 @@
  * The model of a replica's disk: its durable state and its pending writes. A random prefix of the pending writes
  * survives a power cut. A power cut never tears a write or loses durable data.
  */
+
 import { assert, defined } from '../../../lib/assert.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { Config } from '../../../raft/membership.ts';
 import type { HardState, LostLog, Write } from '../../../raft/messages.ts';
-import type { RealLog } from './real-log.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
+import type { RealLog } from './real-log.ts';
 
 /** A write that is not durable yet. */
 interface PendingWrite {

@@ -1,9 +1,10 @@
 /** The context of a fault: its random number generator, the cluster, and functions to undo its effects later. */
+
 import type { Random } from '../../../lib/random.ts';
 import type { FaultSchedule } from '../fault-schedule.ts';
+import type { CoreCluster } from './core-cluster.ts';
 import type { CoreLink } from './links.ts';
 import type { Replica } from './replica.ts';
-import type { CoreCluster } from './core-cluster.ts';
 
 /** Injects a fault. Returns its description, or undefined if the fault was not possible. */
 export type InjectFault = (fault: FaultContext) => string | undefined;

@@ -1,10 +1,11 @@
 /**
  * Network faults: links that are cut or that lose, duplicate, delay or hold back messages, and replays of old messages.
  */
+
 import type { Role } from '../../../raft/messages.ts';
-import type { CoreLink, MessageKind } from './links.ts';
-import { type InjectFault, type FaultContext } from './fault-context.ts';
 import { PARTITIONS, generatePartition } from '../../engine/network.ts';
+import { type InjectFault, type FaultContext } from './fault-context.ts';
+import type { CoreLink, MessageKind } from './links.ts';
 import type { OutputObserver } from './observers.ts';
 
 /** The sets of message kinds that the `drop by kind` fault may drop. */

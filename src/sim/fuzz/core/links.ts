@@ -2,12 +2,13 @@
  * The network between replicas. Each link has its own faults, which are reference-counted so that they can overlap. The
  * most recent messages of each kind are kept, so that faults can replay them.
  */
+
 import { at } from '../../../lib/assert.ts';
 import { Random } from '../../../lib/random.ts';
 import type { NodeId } from '../../../raft/entry.ts';
 import type { Message } from '../../../raft/messages.ts';
-import type { Replica } from './replica.ts';
 import type { CorePlan } from './plan.ts';
+import type { Replica } from './replica.ts';
 import type { Timeline } from './timeline.ts';
 
 /** The maximum number of messages of each kind that are kept for replays. */

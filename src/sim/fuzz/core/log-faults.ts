@@ -1,12 +1,13 @@
 /**
  * Faults for runs that use `RealLog`: full disks, and conflicting entries that arrive in the same turn as a snapshot.
  */
+
 import { defined } from '../../../lib/assert.ts';
 import type { Input, Message } from '../../../raft/messages.ts';
-import type { OutputObserver } from './observers.ts';
-import type { Replica } from './replica.ts';
 import { formatNodes } from '../elections.ts';
 import type { InjectFault, FaultContext } from './fault-context.ts';
+import type { OutputObserver } from './observers.ts';
+import type { Replica } from './replica.ts';
 
 type Append = Extract<Message, { readonly kind: 'append' }>;
 

@@ -2,12 +2,13 @@
  * A log with a rolling hash at each index, so that two logs can be compared in constant time. It is used by the disk
  * models, and for the checker's copies of the cores' logs. The base of a log is its last compacted index.
  */
+
 import { assert, at, defined } from '../../../lib/assert.ts';
 import { crc32 } from '../../../lib/crc32.ts';
 import { ENTRY_HEADER_BYTES, type Entry, type LogIndex, type Term } from '../../../raft/entry.ts';
-import { LogHashes, extendHash } from '../log-hashes.ts';
 import { type Config, decodeConfig } from '../../../raft/membership.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
+import { LogHashes, extendHash } from '../log-hashes.ts';
 
 /**
  * A model of a snapshot. Instead of the state of a state machine, it holds the hash of the log up to the snapshot's

@@ -1,12 +1,13 @@
 /** Faults of replicas, their disks and clocks, and disruptive requests of clients and operators. */
-import type { Event, Message } from '../../../raft/messages.ts';
+
 import { type MemberChange } from '../../../raft/membership.ts';
-import { formatChanges, generateChanges } from '../member-changes.ts';
+import type { Event, Message } from '../../../raft/messages.ts';
 import { generateClockRate } from '../../engine/clock.ts';
-import type { Replica } from './replica.ts';
 import { formatNodes } from '../elections.ts';
+import { formatChanges, generateChanges } from '../member-changes.ts';
 import type { InjectFault, FaultContext } from './fault-context.ts';
 import type { OutputObserver } from './observers.ts';
+import type { Replica } from './replica.ts';
 
 /** A node that restarts within this time usually finds the term unchanged. */
 const FAST_RESTART_MS = 20;

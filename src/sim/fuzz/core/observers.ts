@@ -1,6 +1,7 @@
 /**
  * Interfaces for observers of a simulated cluster of Raft cores. A core is the `Raft` state machine, without any I/O.
  */
+
 import type { Entry, NodeId } from '../../../raft/entry.ts';
 import type { Event, Message, RequestOutcome, Write } from '../../../raft/messages.ts';
 import type { Replica } from './replica.ts';

@@ -3,11 +3,12 @@
  * power may be cut during any file system call. Checkpoints are simplified: a checkpoint is only a log position, and
  * becomes durable immediately.
  */
+
 import { assert } from '../../../lib/assert.ts';
 import { StorageError } from '../../../lib/errors.ts';
 import type { Random } from '../../../lib/random.ts';
-import type { SafetyHooks } from '../../../node/safety-hooks.ts';
 import { LogStore, type RecoveredLog } from '../../../node/log/log-store.ts';
+import type { SafetyHooks } from '../../../node/safety-hooks.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { LogPosition, Write } from '../../../raft/messages.ts';
 import { CrashFileSystem, PowerCut } from '../../engine/disk.ts';

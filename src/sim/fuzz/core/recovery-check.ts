@@ -3,15 +3,16 @@
  * (`ModelDisk`). While no write is in progress, the two must be equal. A power cut may preserve any part of the pending
  * writes, so afterwards the model is overwritten with the recovered log.
  */
+
 import { equalBytes } from '../../../lib/bytes.ts';
 import type { RecoveredLog } from '../../../node/log/log-store.ts';
 import type { Entry, LogIndex } from '../../../raft/entry.ts';
 import type { Write } from '../../../raft/messages.ts';
+import { fail } from '../violation.ts';
 import type { CoreChecker } from './checker.ts';
 import { ModelLog } from './model-log.ts';
 import type { RealLog } from './real-log.ts';
 import type { Replica } from './replica.ts';
-import { fail } from '../violation.ts';
 
 type RecoveredState = Pick<RecoveredLog, 'hardState' | 'entries'>;
 

@@ -2,12 +2,13 @@
  * A replica in a simulated run. It consists of a real Raft core (while the replica is up), a disk, a clock, and the
  * state that the simulation has derived from the core's output.
  */
+
 import { defined } from '../../../lib/assert.ts';
+import { NodeClock } from '../../../lib/node-clock.ts';
 import type { Entry, LogIndex, NodeId, Term } from '../../../raft/entry.ts';
 import { type Config, listMembers } from '../../../raft/membership.ts';
 import type { Event, Input, Role } from '../../../raft/messages.ts';
 import type { Raft } from '../../../raft/raft.ts';
-import { NodeClock } from '../../../lib/node-clock.ts';
 import { ModelDisk } from './disk.ts';
 import { ModelLog, type ModelSnapshot } from './model-log.ts';
 

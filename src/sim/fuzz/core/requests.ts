@@ -1,4 +1,5 @@
 /** Checks the outcomes of all requests against the committed log. */
+
 import { assert, at } from '../../../lib/assert.ts';
 import type { LogIndex, NodeId } from '../../../raft/entry.ts';
 import type { RequestOutcome, Rejection } from '../../../raft/messages.ts';

@@ -5,20 +5,21 @@
  * faster, so they find mistakes in the rules of Raft sooner. But cores have no handshakes, chunked snapshots, sessions
  * or leases.
  */
+
 import { Random } from '../../../lib/random.ts';
 import { WITHOUT_EXTENSIONS } from '../../../raft/settings.ts';
-import { FaultSchedule, addRefusals } from '../fault-schedule.ts';
 import { mutantRegistry } from '../../mutants/index.ts';
+import { FaultSchedule, addRefusals } from '../fault-schedule.ts';
 import { type CoreProfile, type RunOptions, type RunResult, executeRun } from '../report.ts';
 import { Clients } from './clients.ts';
+import { CoreCluster } from './core-cluster.ts';
+import { type InjectFault, FaultContext } from './fault-context.ts';
 import { heal } from './healing.ts';
 import { LINK_FAULTS } from './link-faults.ts';
 import { LOG_FAULTS } from './log-faults.ts';
 import { NODE_FAULTS } from './node-faults.ts';
 import { type CorePlan, type CoreFaultKind, generateCorePlan, generateLogPlan } from './plan.ts';
 import { playScenario } from './scenarios.ts';
-import { type InjectFault, FaultContext } from './fault-context.ts';
-import { CoreCluster } from './core-cluster.ts';
 
 const INJECTORS: Readonly<Record<CoreFaultKind, InjectFault>> = {
   ...LINK_FAULTS,

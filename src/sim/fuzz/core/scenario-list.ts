@@ -19,6 +19,7 @@
  * The voters, in a random order, are called a, b, c and so on, and z is the last one. `c+` repeats the step for c and
  * for every later voter. `leader` is the current leader.
  */
+
 import { assert } from '../../../lib/assert.ts';
 import type { MessageKind } from './links.ts';
 

@@ -2,12 +2,13 @@
  * Plays the scenarios of scenario-list.ts with random mutations. Purely random faults would take a long time to produce
  * these sequences of events.
  */
+
 import { at, defined } from '../../../lib/assert.ts';
 import type { Random } from '../../../lib/random.ts';
+import type { FaultContext } from './fault-context.ts';
 import type { CoreLink, MessageKind } from './links.ts';
 import type { Replica } from './replica.ts';
 import { type ScenarioStep, SCENARIOS, type NodeRef, getSteps } from './scenario-list.ts';
-import type { FaultContext } from './fault-context.ts';
 
 /**
  * The number of attempts to make a node win an election, and their interval in election timeouts. The interval is

@@ -2,6 +2,7 @@
  * Makes the writes of simulated cores durable, and reports that to the cores. A sync may be slow, hang, fail or find
  * the disk full.
  */
+
 import type { Random } from '../../../lib/random.ts';
 import type { Input } from '../../../raft/messages.ts';
 import type { CoreChecker } from './checker.ts';

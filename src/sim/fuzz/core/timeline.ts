@@ -1,4 +1,5 @@
 /** The virtual time of a run, with a queue of future events and a hash of past ones. */
+
 import type { Random } from '../../../lib/random.ts';
 import { EventQueue } from '../../engine/event-queue.ts';
 import { RunHash } from '../../engine/run-hash.ts';

@@ -1,4 +1,5 @@
 /** Transfers snapshots between simulated nodes, and stores the received snapshots until a write installs them. */
+
 import { defined } from '../../../lib/assert.ts';
 import type { LogIndex } from '../../../raft/entry.ts';
 import type { Input, Write } from '../../../raft/messages.ts';

@@ -1,4 +1,5 @@
 // The style of MIT 6.5840: await-ed RPCs, a ticker loop, Date.now, Math.random, conflict backup, two files.
+
 import { State, Persistent } from './state';
 const sleep = (ms: number) => new Promise((r) => setTimeout(r, ms));
 

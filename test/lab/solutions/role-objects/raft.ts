@@ -1,5 +1,6 @@
 // The state pattern: one object per role, a log class, private fields behind getters, and a no-op entry in each term.
 // Messages are named as in etcd. Heartbeats are messages of their own, which carry a commit index that the follower has.
+
 import type { Io } from '../types.ts';
 import { Log } from './log.ts';
 import { Follower, type Role } from './roles.ts';

@@ -1,7 +1,10 @@
 /** Tests that the faults of the Raft core's simulator do nothing that a real node or a real network could not do. */
+
 import { describe, expect, it } from 'vitest';
 import { defined } from '../../../../src/lib/assert.ts';
+import { Random } from '../../../../src/lib/random.ts';
 import { makeEntry } from '../../../../src/raft/entry.ts';
+import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Message } from '../../../../src/raft/messages.ts';
 import { CoreCluster } from '../../../../src/sim/fuzz/core/core-cluster.ts';
 import { CoreNetwork } from '../../../../src/sim/fuzz/core/links.ts';
@@ -9,8 +12,6 @@ import { type CorePlan, generateCorePlan } from '../../../../src/sim/fuzz/core/p
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { Timeline } from '../../../../src/sim/fuzz/core/timeline.ts';
 import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
-import { Random } from '../../../../src/lib/random.ts';
-import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 
 /** Creates a plan in which n1 is the only voter, and n2 waits to be added. */
 function createPlan(): CorePlan {

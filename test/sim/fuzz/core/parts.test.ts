@@ -1,10 +1,11 @@
 /** Unit tests for the parts of the Raft core's simulator. */
+
 import { describe, expect, it } from 'vitest';
 import { makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig, encodeConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
-import { ModelDisk } from '../../../../src/sim/fuzz/core/disk.ts';
 import { isQuorum, keepsQuorum } from '../../../../src/sim/fuzz/config-checker.ts';
+import { ModelDisk } from '../../../../src/sim/fuzz/core/disk.ts';
 import { ModelLog } from '../../../../src/sim/fuzz/core/model-log.ts';
 import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
 import { RequestTracker } from '../../../../src/sim/fuzz/core/requests.ts';

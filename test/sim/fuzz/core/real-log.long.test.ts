@@ -2,19 +2,20 @@
  * Tests that the production log store, running on a simulated disk, has the same state as the fuzzer's in-memory model
  * of it after the same writes and restarts.
  */
+
 import { describe, expect, it } from 'vitest';
-import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
-import { simulate } from '../../../../src/sim/fuzz/run-seeds.ts';
-import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
-import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
-import { compareLogs, syncModelAfterPowerCut } from '../../../../src/sim/fuzz/core/recovery-check.ts';
-import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
-import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { Random } from '../../../../src/lib/random.ts';
 import { SAFETY_HOOKS } from '../../../../src/node/safety-hooks.ts';
 import { type Entry, makeEntry } from '../../../../src/raft/entry.ts';
 import { bootstrapConfig } from '../../../../src/raft/membership.ts';
 import type { Write } from '../../../../src/raft/messages.ts';
+import { CoreChecker } from '../../../../src/sim/fuzz/core/checker.ts';
+import { encodeCommand } from '../../../../src/sim/fuzz/core/model-log.ts';
+import { RealLog } from '../../../../src/sim/fuzz/core/real-log.ts';
+import { compareLogs, syncModelAfterPowerCut } from '../../../../src/sim/fuzz/core/recovery-check.ts';
+import { Replica } from '../../../../src/sim/fuzz/core/replica.ts';
+import { simulate } from '../../../../src/sim/fuzz/run-seeds.ts';
+import { mutantRegistry } from '../../../../src/sim/mutants/index.ts';
 import { scaleIterations } from '../../../support/iterations.ts';
 
 /** The node is the only voter, so any entry on its disk can count as committed. */
