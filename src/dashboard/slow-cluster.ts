@@ -2,6 +2,7 @@
 
 import type { ClusterOptions } from '../cluster/api.ts';
 import { Cluster } from '../cluster/cluster.ts';
+import type { EntryPoint } from '../cluster/options.ts';
 
 /**
  * The one-way delay of every link. A pre-vote, a vote and the commit of an entry each take one round trip, which is one
@@ -16,8 +17,8 @@ const DELAY_MS = 500;
 const ELECTION_MS = 6 * DELAY_MS;
 
 /** Starts a cluster like `Cluster.start()`. The delays already apply to the first election. */
-export async function startSlowCluster(options: ClusterOptions): Promise<Cluster> {
-  const cluster = await Cluster.start({ ...options, electionMs: ELECTION_MS, heartbeatMs: DELAY_MS }, 'demo');
+export async function startSlowCluster(options: ClusterOptions, entryPoint: EntryPoint): Promise<Cluster> {
+  const cluster = await Cluster.start({ ...options, electionMs: ELECTION_MS, heartbeatMs: DELAY_MS }, entryPoint);
   cluster.baseDelayMs = DELAY_MS;
   return cluster;
 }

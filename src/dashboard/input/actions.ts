@@ -105,6 +105,17 @@ export const STORE_CONTROLS: Controls = {
   ],
 };
 
+/** The tour waits for the effects of pre-vote and check-quorum, so it would hang under `--paper`. */
+export const TOUR_REFUSAL =
+  'The tour explains the extensions that --paper switches off. To take it, quit and run "oxide-kv demo".';
+
+export const PAPER_CONTROLS: Controls = {
+  ...STORE_CONTROLS,
+  unavailableKeys: ['t'],
+  tourRefusal: TOUR_REFUSAL,
+  commandNames: REAL_COMMAND_NAMES.filter((name) => name !== 'tour'),
+};
+
 /** @param commands a function, or one command in which `$node` stands for the selected node */
 function defineAction(key: string, label: string, help: string, commands: string | KeyAction['toCommands']): KeyAction {
   if (typeof commands !== 'string') return { key, label, help, toCommands: commands };
