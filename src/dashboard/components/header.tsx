@@ -37,7 +37,13 @@ export function countHeaderRows(dashboard: DashboardState): number {
   return 2 + (dashboard.summary.portWarning === undefined ? 0 : 1) + (hasOutcomeRows(dashboard) ? OUTCOME_ROWS : 0);
 }
 
-const HEALTH_TONES = { HEALTHY: 'good', DEGRADED: 'warning', 'NO LEADER': 'bad', UNKNOWN: 'warning' } as const;
+const HEALTH_TONES = {
+  HEALTHY: 'good',
+  DEGRADED: 'warning',
+  'NO MAJORITY': 'bad',
+  'NO LEADER': 'bad',
+  UNKNOWN: 'warning',
+} as const;
 
 /** The header. It shows throughput too if there is no room for the chart. */
 export function Header({ dashboard, width, hasChart }: FixedWidthProps & { readonly hasChart: boolean }): ReactNode {
@@ -55,17 +61,20 @@ export function Header({ dashboard, width, hasChart }: FixedWidthProps & { reado
 
   return (
     <Box flexDirection="column" flexShrink={0} paddingX={1} height={countHeaderRows(dashboard)}>
-      <SpaceBetween>
-        <Span>
-          <Span bold>oxide-kv </Span>
-          <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
-          <Metric name="leader" value={doubt !== '' && leader === 0 ? doubt : formatNode(leader) + doubt} />
-          <Metric name="term" value={`${term}${doubt}`} />
-          <Metric name={summary.isRemote === true ? 'answering' : countName} value={`${upCount}/${voters.length}`} />
-          <Metric name="quorum" value={quorum} />
-        </Span>
+      <Box flexShrink={0} justifyContent="space-between" columnGap={1}>
+        {/* If the line is too short, the title is cut, and not the numbers. */}
+        <Box flexShrink={0}>
+          <Span>
+            <Span bold>oxide-kv </Span>
+            <Span tone={HEALTH_TONES[health]} inverse bold>{` ${health} `}</Span>
+            <Metric name="leader" value={doubt !== '' && leader === 0 ? doubt : formatNode(leader) + doubt} />
+            <Metric name="term" value={`${term}${doubt}`} />
+            <Metric name={summary.isRemote === true ? 'answering' : countName} value={`${upCount}/${voters.length}`} />
+            <Metric name="quorum" value={quorum} />
+          </Span>
+        </Box>
         {summary.pause === undefined ? <Muted>{summary.title[variant]}</Muted> : drawPause(summary.pause, isWide)}
-      </SpaceBetween>
+      </Box>
       <SpaceBetween>
         <Box columnGap={1}>
           <Span bold>{acknowledgedCount}</Span>

@@ -166,12 +166,14 @@ export function describeAction(action: KeyAction, context: ActionContext): strin
 }
 
 /**
- * Says how to repair the present faults that leave the cluster without a leader. It is empty if there is no such fault.
+ * Says how to repair the present faults that leave the cluster without a leader, or its leader without a majority. It
+ * is empty if there is no such fault.
  */
 export function adviseRepairs(context: ActionContext): string {
   if (isClusterDown(context.nodes)) return ' (No leader: press r to restart all.)';
 
-  const voters = context.summary.leader === 0 ? listUsefulVoters(context.nodes) : [];
+  const { leader, health } = context.summary;
+  const voters = leader === 0 || health === 'NO MAJORITY' ? listUsefulVoters(context.nodes) : [];
   const steps = REPAIRS.flatMap(([faults, repair]) => {
     const faultyVoters = voters.filter((voter) => hasAnyFault(voter, faults));
     const commands = faultyVoters.map(({ id }) => repair.replace('$node', `n${id}`));
@@ -179,7 +181,7 @@ export function adviseRepairs(context: ActionContext): string {
     if (hotkey !== undefined) return `press ${hotkey.key} to ${hotkey.toCommands(context).join()}`;
     return commands.length === 0 ? [] : `type ":${commands[0]}"`;
   });
-  return steps.length === 0 ? '' : ` (No leader: ${steps.join(', ')}.)`;
+  return steps.length === 0 ? '' : ` (No ${leader === 0 ? 'leader' : 'majority'}: ${steps.join(', ')}.)`;
 }
 
 /**
