@@ -12,7 +12,7 @@ import { sampleRows } from '../support/tags.ts';
 test.concurrent.for(sampleRows(['channel', 'tcp'] as const, 2))(
   'shows each phase of an election after a cluster reset, a membership change and a leader crash, over %s',
   async (transport, { expect, onTestFinished }) => {
-    const cluster = await startSlowCluster({ nodes: 3, transport });
+    const cluster = await startSlowCluster({ nodes: 3, transport }, 'demo');
     const executor = new Executor(cluster);
     onTestFinished(async () => {
       await executor.close();
