@@ -430,7 +430,7 @@ function defineRequestStatusCondition(syntax: RequestStatus, description: string
 }
 
 /** The syntax and description of every condition. */
-export const CONDITIONS: readonly { readonly syntax: string; readonly description: string }[] = [
+export const CONDITIONS: readonly Pick<ConditionDefinition, 'syntax' | 'description' | 'needsTrace'>[] = [
   ...DEFINITIONS,
   { syntax: 'x = 1', description: 'the leader has this value; add "on n1" to check n1' },
   { syntax: 'not leader n1', description: 'the condition after "not" does not hold' },

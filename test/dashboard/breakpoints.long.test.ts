@@ -173,6 +173,7 @@ test('a mistyped condition makes no step, and a frozen node is not said to lack 
   for (const condition of ['leader n9', 'not n2 voted for n9', 'a = 1 on n9']) {
     expect(await demo.run(`run until ${condition}`)).toContain('There is no node 9');
   }
+  expect(await demo.run('run to leader')).toBe('Type it like this: run until leader');
   expect(await demo.run('run until color=green')).toContain('Put spaces around');
   expect(demo.pause.clock.nowMs()).toBe(startMs);
 

@@ -3,6 +3,7 @@
 import { describe, expect, test } from 'vitest';
 import { type Action, formatAction } from '../../src/script/action.ts';
 import { COMMANDS, parseCommand } from '../../src/script/commands.ts';
+import { CONDITIONS, parseCondition } from '../../src/script/conditions.ts';
 
 function parseAction(text: string): Action {
   const parsed = parseCommand(text);
@@ -62,5 +63,62 @@ describe('parseCommand()', () => {
       kind: 'error',
       message: expect.stringMatching(expectedMessage) as unknown,
     });
+  });
+});
+
+function readHint(text: string): string {
+  const parsed = parseCommand(text, true);
+  return parsed.kind === 'error' ? parsed.message : '';
+}
+
+describe('the hint for a real cluster', () => {
+  test.each([
+    ['leadr', 'leader'],
+    ['Leader N3', 'leader n3'],
+    ['no leadr', 'no leader'],
+    ['not leder n4', 'not leader n4'],
+    ['n2 crashes', 'n2 crashed'],
+    ['write commited within 5s', 'write committed'],
+  ])('corrects the spelling of "%s"', (condition, correction) => {
+    expect(readHint(`run until ${condition}`)).toContain(`did you mean "${correction}"?`);
+  });
+
+  test.each([
+    'election',
+    'new leader',
+    'a leader',
+    'one leader',
+    'n2 leader',
+    'no candidate',
+    'write uncommitted',
+    'commit',
+    'overwritte',
+  ])('offers conditions that work, and no correction, for "%s"', (condition) => {
+    for (const command of ['run until', 'expect']) {
+      const [, examples = ''] =
+        /^There is no condition "[^"]+"\. Examples: (.*)$/.exec(readHint(`${command} ${condition}`)) ?? [];
+      expect(examples.split(', ')).toEqual(expect.arrayContaining(['candidate', 'leader', 'write committed']));
+      for (const example of examples.split(', ')) {
+        expect(parseCondition(example)).toMatchObject({ needsTrace: undefined });
+      }
+    }
+  });
+
+  test('names a limit without its unit', () => {
+    expect(readHint('run until leader within soon')).toContain('within 5s');
+  });
+
+  test('never leads to a command or a condition that needs a simulation', () => {
+    for (const { syntax } of COMMANDS.filter(({ isSimulatedOnly }) => isSimulatedOnly === true)) {
+      const [name = ''] = syntax.split(' ');
+      expect(readHint(`${name} ? ?`)).not.toContain(syntax);
+      if (name !== 'run') expect(readHint(`${name}x`)).not.toContain(`"${name}"`);
+    }
+    for (const { syntax } of CONDITIONS.filter(({ needsTrace }) => needsTrace === true)) {
+      expect(readHint(`run until ${syntax}x`)).not.toContain('did you mean');
+      expect(parseCommand(`run until ${syntax}x`)).toMatchObject({
+        message: expect.stringContaining(`"${syntax}"?`) as unknown,
+      });
+    }
   });
 });
