@@ -9,11 +9,11 @@ import type { ClusterEvent } from '../../cluster/view.ts';
 import { EVENT_LEVELS } from '../../node/events.ts';
 import type { InteractiveCluster } from '../../sim/virtual/api.ts';
 import { countUpVoters, listWritableNodes, summarizeNodes } from './dashboard-state.ts';
+import type { ElectionFilter } from './message-log.ts';
 
 type ObservedCluster = Pick<InteractiveCluster, 'view' | 'onEvent' | 'pause'>;
 
-export class HopelessElections {
-  readonly close: () => void;
+export class HopelessElections implements ElectionFilter {
   readonly #cluster: ObservedCluster;
   /**
    * The nodes that have begun a hopeless election since the last fault or repair, each with the term of the last one
@@ -21,12 +21,12 @@ export class HopelessElections {
    */
   readonly #shownTerms = new Map<number, number>();
 
+  /** Listens to the events of the cluster for as long as the cluster exists. */
   constructor(cluster: ObservedCluster) {
     this.#cluster = cluster;
-    this.close = cluster.onEvent((event) => this.#observe(event));
+    cluster.onEvent((event) => this.#observe(event));
   }
 
-  /** Whether an event belongs to an election that is only counted. */
   hidesEvent({ node, detail }: ClusterEvent): boolean {
     if (detail.kind === 'vote') return !detail.isPreVote && this.#isCounted(detail.candidate, detail.term);
     if (detail.kind !== 'role') return false;
@@ -37,11 +37,6 @@ export class HopelessElections {
     return from === 'candidate' && cause.kind === 'higherTerm' && this.#isCounted(cause.from, cause.term);
   }
 
-  /**
-   * Whether a message belongs to an election that is only counted.
-   *
-   * @param recorderTerm the term of the node that has recorded the message
-   */
   hidesMessage({ from, to, envelope, hasWaited }: RecordedMessage, recorderTerm: number): boolean {
     if (envelope.kind !== 'raft' || hasWaited === true) return false;
     const { message } = envelope;

@@ -83,7 +83,8 @@ export class FrameRules {
       check(leader?.term === header.term, "the header's term is not that of its leader");
     }
     check(header.upCount <= header.memberCount, 'more members are up than there are');
-    check(header.health !== 'HEALTHY' || header.upCount >= header.quorum, 'HEALTHY without a majority');
+    const lacksMajority = header.leader !== 0 && header.upCount < header.quorum;
+    check((header.health === 'NO MAJORITY') === lacksMajority, 'the health contradicts the count of the voters');
     check(summary.verdict.tone !== 'bad' || this.#hasLostData, 'the history is said not to be linearizable');
     check(
       nodes.some(({ id }) => id === selectedNodeId),

@@ -63,6 +63,15 @@ test('a node that ignores commands and does not persist is told which stages it 
   await pressAndExpect('r', /n\d forgot term \d+[^]*stage 4/);
 });
 
+test('a leader whose followers have crashed has NO MAJORITY', OPTIONS, async () => {
+  const { pty, pressAndExpect } = openLab([]);
+  await pressAndExpect('Enter', /HEALTHY/);
+  const leader = Number(/leader n(\d)/.exec(pty.screen())?.[1]);
+  const crashKeys = [1, 2, 3, 4, 5].filter((id) => id !== leader).map((id) => `${id}c`);
+  await pressAndExpect(crashKeys.slice(0, 3).join(''), /NO MAJORITY +leader n\d .* 2\/5/);
+  await pressAndExpect('r', /DEGRADED +leader n\d .* 3\/5/);
+});
+
 test('a cluster in term 0 is not sent to stage 1 while a timer is running', OPTIONS, async () => {
   const slow = openLab([['150 + 150 * this.io.random()', '1e9']]);
   await slow.pressAndExpect('Enter', /NO LEADER/);
