@@ -22,7 +22,7 @@ import {
   type Action,
   type Experiment,
   EXPERIMENTS,
-  EXTRA_PREPARATION,
+  EXTRA_PREPARATIONS,
   OPENING,
   PREPARATION,
   REQUIRED_SIZE,
@@ -35,10 +35,18 @@ const SLOW_PAUSE_MS = REQUEST_TIMEOUT_MS + 1000;
 const ROUNDS = sampleRows([0, 1, 2, 3, 4], 5);
 const SLOW_ROUND = 1;
 /** A slow student needs almost four minutes for the many keys of Figure 8. */
-const EXTRA_OPTIONS = { ...DEEP, timeout: 600_000 };
+const EXTRA_OPTIONS = { timeout: 600_000 };
+/** Of the experiments for those who finish early, the gate plays only these. Figure 8 has tests of its own below. */
+const GATE_TITLES = /^1[01]\./;
+const FIGURE_8 = at(EXPERIMENTS, 8);
+const COUNTING_EDIT = {
+  path: 'src/raft/rules.ts',
+  oldLine: '  canCommitByCounting: (entryTerm: Term, currentTerm: Term): boolean => entryTerm === currentTerm,',
+  newLine: '  canCommitByCounting: (_entryTerm: Term, _currentTerm: Term): boolean => true,',
+};
 /** The smallest terminal shows a table of the nodes, and the larger one their cards. */
 const SIZES: readonly Size[] = sampleRows([REQUIRED_SIZE, { width: 120, height: 40 }], 2);
-/** An election takes five steps, and each split vote adds about as many. */
+/** An election takes up to five steps, and each split vote adds about as many. */
 const PRESSES_MAX = 60;
 /** A frame may show half of a step. The step has ended if the screen stays the same for several frames. */
 const STILL_MS = 800;
@@ -82,15 +90,19 @@ test('every experiment is played, and every step but the undoing of the edit has
   expect(steps.filter(({ quotes }) => quotes.length === 0)).toEqual([
     EXPERIMENTS.find(({ edit }) => edit !== undefined)?.steps.at(-1),
   ]);
-  expect(EXTRA_PREPARATION).toEqual(PREPARATION);
+  expect(EXTRA_PREPARATIONS).toEqual([PREPARATION, PREPARATION]);
 });
 
 describe.each(SIZES)('at $width×$height', (size) => {
   for (const round of size === REQUIRED_SIZE ? ROUNDS : ROUNDS.slice(0, 1)) {
     for (const [i, experiments] of SITTINGS.entries()) {
       const { edit, isExtra } = at(experiments, 0);
-      const options = { ...(edit !== undefined && requirePrograms('git')), ...(isExtra && EXTRA_OPTIONS) };
       const titles = experiments.map(({ title }) => title).join(' and ');
+      const options = {
+        ...(edit !== undefined && requirePrograms('git')),
+        ...(isExtra && EXTRA_OPTIONS),
+        ...(isExtra && !GATE_TITLES.test(titles) && DEEP),
+      };
 
       test(`round ${round}: ${titles}`, options, async () => {
         const folder = temporaryDirectory();
@@ -114,9 +126,37 @@ describe.each(SIZES)('at $width×$height', (size) => {
   test('the stepped election that opens a first workshop ends with a healthy cluster', async () => {
     const pty = await openTerminal(size, temporaryDirectory());
     const teacher = { pty, program: `node ${BIN}`, leaderPosition: 0, pauseMs: 0 };
-    await launchDemo(teacher, 'npx oxide-kv demo');
-    await playStep(teacher, { name: 'the opening', actions: OPENING, quotes: ['HEALTHY', 'up 5/5'] });
+    await launchDemo(teacher, at(OPENING, 0).text);
+    await playStep(teacher, { name: 'the opening', actions: OPENING.slice(1), quotes: ['paper', 'HEALTHY', 'up 5/5'] });
     await pressKeys(teacher, 'q');
+  });
+});
+
+describe('at (c) of Figure 8', EXTRA_OPTIONS, () => {
+  const lastStep = at(FIGURE_8.steps, 2);
+
+  /** Plays the first two steps, and returns the student. */
+  async function beginFigure8(folder: string, program: string): Promise<Student> {
+    const pty = await openTerminal(REQUIRED_SIZE, folder);
+    const student = { pty, program, leaderPosition: 0, pauseMs: 0, isCareful: true };
+    for (const step of FIGURE_8.steps.slice(0, 2)) await playStep(student, step);
+    return student;
+  }
+
+  test('x is not committed, until two surplus steps commit the no-op too', async () => {
+    const student = await beginFigure8(temporaryDirectory(), `node ${BIN}`);
+    await playStep(student, lastStep);
+    await perform(student, { kind: 'keys', text: '..' });
+    await pollScreen(student.pty, 'x and the no-op committed', (screen) => /n1 ★ .* x=1 +\d+ ▌/.test(screen));
+    await pressKeys(student, 'q');
+  });
+
+  test('a leader that counts the copies of any entry commits x', requirePrograms('git'), async () => {
+    const folder = temporaryDirectory();
+    createEditedClone(folder, COUNTING_EDIT);
+    const student = await beginFigure8(folder, 'node bin/oxide-kv.mjs');
+    await playStep(student, { ...lastStep, quotes: ['n1 ★ … x=1 ▌(…)', 'next … entries=[… no-op]'] });
+    await pressKeys(student, 'q');
   });
 });
 
@@ -245,7 +285,8 @@ async function typeCommand({ pty }: Student, command: string): Promise<void> {
  */
 function hasSettled(screen: string): boolean {
   if (isPaused(screen)) return !screen.includes('stepping');
-  if (screen.includes('NO LEADER')) return true;
+  // The followers of a deposed leader never learn what its successor commits.
+  if (screen.includes('NO LEADER') || /★ LEADER.*★ LEADER/s.test(screen)) return true;
   const nodes = readNodes(screen);
   const writtenIndex = Number(/^ set .* → at index (\d+)/m.exec(screen)?.[1] ?? 0);
   const highestIndex = Math.max(writtenIndex, ...nodes.map(({ commitIndex }) => commitIndex));
@@ -289,5 +330,5 @@ function showsQuotes(screen: string, quotes: readonly string[]): boolean {
 
 /** Removes the messages above the last action (›), so that no quotation is satisfied by an earlier step. */
 function removeEarlierMessages(screen: string): string {
-  return screen.replace(/(?<=╭─ Messages ).*│ +› /s, '');
+  return screen.replace(/(?<=╭─ Messages [^\n]*\n).*│ +› /s, '');
 }

@@ -1,6 +1,7 @@
 /**
- * Reads src/guides/worksheet.md and more-experiments.md as a student does. In a numbered step, each code span is
- * something to do. In the answer with the same number, each code span is a quotation from the screen.
+ * Reads src/guides/worksheet.md, more-experiments.md and paper-experiments.md as a student does. In a numbered step,
+ * each code span is something to do. In the answer with the same number, each code span is a quotation from the
+ * screen.
  */
 
 import type { Size } from '../../src/dashboard/terminal/layout.ts';
@@ -27,7 +28,7 @@ export interface Step {
 export interface Experiment {
   readonly title: string;
   readonly steps: readonly Step[];
-  /** Whether the experiment is on the page for those who finish early. */
+  /** Whether the experiment is on a page for those who finish early. */
   readonly isExtra: boolean;
   /** The line of the sources that students replace before the steps. */
   readonly edit: { readonly path: string; readonly oldLine: string; readonly newLine: string } | undefined;
@@ -35,7 +36,8 @@ export interface Experiment {
 
 const [INTRODUCTION = '', ...WORKSHEET_SECTIONS] = readPage('src/guides/worksheet.md').split(/^## /m);
 const [EXTRA_INTRODUCTION = '', ...EXTRA_SECTIONS] = readPage('src/guides/more-experiments.md').split(/^## /m);
-const SECTIONS = [...WORKSHEET_SECTIONS, ...EXTRA_SECTIONS];
+const [PAPER_INTRODUCTION = '', ...PAPER_SECTIONS] = readPage('src/guides/paper-experiments.md').split(/^## /m);
+const SECTIONS = [...WORKSHEET_SECTIONS, ...EXTRA_SECTIONS, ...PAPER_SECTIONS];
 
 const [, COLUMNS, ROWS] = /at least (\d+)×(\d+) cells/.exec(INTRODUCTION) ?? [];
 /** The smallest terminal in which the worksheet claims to be possible. */
@@ -51,7 +53,10 @@ export const PREPARATION: readonly Action[] = parseActions(
   defined(/\*\*After each start[^.]*/.exec(INTRODUCTION)?.[0], 'preparation'),
 );
 
-export const EXTRA_PREPARATION: readonly Action[] = parseActions(EXTRA_INTRODUCTION);
+/** The later pages repeat the preparation. */
+export const EXTRA_PREPARATIONS: readonly (readonly Action[])[] = [EXTRA_INTRODUCTION, PAPER_INTRODUCTION].map((text) =>
+  parseActions(text.slice(text.indexOf('Prepare each'))),
+);
 
 export const EXPERIMENTS: readonly Experiment[] = SECTIONS.map((section, i) => {
   const answers = listItems(defined(section.split('<details>')[1], 'folded answer'));
@@ -63,7 +68,7 @@ export const EXPERIMENTS: readonly Experiment[] = SECTIONS.map((section, i) => {
 
   const [, path, oldLine = '', newLine = ''] = /\[(src\/\S+)\].*```diff\n-(.*)\n\+(.*)\n```/s.exec(section) ?? [];
   const edit = path === undefined ? undefined : { path, oldLine, newLine };
-  return { title: at(section.split('\n'), 0), steps, edit, isExtra: EXTRA_SECTIONS.includes(section) };
+  return { title: at(section.split('\n'), 0), steps, edit, isExtra: !WORKSHEET_SECTIONS.includes(section) };
 });
 
 /** Lists the texts of an experiment's steps. Experiments are counted from 1. */
