@@ -1,0 +1,164 @@
+/**
+ * Records the formats that cross between two versions: between the nodes during a rolling upgrade, which CHANGELOG.md
+ * promises, and between a store and its native clients. The position of a field in its schema is its number on the
+ * wire. Every other test has the same schema at both ends, and so cannot notice that two fields have traded places.
+ *
+ * A snapshot is sent in the format of its files, which fixtures/formats.test.ts guards.
+ */
+
+import { expect, onTestFinished, test } from 'vitest';
+import { encodeCommand } from '../../src/kv/command-codec.ts';
+import type { Command } from '../../src/kv/command.ts';
+import { operation } from '../../src/kv/operation-codec.ts';
+import { type Operation, type Put, type RangeQuery, createCas, createPut } from '../../src/kv/operation.ts';
+import { defined } from '../../src/lib/assert.ts';
+import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
+import { createSingleKeyRange } from '../../src/lib/key-range.ts';
+import { isObject } from '../../src/lib/validate.ts';
+import { clientItem } from '../../src/net/client-messages.ts';
+import {
+  createRejectionTrailers,
+  encodeCallHeaders,
+  encodeClientItems,
+  encodeNodeItems,
+  nodeItem,
+} from '../../src/net/grpc/client-stream.ts';
+import { batch, encodeBatch } from '../../src/net/peers/peer-messages.ts';
+import { PROTOCOL_VERSION } from '../../src/net/peers/socket.ts';
+import { createErrorReply } from '../../src/net/protocol.ts';
+import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
+import { encodeConfig } from '../../src/raft/membership.ts';
+import { toStatusDocument } from '../../src/server/json-lines/replies.ts';
+import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+
+const PEER_ADVICE =
+  'If an older node may ignore the new field, append it at the end of its message, with a default, and keep the version. ' +
+  'After any other change, raise PROTOCOL_VERSION in net/peers/socket.ts, so that old and new nodes refuse each other.';
+const CLIENT_ADVICE =
+  'Clients have no version to raise, and older ones must keep working. So only append: a field at the end of its ' +
+  'message, with a default, or a request with a new code.';
+const LOG_ADVICE =
+  'Clients send these bytes, nodes replicate them, and logs keep them. No field can be appended: add an operation with ' +
+  'a new code instead, and raise PROTOCOL_VERSION in net/peers/socket.ts.';
+const STATUS_ADVICE = 'A new field needs no new version. Older clients read the others, so never rename or remove one.';
+
+async function expectRecorded(fileName: string, text: string, advice: string): Promise<void> {
+  const message = `A format on the wire has changed. ${advice} Then record it again with -u, and read the diff.`;
+  await expect(text, message).toMatchFileSnapshot(`wire-format/${fileName}`);
+}
+
+function formatSamples(samples: Readonly<Record<string, Uint8Array | readonly Uint8Array[]>>): string {
+  return Object.entries(samples)
+    .map(([name, bytes]) => `${name}: ${Buffer.concat([bytes].flat()).toString('hex')}\n`)
+    .join('');
+}
+
+test('the messages between nodes are as recorded', async () => {
+  const schemaText = generateProtoFile('oxide_kv', 'Batch', batch);
+  await expectRecorded('peers.proto', `// Protocol version ${PROTOCOL_VERSION}\n${schemaText}`, PEER_ADVICE);
+
+  const samples = { 'a batch with its prefix and checksum': encodeBatch([{ kind: 'scrub', id: 7 }]) };
+  await expectRecorded('peer-frames.txt', formatSamples(samples), PEER_ADVICE);
+});
+
+test('the requests, replies and events of the native client are as recorded', async () => {
+  await expectRecorded('client-items.proto', generateProtoFile('oxide_kv', 'ClientItem', clientItem), CLIENT_ADVICE);
+  await expectRecorded('node-items.proto', generateProtoFile('oxide_kv', 'NodeItem', nodeItem), CLIENT_ADVICE);
+
+  const samples = {
+    'the headers of a call': encodeCallHeaders('blue'),
+    'a message of a client': encodeClientItems([{ kind: 'cancel', id: 7 }]),
+    'a message of a node': encodeNodeItems([{ kind: 'reply', id: 7, reply: { kind: 'ok', index: 8 } }]),
+  };
+  const trailers = JSON.stringify(createRejectionTrailers(createErrorReply('unavailable', 'stopping')));
+  await expectRecorded('client-frames.txt', `${formatSamples(samples)}a rejected call: ${trailers}\n`, CLIENT_ADVICE);
+});
+
+// The .proto files show commands, entries and configurations only as `bytes`. Their encodings are partly written by
+// hand, so they are recorded by example. All numbers in an example differ, so that two fields cannot trade places unseen.
+const RANGE = { start: 'a', end: 'b' };
+const PUT: Put = { ...createPut('k', 'v'), lease: 1n, prevKv: true, onlyIf: { value: 'old' }, ttlMs: 2 };
+const RANGE_QUERY: RangeQuery = {
+  kind: 'range',
+  range: { start: 'a', end: undefined },
+  revision: 1,
+  limit: 2,
+  sortTarget: 'value',
+  sortOrder: 'ascending',
+  minModRevision: 3,
+  maxModRevision: 4,
+  minCreateRevision: 5,
+  maxCreateRevision: 6,
+  keysOnly: true,
+  countOnly: false,
+};
+const OPERATIONS: { readonly [Kind in Operation['kind']]: Extract<Operation, { readonly kind: Kind }> } = {
+  put: PUT,
+  deleteRange: { kind: 'deleteRange', range: createSingleKeyRange('k'), prevKv: true },
+  txn: {
+    kind: 'txn',
+    compares: [{ kind: 'modRevision', range: RANGE, result: 'less', operand: 7 }],
+    success: [RANGE_QUERY],
+    failure: [PUT],
+  },
+  compact: { kind: 'compact', revision: 1 },
+  leaseGrant: { kind: 'leaseGrant', id: 1n, ttlSeconds: 2 },
+  leaseKeepAlive: { kind: 'leaseKeepAlive', id: 1n },
+  leaseRevoke: { kind: 'leaseRevoke', id: 1n, leaderAppliedIndex: 2 },
+  leaseClock: { kind: 'leaseClock', clockMs: 1, leaderAppliedIndex: 2 },
+  evictSessions: { kind: 'evictSessions', bytesMax: 1 },
+};
+
+function createCommand(commandOperation: Operation): Extract<Command, { readonly kind: 'operation' }> {
+  return { kind: 'operation', operation: commandOperation, session: undefined };
+}
+
+test('the commands, entries and configurations inside those messages are as recorded', async () => {
+  await expectRecorded('operations.proto', generateProtoFile('oxide_kv', 'Operation', operation), LOG_ADVICE);
+
+  const session = { id: 1, seq: 2, ackedBelow: 3 };
+  const budget = { keysVisitedMax: 4, bytesVisitedMax: 5, keysChangedMax: 6, bytesChangedMax: 7, keysReturnedMax: 8 };
+  const operationSamples = Object.values(OPERATIONS).map(
+    (each) => [each.kind, encodeCommand(createCommand(each))] as const,
+  );
+  const entries = (['noop', 'command', 'config'] as const).map((kind, i) =>
+    makeEntry({ term: 9, index: 5 + i, kind, payload: new Uint8Array(i).fill(0xff) }),
+  );
+  const samples = {
+    ...Object.fromEntries(operationSamples),
+    'plain put in a session': encodeCommand({ ...createCommand(createPut('k', 'v')), session }),
+    'put if equal': encodeCommand(createCommand(createCas('k', 'old', 'v'))),
+    'put if absent': encodeCommand(createCommand(createCas('k', undefined, 'v'))),
+    'with a session and a budget': encodeCommand({ ...createCommand(OPERATIONS.deleteRange), session, budget }),
+    'open session': encodeCommand({ kind: 'openSession', id: 1 }),
+    entries: encodeEntries(entries),
+    configuration: encodeConfig({
+      voters: [1, 2],
+      outgoing: [1, 3],
+      learners: [4, 5],
+      promoting: [5],
+      addresses: new Map([[1, 'a:1']]),
+      addedAtIndex: new Map([[2, 6]]),
+    }),
+  };
+  await expectRecorded('log-bytes.txt', formatSamples(samples), LOG_ADVICE);
+});
+
+/** Lists the fields of a JSON document, such as `raft.peers[].match`. */
+function listFields(value: unknown, path: string): readonly string[] {
+  if (Array.isArray(value)) return [path, ...value.flatMap((item) => listFields(item, `${path}[]`))];
+  if (!isObject(value)) return [path];
+  return Object.entries(value).flatMap(([name, field]) => listFields(field, `${path}.${name}`));
+}
+
+test('the status, which clients get as a JSON document, has the recorded fields', async () => {
+  const fields = new Set<string>();
+  for (const engine of ['memory', 'lsm'] as const) {
+    const cluster = await VirtualCluster.start({ nodes: 2, seed: 1, timeoutOrder: [1], engine });
+    onTestFinished(() => cluster.stop());
+    await cluster.time.runFor(1000, () => false);
+    const { local: _local, ...status } = defined(cluster.view().nodes[0]?.status, 'status of the leader');
+    for (const field of listFields(toStatusDocument(status), 'status')) fields.add(field);
+  }
+  await expectRecorded('status.txt', `${[...fields].toSorted().join('\n')}\n`, STATUS_ADVICE);
+});
