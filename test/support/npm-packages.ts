@@ -16,7 +16,10 @@ export function installPackage(name: string, version: string): string {
   if (existsSync(folder)) return folder;
   mkdirSync(prefix, { recursive: true });
   const options = ['--no-save', '--no-package-lock', '--no-audit', '--no-fund', '--ignore-scripts'];
+  // An outer npm may pass this setting on, and `npm install` refuses it in the environment (see bin/setup.mjs).
+  const { npm_config_allow_scripts: _, ...env } = process.env;
   execFileSync('npm', ['install', ...options, '--prefix', prefix, `${name}@${version}`], {
+    env,
     stdio: ['ignore', 'inherit', 'inherit'],
     timeout: INSTALL_TIMEOUT_MS,
     shell: process.platform === 'win32',
