@@ -5,6 +5,7 @@
  */
 
 import type { StateMachine } from '../../kv/state-machine.ts';
+import { KEEP_DIRECTORY_ADVICE } from '../../lib/errors.ts';
 import type { NodeId } from '../../raft/entry.ts';
 import type { Raft } from '../../raft/raft.ts';
 import { VERSION_OVERHEAD_BYTES } from '../../storage/memory-engine.ts';
@@ -68,7 +69,7 @@ export class MemoryQuota {
     const heapRemedy = `raise --max-old-space-size in NODE_OPTIONS on ${id === undefined ? 'every node' : memberRemedy}`;
     const engineRemedy =
       this.spareBytes < Infinity
-        ? 'stop the writers, then save and restore a backup with --engine lsm'
+        ? `stop the writers, then save and restore a backup with --engine lsm. ${KEEP_DIRECTORY_ADVICE}`
         : 'use fewer leases';
     const remedies = `delete keys, ${heapRemedy}, or ${engineRemedy}`;
     return `the data ${share} the memory quota of ${formatMebibytes(limitBytes)}${owner}: ${remedies}`;

@@ -201,7 +201,9 @@ describe('the memory quota', () => {
       expect(store.fill()).toBe(20);
       for (const id of [1, 2, 3]) store.network.crash(id);
       for (const id of [1, 2, 3]) store.network.start(id);
-      const message = expect.stringMatching(/memory quota of 0\.2 MiB: delete keys, .*--engine lsm/);
+      const message = expect.stringMatching(
+        /memory quota of 0\.2 MiB: delete keys, .*--engine lsm\. Keep the old directory/,
+      );
       expect(store.write(createPut('a', ''))).toMatchObject({ ...FULL, message });
       store.wait(500);
       for (const id of [1, 2, 3]) {

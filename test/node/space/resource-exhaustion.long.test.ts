@@ -168,6 +168,7 @@ describe('a cluster in which some disks are full', () => {
     network.run(network.nowMs + 500);
     expect(network.submitAndWait(leader, { kind: 'transferLeader', to: first })).toMatchObject({
       code: 'storage_full',
+      message: expect.stringMatching(/^The target of the transfer, or a majority, cannot write now/),
     });
     expect(network.submitAndWait(leader, { kind: 'transferLeader', to: second })).toMatchObject({
       leader: second,
