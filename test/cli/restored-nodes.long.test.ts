@@ -2,8 +2,11 @@
 
 import { cpSync, existsSync, rmSync } from 'node:fs';
 import { beforeEach, expect, onTestFinished, test } from 'vitest';
+import { defined } from '../../src/lib/assert.ts';
 import { DISPUTE_TEXT } from '../../src/net/request-kinds.ts';
-import { copyFixture } from '../fixtures/copy.ts';
+import { readIdentity, writeIdentity } from '../../src/storage/data-directory.ts';
+import { NodeFileSystem } from '../../src/storage/fs.ts';
+import { copyFixture, describeDirectory } from '../fixtures/copy.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { runInProcess } from './fake-context.ts';
 import { CliProcess } from './processes.ts';
@@ -63,6 +66,44 @@ test('a restored cluster knows the addresses of its members, and takes one back 
   await startNode(data, 2, 3, '--join').waitForOutput(/n2 is on a new data directory/);
   expect(await runAt(1, 'member', 'remove', '2')).toMatchObject({ code: 0 });
   expect(await runAt(1, 'member', 'add', '2', describeMember(2).address)).toMatchObject({ code: 0 });
+  expect(await runAt(2, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
+});
+
+test('a first start with --join or with other ids changes nothing, and the corrected command works', async () => {
+  const data = await restore('restored', 3);
+  // The lock of a start changes the time of the node's folder itself.
+  const describeFiles = (): unknown => describeDirectory(`${data}/node-2`).slice(1);
+  const before = describeFiles();
+  const mistakes = [
+    [3, ['--join'], 'without --join, and with these ids in --id and --peers'],
+    [4, [], 'with exactly these ids, not with n1 n2 n3 n4'],
+    [2, [], 'with exactly these ids, not with n1 n2'],
+    [2, ['--peers', '7=127.0.0.1:1'], 'with exactly these ids, not with n1 n2 n7'],
+  ] as const;
+  for (const [nodeCount, args, remedy] of mistakes) {
+    const { exitStatus, err } = await startNode(data, 2, nodeCount, ...args).finished;
+    expect(err).toContain(`it was restored from a backup for n1 n2 n3, so start it ${remedy}`);
+    expect(exitStatus).toBe(1);
+    expect(describeFiles()).toEqual(before);
+  }
+
+  const [, secondNode] = [1, 2, 3].map((id) => startNode(data, id, 3));
+  for (const id of [1, 2, 3]) expect(await runAt(id, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
+
+  // After the first start, the directory knows its initial members, and the options no longer define them.
+  await secondNode?.stop('SIGTERM');
+  startNode(data, 2, 3, '--join');
+  expect(await runAt(2, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
+});
+
+test('a restored directory whose node.json names no voters starts', async () => {
+  const data = await restore('restored', 2);
+  const fs = new NodeFileSystem();
+  const identity = defined(readIdentity(fs, `${data}/node-2`), 'identity');
+  expect(identity.restoredVoters).toEqual([1, 2]);
+  writeIdentity(fs, `${data}/node-2`, { ...identity, restoredVoters: undefined });
+
+  for (const id of [1, 2]) startNode(data, id, 2);
   expect(await runAt(2, 'status', '--wait', '60s')).toMatchObject({ code: 0 });
 });
 
