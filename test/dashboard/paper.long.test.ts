@@ -89,6 +89,7 @@ describe('the screen reader', () => {
   test('names the algorithm, and offers no tour', async () => {
     const { demo, enterLine } = await startScreenReader('--data', temporaryDirectory());
     await enterLine('help', /^resume: /m);
+    await enterLine('tur', /There is no command/);
     await enterLine('status', /Acknowledged writes/);
     expect(demo.out).toMatch(/^A real cluster of 5 nodes is ready, and holds elections as in the Raft paper\./);
     expect(demo.out).not.toContain('tour');

@@ -67,7 +67,7 @@ describe('parseCommand()', () => {
 });
 
 function readHint(text: string): string {
-  const parsed = parseCommand(text, true);
+  const parsed = parseCommand(text, {});
   return parsed.kind === 'error' ? parsed.message : '';
 }
 
@@ -77,6 +77,8 @@ describe('the hint for a real cluster', () => {
     ['Leader N3', 'leader n3'],
     ['no leadr', 'no leader'],
     ['not leder n4', 'not leader n4'],
+    ['n2 leader', 'leader n2'],
+    ['term=3', 'term 3'],
     ['n2 crashes', 'n2 crashed'],
     ['write commited within 5s', 'write committed'],
   ])('corrects the spelling of "%s"', (condition, correction) => {
@@ -88,7 +90,7 @@ describe('the hint for a real cluster', () => {
     'new leader',
     'a leader',
     'one leader',
-    'n2 leader',
+    'term >= 3',
     'no candidate',
     'write uncommitted',
     'commit',
