@@ -11,8 +11,10 @@ import { encodeCommand } from '../../src/kv/command-codec.ts';
 import type { Command } from '../../src/kv/command.ts';
 import { operation } from '../../src/kv/operation-codec.ts';
 import { type Operation, type Put, type RangeQuery, createCas, createPut } from '../../src/kv/operation.ts';
+import { StateMachine } from '../../src/kv/state-machine.ts';
 import { defined } from '../../src/lib/assert.ts';
 import { generateProtoFile } from '../../src/lib/codec/protobuf-text.ts';
+import type { Field } from '../../src/lib/codec/schema-node.ts';
 import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { isObject } from '../../src/lib/validate.ts';
 import { clientItem } from '../../src/net/client-messages.ts';
@@ -30,13 +32,17 @@ import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
 import { encodeConfig } from '../../src/raft/membership.ts';
 import { toStatusDocument } from '../../src/server/json-lines/replies.ts';
 import { VirtualCluster } from '../../src/sim/virtual/virtual-cluster.ts';
+import { MemoryEngine } from '../../src/storage/memory-engine.ts';
 
 const PEER_ADVICE =
   'If an older node may ignore the new field, append it at the end of its message, with a default, and keep the version. ' +
   'After any other change, raise PROTOCOL_VERSION in net/peers/socket.ts, so that old and new nodes refuse each other.';
 const CLIENT_ADVICE =
   'Clients have no version to raise, and older ones must keep working. So only append: a field at the end of its ' +
-  'message, with a default, or a request with a new code.';
+  'message, with a default, or a request with a new code. Send a new kind of reply or a new enum value only in ' +
+  'response to such a request, because an older client cannot decode it.';
+const HASH_ADVICE =
+  'Nodes compare this hash, and one that differs stops. Raise PROTOCOL_VERSION in net/peers/socket.ts.';
 const LOG_ADVICE =
   'Clients send these bytes, nodes replicate them, and logs keep them. No field can be appended: add an operation with ' +
   'a new code instead, and raise PROTOCOL_VERSION in net/peers/socket.ts.';
@@ -53,9 +59,26 @@ function formatSamples(samples: Readonly<Record<string, Uint8Array | readonly Ui
     .join('');
 }
 
+/** A field with one of these has only the limits of its type. */
+const NO_LIMITS: ReadonlySet<string> = new Set(['{}', '{"min":0,"max":9007199254740991}', '{"max":4294967295}']);
+
+/** Lists what a .proto file leaves out, although a decoder enforces it. A number with a minimum of 1 is required. */
+function listLimits(field: Field, path: string): readonly string[] {
+  const limits = JSON.stringify(field, ['min', 'max', 'charsMax', 'isOpen']);
+  const lines = NO_LIMITS.has(limits) ? [] : [`${path} ${limits}\n`];
+  if (field.kind === 'optional') return listLimits(field.value, path);
+  if (field.kind === 'array') return [...lines, ...listLimits(field.item, `${path}[]`)];
+  if (field.kind === 'struct' || field.kind === 'variants') {
+    const members = Object.entries(field.kind === 'struct' ? field.fields : field.inner);
+    return members.flatMap(([name, member]) => listLimits(member, `${path}.${name}`));
+  }
+  return 'inner' in field && field.kind !== 'recursive' ? listLimits(field.inner, path) : lines;
+}
+
 test('the messages between nodes are as recorded', async () => {
   const schemaText = generateProtoFile('oxide_kv', 'Batch', batch);
   await expectRecorded('peers.proto', `// Protocol version ${PROTOCOL_VERSION}\n${schemaText}`, PEER_ADVICE);
+  await expectRecorded('peer-limits.txt', listLimits(batch, 'batch').join(''), PEER_ADVICE);
 
   const samples = { 'a batch with its prefix and checksum': encodeBatch([{ kind: 'scrub', id: 7 }]) };
   await expectRecorded('peer-frames.txt', formatSamples(samples), PEER_ADVICE);
@@ -64,6 +87,8 @@ test('the messages between nodes are as recorded', async () => {
 test('the requests, replies and events of the native client are as recorded', async () => {
   await expectRecorded('client-items.proto', generateProtoFile('oxide_kv', 'ClientItem', clientItem), CLIENT_ADVICE);
   await expectRecorded('node-items.proto', generateProtoFile('oxide_kv', 'NodeItem', nodeItem), CLIENT_ADVICE);
+  const limits = [...listLimits(clientItem, 'clientItem'), ...listLimits(nodeItem, 'nodeItem')];
+  await expectRecorded('client-limits.txt', limits.join(''), CLIENT_ADVICE);
 
   const samples = {
     'the headers of a call': encodeCallHeaders('blue'),
@@ -142,6 +167,23 @@ test('the commands, entries and configurations inside those messages are as reco
     }),
   };
   await expectRecorded('log-bytes.txt', formatSamples(samples), LOG_ADVICE);
+});
+
+test('the hashes of a state, which nodes compare, are as recorded', async () => {
+  const machine = new StateMachine(new MemoryEngine());
+  const operations: readonly Operation[] = [
+    { kind: 'leaseGrant', id: 9n, ttlSeconds: 60 },
+    { ...createPut('a', '1'), lease: 9n },
+    createPut('k', '2'),
+    OPERATIONS.deleteRange,
+    { kind: 'leaseClock', clockMs: 700, leaderAppliedIndex: 4 },
+    { kind: 'compact', revision: 3 },
+  ];
+  const lines = operations.map((each, i) => {
+    expect(machine.apply(i + 1, encodeCommand(createCommand(each)))).toMatchObject({ result: { kind: each.kind } });
+    return `after ${each.kind}: ${machine.stateHash()}\n`;
+  });
+  await expectRecorded('state-hashes.txt', lines.join(''), HASH_ADVICE);
 });
 
 /** Lists the fields of a JSON document, such as `raft.peers[].match`. */
