@@ -75,7 +75,7 @@ test('a first start with --join or with other ids changes nothing, and the corre
   const describeFiles = (): unknown => describeDirectory(`${data}/node-2`).slice(1);
   const before = describeFiles();
   const mistakes = [
-    [3, ['--join'], 'without --join, and with these ids in --id and --peers'],
+    [3, ['--join'], 'without --join, and name exactly these ids'],
     [4, [], 'with exactly these ids, not with n1 n2 n3 n4'],
     [2, [], 'with exactly these ids, not with n1 n2'],
     [2, ['--peers', '7=127.0.0.1:1'], 'with exactly these ids, not with n1 n2 n7'],
