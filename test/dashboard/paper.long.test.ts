@@ -59,10 +59,13 @@ describe('the dashboard', () => {
     await pressAndExpect(`:${fault}\r`, /of the load, \d+ elections/);
     await pressAndExpect(':set y 2\r', /set y 2 →/);
     await pollScreen(pty, 'twenty elections', (screen) => /of the load, [2-9]\d elections/.test(screen));
-    expect(pty.screen()).toMatch(/entries=\[\d+ y=2\]/);
+    // The leader may send the write in one AppendEntries with a write of the load.
+    expect(pty.screen(), pty.screen()).toMatch(/entries=\[(?:\d+ y=2|\d+ to \d+, with y=2 at \d+)\]/);
 
+    // The list begins with the cluster's first election, in which n5 may have been a candidate too.
     await pressAndExpect('e', /─ Events/);
-    expect(pty.screen().match(/n5 (?:election timeout|no winner)/g)).toHaveLength(1);
+    const [, eventsAfterFault = ''] = pty.screen().split(/›n5 is cut off|› +partition/);
+    expect(eventsAfterFault.match(/n5 (?:election timeout|no winner)/g), pty.screen()).toHaveLength(1);
   });
 });
 
