@@ -21,7 +21,8 @@ async function openDemo({ width, height }: Size, options = '') {
   const command = `node ${BIN} demo --paper --client-port ${await findFreePorts(5)} ${options}`;
   await pressAndExpect(`TMPDIR=${temporaryDirectory()} ${command}\r`, /HEALTHY/);
   const firstScreen = pty.screen();
-  await pressAndExpect('1mt', /HEALTHY +leader n1/);
+  // A transfer to the leader is refused with a notice, which could replace the notice of the next key.
+  if (!firstScreen.includes('leader n1')) await pressAndExpect('1mt', /HEALTHY +leader n1/);
   return { pty, firstScreen, pressAndExpect };
 }
 
