@@ -39,6 +39,11 @@ async function startDemo(...options: readonly string[]) {
   return { demo, enterLine };
 }
 
+/** Reads the terms in which n5 asks for votes. Its lane is the last, so its dot stands in front of the text. */
+function readRequestTerms(screen: string): readonly number[] {
+  return Array.from(screen.matchAll(/● +(?:lost: )?RequestVote term=(\d+)/g), ([, term]) => Number(term));
+}
+
 describe('the dashboard', () => {
   test('names the algorithm, offers no tour, and says when the leader has no majority', async () => {
     const { pty, firstScreen, pressAndExpect } = await openDemo({ width: 80, height: 24 }, '--transport tcp');
@@ -67,6 +72,17 @@ describe('the dashboard', () => {
     await pressAndExpect('e', /─ Events/);
     const [, eventsAfterFault = ''] = pty.screen().split(/›n5 is cut off|› +partition/);
     expect(eventsAfterFault.match(/n5 (?:election timeout|no winner)/g), pty.screen()).toHaveLength(1);
+  });
+
+  test('does not draw the counted elections when a thaw delivers their requests', async () => {
+    const { pty, pressAndExpect } = await openDemo({ width: 120, height: 30 });
+    await pressAndExpect('i4z', /n4 .* frozen/);
+    await pressAndExpect(':partition n1 n2 n3 | n4 n5\r', /of the load, 1\d elections/);
+    const countedTerm = Number(/n5 ◆ candidate +(\d+)/.exec(pty.screen())?.[1]) - 1;
+
+    pty.sendKeys('z');
+    await pollScreen(pty, 'a later election', (screen) => Math.max(...readRequestTerms(screen)) > countedTerm);
+    expect(readRequestTerms(pty.screen()), pty.screen()).not.toContain(countedTerm);
   });
 });
 

@@ -20,6 +20,11 @@ export class HopelessElections implements ElectionFilter {
    * that was shown. Their elections in later terms are only counted.
    */
   readonly #shownTerms = new Map<number, number>();
+  /**
+   * For each node, the term of its last election that was counted. This outlasts a repair, because a node that thaws
+   * then receives the requests of all the elections that it has missed.
+   */
+  readonly #countedTerms = new Map<number, number>();
 
   /** Listens to the events of the cluster for as long as the cluster exists. */
   constructor(cluster: ObservedCluster) {
@@ -50,15 +55,18 @@ export class HopelessElections implements ElectionFilter {
   #observe({ node, level, detail }: ClusterEvent): void {
     // A client's request is no event, so a write does not clear the terms.
     if (level === EVENT_LEVELS.action) this.#shownTerms.clear();
-    if (detail.kind !== 'role' || detail.to !== 'candidate' || this.#isCounted(node, detail.term)) return;
+    if (detail.kind !== 'role' || detail.to !== 'candidate') return;
 
-    if (this.#isHopeless(node)) this.#shownTerms.set(node, detail.term);
+    if (this.#isCounted(node, detail.term)) this.#countedTerms.set(node, detail.term);
+    else if (this.#isHopeless(node)) this.#shownTerms.set(node, detail.term);
     else this.#shownTerms.delete(node);
   }
 
   /** The present state decides, because a node that was still starting can join an election that began without hope. */
   #isCounted(candidate: number, term: number): boolean {
-    const isRepeated = term > (this.#shownTerms.get(candidate) ?? Infinity);
+    const shownTerm = this.#shownTerms.get(candidate) ?? Infinity;
+    const wasCounted = term !== shownTerm && term <= (this.#countedTerms.get(candidate) ?? 0);
+    const isRepeated = term > shownTerm || wasCounted;
     return isRepeated && this.#cluster.pause?.isPaused !== true && this.#isHopeless(candidate);
   }
 
