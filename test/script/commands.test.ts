@@ -79,6 +79,7 @@ describe('the hint for a real cluster', () => {
     ['not leder n4', 'not leader n4'],
     ['n2 leader', 'leader n2'],
     ['term=3', 'term 3'],
+    ['2 leaders', 'two leaders'],
     ['n2 crashes', 'n2 crashed'],
     ['write commited within 5s', 'write committed'],
   ])('corrects the spelling of "%s"', (condition, correction) => {
@@ -104,6 +105,10 @@ describe('the hint for a real cluster', () => {
         expect(parseCondition(example)).toMatchObject({ needsTrace: undefined });
       }
     }
+  });
+
+  test.each(['3 leaders', '1 leader', '0 leaders'])('does not take the count in "%s" for a node', (condition) => {
+    expect(readHint(`run until ${condition}`)).toContain('Examples:');
   });
 
   test('names a limit without its unit', () => {
