@@ -23,9 +23,11 @@ import {
   encodeCallHeaders,
   encodeClientItems,
   encodeNodeItems,
+  ITEMS_MAX,
   nodeItem,
 } from '../../src/net/grpc/client-stream.ts';
-import { batch, encodeBatch } from '../../src/net/peers/peer-messages.ts';
+import { batch, BATCH_ITEMS_MAX, encodeBatch } from '../../src/net/peers/peer-messages.ts';
+import { formatHandshake, PEER_STREAM_PATH } from '../../src/net/peers/peer-stream.ts';
 import { PROTOCOL_VERSION } from '../../src/net/peers/socket.ts';
 import { createErrorReply } from '../../src/net/protocol.ts';
 import { encodeEntries, makeEntry } from '../../src/raft/entry.ts';
@@ -78,16 +80,27 @@ function listLimits(field: Field, path: string): readonly string[] {
 test('the messages between nodes are as recorded', async () => {
   const schemaText = generateProtoFile('oxide_kv', 'Batch', batch);
   await expectRecorded('peers.proto', `// Protocol version ${PROTOCOL_VERSION}\n${schemaText}`, PEER_ADVICE);
-  await expectRecorded('peer-limits.txt', listLimits(batch, 'batch').join(''), PEER_ADVICE);
+  const limits = [...listLimits(batch, 'batch'), `items in a batch ${BATCH_ITEMS_MAX}\n`];
+  await expectRecorded('peer-limits.txt', limits.join(''), PEER_ADVICE);
 
   const samples = { 'a batch with its prefix and checksum': encodeBatch([{ kind: 'scrub', id: 7 }]) };
   await expectRecorded('peer-frames.txt', formatSamples(samples), PEER_ADVICE);
 });
 
+test('the handshake header never changes, because it tells nodes of any two versions whether they are compatible', () => {
+  const header = formatHandshake({ protocolVersion: 1, id: 2, runId: 3, version: '4.5.6' });
+  expect(header).toEqual({ name: 'oxide-kv-peer', value: '1 2 3 4.5.6' });
+  expect(PEER_STREAM_PATH).toBe('/oxide_kv.Peers/Stream');
+});
+
 test('the requests, replies and events of the native client are as recorded', async () => {
   await expectRecorded('client-items.proto', generateProtoFile('oxide_kv', 'ClientItem', clientItem), CLIENT_ADVICE);
   await expectRecorded('node-items.proto', generateProtoFile('oxide_kv', 'NodeItem', nodeItem), CLIENT_ADVICE);
-  const limits = [...listLimits(clientItem, 'clientItem'), ...listLimits(nodeItem, 'nodeItem')];
+  const limits = [
+    ...listLimits(clientItem, 'clientItem'),
+    ...listLimits(nodeItem, 'nodeItem'),
+    `items in a message ${ITEMS_MAX}\n`,
+  ];
   await expectRecorded('client-limits.txt', limits.join(''), CLIENT_ADVICE);
 
   const samples = {
@@ -186,10 +199,10 @@ test('the hashes of a state, which nodes compare, are as recorded', async () => 
   await expectRecorded('state-hashes.txt', lines.join(''), HASH_ADVICE);
 });
 
-/** Lists the fields of a JSON document, such as `raft.peers[].match`. */
+/** Lists the fields of a JSON document with their types, such as `raft.peers[].match: number`. */
 function listFields(value: unknown, path: string): readonly string[] {
   if (Array.isArray(value)) return [path, ...value.flatMap((item) => listFields(item, `${path}[]`))];
-  if (!isObject(value)) return [path];
+  if (!isObject(value)) return [`${path}: ${value === null ? 'null' : typeof value}`];
   return Object.entries(value).flatMap(([name, field]) => listFields(field, `${path}.${name}`));
 }
 
