@@ -147,6 +147,25 @@ describe('a node that has not caught up yet', () => {
   });
 });
 
+async function startWithSuccessor() {
+  const fixture = await start({ timeoutOrder: [1, 2], extensions: [] });
+  expect((await fixture.play('isolate n1'))?.text).toContain('n2 took over');
+  return fixture;
+}
+
+describe('a deposed leader that comes back into view', () => {
+  test('does not make a short freeze of its successor look like an election', async () => {
+    const { play } = await startWithSuccessor();
+    expect((await play('freeze n2', 20, 'thaw n2'))?.text).toMatch(/^Leader n2 froze and thawed\. n2 still leads\./);
+  });
+
+  test('is not the one from which the next leader takes over', async () => {
+    const { play } = await startWithSuccessor();
+    expect((await play('crash n2'))?.text).toContain('n1 leads, but has no working majority');
+    expect((await play('restart n2'))?.text).toMatch(/^n2 restarted\. n[23] was elected in/);
+  });
+});
+
 test('a disk that fails is one fault', async () => {
   const { play } = await start();
   expect((await play('disk n2 failing', 'set x 4'))?.text).toMatch(/^n2 got a failing disk and stopped\. /);

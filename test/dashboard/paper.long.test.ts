@@ -127,6 +127,14 @@ describe('the screen reader', () => {
     for (let step = 0; step < 2; step++) await enterLine('step', /^n5 no winner in term/m);
   });
 
+  test('says that a read waits for a step if only a deposed leader is left', async () => {
+    const { enterLine } = await startScreenReader();
+    await enterLine('isolate leader', /took over/);
+    await enterLine('pause', /pause: done/);
+    await enterLine('crash leader', /crash leader: done/);
+    await enterLine('get a', /^get a: The cluster is paused/m);
+  });
+
   test('speaks every election of a node that reaches a majority', async () => {
     const { enterLine, countElectionsAfter } = await startScreenReader();
     await countElectionsAfter('isolate n5');

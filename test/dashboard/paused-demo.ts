@@ -25,8 +25,8 @@ export class PausedDemo {
   }
 
   /** Resolves when the cluster is at rest and paused. It stops when the test ends. */
-  static async start(options: ClusterOptions): Promise<PausedDemo> {
-    const demo = new PausedDemo(await Cluster.start({ heartbeatMs: 100, electionMs: 500, ...options }, 'demo'));
+  static async start(options: ClusterOptions, mode: 'demo' | 'paperDemo' = 'demo'): Promise<PausedDemo> {
+    const demo = new PausedDemo(await Cluster.start({ heartbeatMs: 100, electionMs: 500, ...options }, mode));
     onTestFinished(async () => {
       await demo.runner.executor.close();
       await demo.cluster.stop();
