@@ -1,8 +1,10 @@
 /**
- * Sends every hotkey and command to real clusters in random order, and checks that the dashboard shows only what is
- * true. Each frame must obey the rules in oracle/frame-rules.ts. After each action, the screen must come to agree with
- * independent sources (oracle/sources.ts). That includes the outcome line, whose writes the test reads back for itself
- * (oracle/outcome.ts).
+ * Sends every hotkey and command to the demo's clusters in random order, and checks that the dashboard shows only what
+ * is true. Each frame must obey the rules in oracle/frame-rules.ts. After each action, the screen must come to agree
+ * with independent sources (oracle/sources.ts). That includes the outcome line, whose writes the test reads back for
+ * itself (oracle/outcome.ts).
+ *
+ * The episodes alternate between `demo` and `demo --paper`, and the next seed swaps their modes.
  *
  * A seed determines the clusters, the order of the inputs and the random choices, but not the timing of the threads.
  * `SEED=7` in the environment runs that seed, and `EVERYTHING=1` runs eight seeds instead of one.
@@ -86,9 +88,7 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
   async 'an isolated node misses writes'(episode, _, followers) {
     await episode.press([`${at(followers, 0)}`, 'x']);
     await episode.type('set apple missed');
-    await episode.awaitSituation('a write', ({ nodes }) =>
-      nodes.some(({ keyValues }) => keyValues?.get('apple')?.value === 'missed'),
-    );
+    await episode.awaitSituation('a write', hasMissedWrite);
   },
   async 'the leader is removed'(episode, leader) {
     await episode.type('add learner');
@@ -104,12 +104,28 @@ const OPENINGS: Readonly<Record<string, Opening>> = {
   },
 };
 
+/** These openings need `--paper`, because check-quorum makes a leader step down when it is cut off. */
+const PAPER_OPENINGS: Readonly<Record<string, Opening>> = {
+  async 'a deposed leader outlives its successor'(episode, leader) {
+    await episode.press([`${leader}`, 'p']);
+    await episode.awaitSituation('a successor', (now) => (findLeader(now)?.id ?? leader) !== leader);
+    await episode.type('set apple missed');
+    await episode.awaitSituation('a write', hasMissedWrite);
+    await episode.press(['l', 'c']);
+  },
+};
+
+function hasMissedWrite({ nodes }: Observation): boolean {
+  return nodes.some(({ keyValues }) => keyValues?.get('apple')?.value === 'missed');
+}
+
 function hasLeader(observation: Observation): boolean {
   return findLeader(observation) !== undefined;
 }
 
-function chooseOptions(random: Random): EpisodeOptions {
+function chooseOptions(random: Random, mode: EpisodeOptions['mode']): EpisodeOptions {
   return {
+    mode,
     nodes: random.pick([3, 3, 4, 5]),
     engine: random.pick(['memory', 'lsm'] as const),
     transport: random.pick(['channel', 'channel', 'tcp'] as const),
@@ -157,15 +173,17 @@ async function listAllInputs(options: EpisodeOptions): Promise<readonly Input[]>
 test.for(SEEDS)('the dashboard shows only what is true, with seed %i', { timeout: 600_000 }, async (seed) => {
   const random = new Random(seed);
   const counters: Counters = new Map();
-  const inputs = await listAllInputs(chooseOptions(random));
+  const inputs = await listAllInputs(chooseOptions(random, 'demo'));
   const hotkeyNames = HOTKEYS.map(({ key }) => `key ${key}`);
   expect(inputs.map(({ name }) => name)).toEqual(expect.arrayContaining(hotkeyNames));
 
   // The inputs are dealt to the episodes like cards, so that each is used.
   const deck = random.toShuffled(inputs).toSorted((a, b) => Number(a.isEffective) - Number(b.isEffective));
-  const plans = Object.entries(OPENINGS).map(([name, opening], position, { length }) => {
+  const plans = Object.entries({ ...OPENINGS, ...PAPER_OPENINGS }).map(([name, opening], position, { length }) => {
     const hand = random.toShuffled(deck.filter((_, card) => card % length === position));
-    return { name, opening, hand, options: chooseOptions(random), choices: random.fork(name) };
+    const followsPaper = name in PAPER_OPENINGS || (position + seed) % 2 === 0;
+    const options = chooseOptions(random, followsPaper ? 'paperDemo' : 'demo');
+    return { name, opening, hand, options, choices: random.fork(name) };
   });
   const failures: string[] = [];
   const abandonedComparisons: string[] = [];
