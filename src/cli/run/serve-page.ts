@@ -4,6 +4,7 @@ import { Option } from '@commander-js/extra-typings';
 import { renderUnicodeCompact } from 'uqr';
 import { isLoopbackUrl } from '../../learn/lessons/classroom.ts';
 import { PageServer } from '../../learn/web/server/page-server.ts';
+import { getErrorMessage } from '../../lib/errors.ts';
 import type { Context } from '../command.ts';
 import { EXIT, awaitStart } from '../failure.ts';
 import { openBrowser } from '../io/open-browser.ts';
@@ -34,13 +35,17 @@ export async function servePage(
   context: Context,
   fragment?: string,
 ): Promise<number> {
-  const { out } = context;
+  const { out, err } = context;
   const host = parseHost(flags.host, 'Option --host');
   const { port, name: nameOption } = flags;
   const isUrl = nameOption !== undefined && /^https?:\/\/[^#]+$/.test(nameOption) && URL.canParse(nameOption);
   const name = nameOption === undefined || isUrl ? nameOption : parseHost(nameOption, 'Option --name');
 
-  const server = await awaitStart(PageServer.start({ host, port, name, fragment }));
+  const onFirstError = (error: unknown): void => {
+    err.line(`Warning: a request has failed: ${getErrorMessage(error)}`);
+    err.line('The server keeps running, and prints no further failures.');
+  };
+  const server = await awaitStart(PageServer.start({ host, port, name, fragment, onFirstError }));
   const { stopped, release } = watchForStop(context);
   try {
     const { studentUrl, urls } = server;

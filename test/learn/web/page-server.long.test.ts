@@ -6,7 +6,7 @@ import { type IncomingMessage, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { hostname } from 'node:os';
 import { text } from 'node:stream/consumers';
-import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import { Classroom, STUDENTS_MAX, encodeReport, parseReport } from '../../../src/learn/lessons/classroom.ts';
 import { LESSONS_BY_NAME } from '../../../src/learn/lessons/lesson-names.ts';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
@@ -238,6 +238,38 @@ test('when the classroom is full, an IP address that registers many fake student
 });
 
 /** Restarts the server with limits that are low enough for a test to reach. */
+test('rejects a host or a view that is no URL, although an optimized URL.canParse would accept it', async () => {
+  const canParse = vi.spyOn(URL, 'canParse').mockReturnValue(true);
+  onTestFinished(() => canParse.mockRestore());
+  expect(await getStatus('GET', '', { Host: '\xc3\x80' })).toBe(403);
+  const view = encodeURIComponent('http://\xc3\x80');
+  expect(await readSummary(`&view=${view}`)).toMatchObject({ join: { url: server.studentUrl } });
+});
+
+test('an exception costs only its own request, and only the first one is reported', async () => {
+  const errors: unknown[] = [];
+  await server.close();
+  server = await PageServer.start({ host: '127.0.0.1', port: 0, onFirstError: (error) => errors.push(error) });
+  await put(`report?student=${ANN}&answer=${SECTION_NAME}:${FIRST_CHOICE}`);
+  const getState = vi.spyOn(Classroom.prototype, 'getState');
+  onTestFinished(() => getState.mockRestore());
+
+  const error = new Error('injected');
+  const fail = (): never => {
+    throw error;
+  };
+  getState.mockImplementationOnce(fail);
+  expect(await getStatus('PUT', `report?student=${BEN}`)).toBe(500);
+  expect(await getStatus('PUT', `report?student=${BEN}`)).toBe(200);
+
+  // This state throws when it is serialized, which is too late for another status.
+  getState.mockReturnValueOnce(Object.assign(new Classroom().getState(BEN), { toJSON: fail }));
+  await expect(getStatus('PUT', `report?student=${BEN}`)).rejects.toThrow('socket hang up');
+
+  expect(await readSummary()).toMatchObject({ voteCountByLesson: { [SECTION_NAME]: 1 } });
+  expect(errors).toEqual([error]);
+});
+
 async function restartWith(limits: Parameters<typeof PageServer.start>[1]): Promise<void> {
   await server.close();
   server = await PageServer.start({ host: '127.0.0.1', port: 0 }, limits);
