@@ -44,6 +44,15 @@ test.each([
   await expect(runCommands(cluster, `run until leader; ${source}`)).rejects.toThrow(expectedMessage);
 });
 
+test.each(['timeout n2', 'crash n3; timeout n2'])(
+  'rejects "%s" at time 0, with a remedy that works',
+  async (source) => {
+    const cluster = await startCluster({ nodes: 3, seed: 1, extensions: [] });
+    await expect(runCommands(cluster, source)).rejects.toThrow('Begin with "run 20ms"');
+    await runCommands(cluster, 'run 20ms; timeout n2; run until leader; expect leader n2 in term 1');
+  },
+);
+
 const ignore = (): void => undefined;
 
 test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, with 200 seeds', LONG, () => {
