@@ -20,6 +20,22 @@ test('the supervisor lets the result of a call be garbage-collected while the no
   });
 });
 
+test('a thread that has ended with an unanswered call is garbage-collected', async () => {
+  const threadRefs: WeakRef<threads.Worker>[] = [];
+  process.once('worker', (thread) => threadRefs.push(new WeakRef(thread)));
+  const cluster = await startCluster({ nodes: 1 });
+  const threadRef = defined(threadRefs[0], 'a thread');
+
+  // The thread blocks inside the call that tells it to freeze.
+  cluster.node(1).freeze();
+  await cluster.node(1).crash();
+  await cluster.node(1).restart();
+  await until('the thread is garbage-collected', () => {
+    collectGarbage();
+    return threadRef.deref() === undefined;
+  });
+});
+
 test('overlapping restart() calls start only one thread and emit one restart event', async () => {
   const cluster = await startCluster({ nodes: 1 });
   const node = cluster.node(1);
