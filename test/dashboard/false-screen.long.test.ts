@@ -158,6 +158,8 @@ async function playEpisode(
   for (const { chooseKeys, isEffective } of inputs) {
     await episode.press(chooseKeys(episode.screen, random), isEffective);
     if (!isEffective) continue;
+    // A pause refuses changes of members and repairs, so it should not last for the rest of the episode.
+    if (episode.screen.summary.pause !== undefined && random.chance(0.3)) await episode.type('resume');
     // Without repairs, most inputs would meet a cluster that can do nothing.
     if (episode.screen.header.leader === 0 && random.chance(0.5)) await episode.type('reset');
     if (random.chance(0.3)) await episode.writeFromOutside(`${random.pick(USER_KEYS)}2`, `w${random.uint32()}`);
