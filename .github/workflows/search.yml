@@ -12,12 +12,19 @@ permissions:
 jobs:
   search:
     runs-on: ubuntu-latest
+    # The gate runs as root on Debian 12. .ci/README.md explains the image and its options.
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --init --privileged --shm-size=2g
+      env:
+        LANG: C.UTF-8
     timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
         shard: [1, 2, 3, 4, 5, 6]
     steps:
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:

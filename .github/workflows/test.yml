@@ -51,6 +51,12 @@ jobs:
 
   gate:
     runs-on: ubuntu-latest
+    # The gate runs as root on Debian 12. .ci/README.md explains the image and its options.
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --init --privileged --shm-size=2g
+      env:
+        LANG: C.UTF-8
     timeout-minutes: 60
     strategy:
       fail-fast: false
@@ -59,6 +65,7 @@ jobs:
         # `long I/N` passes --shard=I/N to Vitest, so each I from 1 to N must be listed.
         part: [quick, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
