@@ -53,6 +53,12 @@ test.each(['timeout n2', 'crash n3; timeout n2'])(
   },
 );
 
+test('a single node has nobody to greet, and may time out at time 0', async () => {
+  const cluster = await startCluster({ nodes: 1, seed: 1 });
+  await runCommands(cluster, 'timeout n1; run 20ms');
+  expect(listRoles(cluster)).toEqual(['leader 1']);
+});
+
 const ignore = (): void => undefined;
 
 test('the nodes listed in `timeoutOrder` lead terms 1, 2 and 3 in that order, with 200 seeds', LONG, () => {
