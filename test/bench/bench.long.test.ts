@@ -51,11 +51,11 @@ test(
     expect(
       comparison.match(/per second +\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm)
         ?.length,
-    ).toBeGreaterThanOrEqual(17);
+    ).toBeGreaterThanOrEqual(18);
     // A CPU time may be too short to measure, and then has no ratio.
-    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(31);
+    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
     expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
-    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(80);
+    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(84);
     expect(details).toContain('YCSB C (reads), 1,200 keys of 1 KB, p99 in ms');
     expect(readdirSync(data)).toEqual([]);
   },

@@ -203,25 +203,21 @@ const LARGE_SUITE: Suite = {
   ],
 };
 
-const WATCH_SUITE: Suite = {
-  preparations: [],
-  workloads: [
-    {
-      name: 'watch',
-      label: 'puts of 10 KB, each delivered to 1,000 watchers',
-      count: 15,
-      clients: 1,
-      connections: 100,
-      isSpread: true,
-      open: (client) => client.watch('watched', 10),
-      run: (client, { allClients }) =>
-        Promise.all([
-          client.put('watched', JSON_TEXT.slice(0, 10_000)),
-          ...allClients.map((watcher) => watcher.readWatches(10_000)),
-        ]),
-    },
-  ],
-};
+/** All watchers watch one key. The next put waits until each of them has received the value. */
+function createWatchSuite(name: string, size: string, value: string, count: number): Suite {
+  const workload: Workload = {
+    name,
+    label: `puts of ${size}, each delivered to 1,000 watchers`,
+    count,
+    clients: 1,
+    connections: 100,
+    isSpread: true,
+    open: (client) => client.watch('watched', 10),
+    run: (client, { allClients }) =>
+      Promise.all([client.put('watched', value), ...allClients.map((watcher) => watcher.readWatches(value.length))]),
+  };
+  return { preparations: [], workloads: [workload] };
+}
 
 /** The earlier holders and jobs are written in bulk. Neither store compacts their tombstones during a run. */
 async function leaveTombstones(client: LoadClient, keys: readonly string[]): Promise<void> {
@@ -294,7 +290,8 @@ export function listSuites(keysMax: number = YCSB_KEYS): readonly Suite[] {
     ...createYcsbSuites(Math.min(keysMax, YCSB_KEYS)),
     SMALL_SUITE,
     LARGE_SUITE,
-    WATCH_SUITE,
+    createWatchSuite('watch', '10 KB', JSON_TEXT.slice(0, 10_000), 15),
+    createWatchSuite('watch-small', '256 bytes', BINARY.slice(0, 256), 60),
     LOCK_SUITE,
     // Each lock takes three writes.
     createRestartSuite('restart-locks', '400 locks', { count: 400, clients: 1, run: passOldLock }),
