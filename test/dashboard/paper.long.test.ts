@@ -9,6 +9,8 @@ import { openPty, pollScreen, PROMPT } from '../support/pty.ts';
 
 /** Starts the demo in a terminal, and makes n1 the leader. */
 async function openDemo({ width, height }: Size, options = '') {
+  // The directory comes first, so that it is removed only after the terminal has been closed.
+  const folder = temporaryDirectory();
   const pty = openPty();
   onTestFinished(() => pty.close());
   const pressAndExpect = async (keys: string, effect: RegExp): Promise<void> => {
@@ -19,7 +21,7 @@ async function openDemo({ width, height }: Size, options = '') {
   await pollScreen(pty, 'the shell', (screen) => screen.includes(PROMPT));
   pty.resize(width, height);
   const command = `node ${BIN} demo --paper --client-port ${await findFreePorts(5)} ${options}`;
-  await pressAndExpect(`TMPDIR=${temporaryDirectory()} ${command}\r`, /HEALTHY/);
+  await pressAndExpect(`TMPDIR=${folder} ${command}\r`, /HEALTHY/);
   const firstScreen = pty.screen();
   // A transfer to the leader is refused with a notice, which could replace the notice of the next key.
   if (!firstScreen.includes('leader n1')) await pressAndExpect('1mt', /HEALTHY +leader n1/);
