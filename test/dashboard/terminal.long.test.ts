@@ -179,9 +179,18 @@ test('resizing redraws the dashboard and keeps the scrollback, and a terminal th
   await expect.poll(() => pty.history()).toContain('1001\n1002');
 });
 
-test('the signal of a resize draws the screen again, even if the size is the same by then', async () => {
+/**
+ * Returns the path of the terminal. The dashboard draws all its lines again just after its first frame, which would
+ * undo a test's erasing of the screen. That is over once the load has made a few writes.
+ */
+async function startSettledDashboard(): Promise<string> {
   await startDashboard('', 'tty > tty;');
-  const ttyPath = readFileSync(join(folder, 'tty'), 'utf8').trim();
+  await waitForScreen(/ (?:[3-9]|\d\d+) writes acknowledged/);
+  return readFileSync(join(folder, 'tty'), 'utf8').trim();
+}
+
+test('the signal of a resize draws the screen again, even if the size is the same by then', async () => {
+  const ttyPath = await startSettledDashboard();
   writeFileSync(ttyPath, '\u001b[2J');
   await expect.poll(() => pty.screen()).not.toContain('quit');
   execFileSync('pkill', ['-WINCH', '-t', ttyPath.replace('/dev/', '')]);
@@ -189,8 +198,7 @@ test('the signal of a resize draws the screen again, even if the size is the sam
 });
 
 test('Ctrl-L draws an erased screen again, in every view', async () => {
-  await startDashboard('', 'tty > tty;');
-  const ttyPath = readFileSync(join(folder, 'tty'), 'utf8').trim();
+  const ttyPath = await startSettledDashboard();
   for (const [key, view] of [
     ['1', /HEALTHY[^]*Keyspace[^]*quit/],
     ['?', /HEALTHY[^]*Help.*Ctrl-L redraw/],
