@@ -6,9 +6,10 @@
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, test } from 'vitest';
+import { afterAll, onTestFinished, test } from 'vitest';
 import { type Cluster, type ClusterClient, connect } from '../../src/index.ts';
 import { CliProcess } from '../cli/processes.ts';
+import { temporaryDirectory } from './directories.ts';
 import { findFreePorts } from './ports.ts';
 import { requirePrograms } from './requirements.ts';
 
@@ -88,4 +89,15 @@ export function startEtcd(directory: string, port: number): CliProcess {
   };
   const args = Object.entries(options).map(([name, value]) => `--${name}=${value}`);
   return new CliProcess(args, { program: 'etcd' });
+}
+
+/** Starts an empty etcd that stops when the test ends, and returns its `HOST:PORT` once it responds. */
+export async function startEtcdForTest(): Promise<string> {
+  const port = await findFreePorts(2);
+  const etcd = startEtcd(join(temporaryDirectory(), 'etcd'), port);
+  onTestFinished(async () => void (await etcd.stop('SIGKILL')));
+
+  const address = `127.0.0.1:${port}`;
+  await (await connect(`etcd://${address}`)).close();
+  return address;
 }

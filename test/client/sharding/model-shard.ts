@@ -32,7 +32,7 @@ export class ModelShard {
     this.#hasChanged = false;
     const result = this.#execute(resolvedTxn);
     if (this.#hasChanged) this.revision += 1;
-    return result;
+    return { ...result, revision: this.revision };
   }
 
   /** Deletes a key as the expiry of its lease would. */
