@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import type { ReadProgress } from '../../../src/cli/offline/report.ts';
 import { BackupRestorer } from '../../../src/cli/offline/restore.ts';
-import { encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
+import { type EtcdLease, encodeLeaseRow, encodeVersionRow } from '../../../src/kv/etcd-rows.ts';
 import type { KeyValue, Query, QueryResult } from '../../../src/kv/operation.ts';
 import { concatBytes, toLatin1, encodeUtf8 } from '../../../src/lib/bytes.ts';
 import { CrashFileSystem } from '../../../src/sim/engine/disk.ts';
@@ -56,7 +56,7 @@ export const KEY_VALUES = [
  * Builds a backup in the format of `snapshot save`. Besides `keyValues`, it holds an older version of a key and a
  * deleted key.
  */
-export function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
+export function buildEtcdBackup(keyValues: readonly KeyValue[], otherLeases: readonly EtcdLease[] = []): Uint8Array {
   const defaults = { subRevision: 0, lease: 0n, value: 'old' };
   const versions: Version[] = [
     { ...defaults, key: 'apple', revision: 3, createRevision: 3, version: 1 },
@@ -72,14 +72,14 @@ export function buildEtcdBackup(keyValues: readonly KeyValue[]): Uint8Array {
       value: toLatin1(value),
     })),
   ];
-  const lease = { id: LOW_ID, ttlSeconds: 60, remainingSeconds: 42 };
+  const lease = { id: LOW_ID, ttlSeconds: 60, remainingSeconds: 42, isSingleKey: false };
   return encodeWithChecksum([
     { name: 'auth', keyValues: () => [{ key: encodeUtf8('authEnabled'), value: Uint8Array.of(1) }] },
     {
       name: 'key',
-      keyValues: () => versions.toSorted(compareRevisions).map((version) => encodeVersionRow(version, true)),
+      keyValues: () => versions.toSorted(compareRevisions).map((version) => encodeVersionRow(version, false)),
     },
-    { name: 'lease', keyValues: () => [encodeLeaseRow(lease)] },
+    { name: 'lease', keyValues: () => [...otherLeases, lease].map(encodeLeaseRow) },
   ]);
 }
 

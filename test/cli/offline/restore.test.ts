@@ -106,6 +106,23 @@ describe.each(['memory', 'lsm'] as const)('a backup restored with engine %s', (e
   });
 });
 
+test.each([
+  ['becomes a single-key lease', 2n ** 62n + 1n, 1, -(2n ** 62n) - 1n],
+  ['stays regular without a key', 2n ** 62n + 1n, 0, 2n ** 62n + 1n],
+  ['stays regular with two keys', 2n ** 62n + 1n, 2, 2n ** 62n + 1n],
+  ['stays regular if no single-key lease has such an id', 2n ** 62n, 1, 2n ** 62n],
+  ['stays regular if another lease has its former id', -LOW_ID, 1, -LOW_ID],
+])('a lease that the backup marks as single-key %s', (_name, id, keyCount, restoredId) => {
+  const keyValues = ['a', 'b'].slice(0, keyCount).map((key) => createKeyValue(key, '', 5, { lease: id }));
+  const fs = createDisk(buildEtcdBackup(keyValues, [{ id, ttlSeconds: 60, remainingSeconds: 0, isSingleKey: true }]));
+  restore(fs, 'memory');
+  const solo = startNode(fs, 'memory');
+  expect(runQuery(solo, { kind: 'leases' })).toMatchObject({ ids: [LOW_ID, restoredId] });
+
+  putKey(solo);
+  expect(runQuery(solo, { kind: 'leases' })).toMatchObject({ ids: restoredId < 0n ? [LOW_ID] : [LOW_ID, id] });
+});
+
 test('two stores restored from one backup share no revision, and each rejects a watch from a revision of the other', () => {
   const [first, second] = [RESTORE_TIME_MS, RESTORE_TIME_MS + 2].map((epochMs) => {
     const fs = createDisk(buildEtcdBackup(KEY_VALUES));

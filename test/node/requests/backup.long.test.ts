@@ -121,6 +121,27 @@ describe.each(STORES)('a backup of the $kind engine', (storage) => {
     expect(leaseIds).toEqual(expect.arrayContaining([...ids, versions.at(-4)?.lease]));
   });
 
+  test('keeps the remaining time of a key that is set again after the backup has begun', () => {
+    const { network, write } = startWithHistory(storage);
+    network.run(10_000);
+    const backup = network.host(1).runningNode.openBackup();
+    write(createPut('for a while', 'for good'));
+
+    const file = readBackup(backup);
+    const version = Array.from(file.readBucket('key'), decodeVersionRow).find(({ key }) => key === 'for a while');
+    const lease = Array.from(file.readBucket('lease'), decodeLeaseRow).find(({ id }) => id === version?.lease);
+    expect(lease).toMatchObject({ isSingleKey: true, remainingSeconds: expect.toBeOneOf([51, 52]) });
+  });
+
+  test('prefers a regular lease to the single-key lease that would get its id', () => {
+    const { network, write } = startWithHistory(storage);
+    const readLeases = () =>
+      Array.from(readBackup(network.host(1).runningNode.openBackup()).readBucket('lease'), decodeLeaseRow);
+    const id = readLeases().find(({ isSingleKey }) => isSingleKey)?.id ?? expect.fail('No single-key lease');
+    write({ kind: 'leaseGrant', id, ttlSeconds: 900 });
+    expect(readLeases().filter((lease) => lease.id === id)).toMatchObject([{ ttlSeconds: 900, isSingleKey: false }]);
+  });
+
   test('contains the leases with their remaining time, and the compacted revision', () => {
     const { network, write } = startWithHistory(storage);
     write({ kind: 'compact', revision: 120 });

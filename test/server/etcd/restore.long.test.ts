@@ -1,14 +1,16 @@
 /** A snapshot from `etcdctl snapshot save` can be restored into a real etcd, which then gives the same responses. */
 
 import { join } from 'node:path';
-import { expect, test } from 'vitest';
-import { Cluster } from '../../../src/index.ts';
+import { expect, onTestFinished, test } from 'vitest';
+import { Cluster, connect } from '../../../src/index.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { runInProcess } from '../../cli/fake-context.ts';
 import { CliProcess } from '../../cli/processes.ts';
+import { startCluster } from '../../cluster/support.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { requirePrograms } from '../../support/requirements.ts';
+import { startEtcd } from '../../support/transports.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { callMethod, base64 as b64, asFields } from './placeholders.ts';
 
@@ -96,6 +98,31 @@ test.each(['memory', 'lsm'] as const)(
     await Promise.all([etcd.stop('SIGKILL'), cluster.stop()]);
   },
 );
+
+async function expectSession(endpoint: string): Promise<void> {
+  const { out } = await runInProcess(['export', '-', '-e', endpoint]);
+  expect(JSON.parse(out)).toEqual({ key: 'session', value: 'ann', ttlMs: expect.closeTo(3_600_000, -6) });
+}
+
+test('a key with its own lease keeps its time in a real etcd, and on the way back', needsEtcd, async () => {
+  const folder = temporaryDirectory();
+  const original = await startCluster({ nodes: 1, clientPorts: true });
+  await original.client().set('session', 'ann', { ttlMs: 3_600_000 });
+
+  // The row of this lease has a field that etcd does not know.
+  await etcdctl('--endpoints', original.node(1).client, 'snapshot', 'save', join(folder, 'ours.db'));
+  await etcdctl('snapshot', 'restore', join(folder, 'ours.db'), '--data-dir', join(folder, 'etcd'));
+  const port = await findFreePorts(2);
+  const etcd = startEtcd(join(folder, 'etcd'), port);
+  onTestFinished(async () => void (await etcd.stop('SIGKILL')));
+  await (await connect(`etcd://127.0.0.1:${port}`)).close();
+  await expectSession(`etcd://127.0.0.1:${port}`);
+
+  const dataDir = join(folder, 'restored');
+  await etcdctl('--endpoints', `127.0.0.1:${port}`, 'snapshot', 'save', join(folder, 'theirs.db'));
+  await runInProcess(['snapshot', 'restore', join(folder, 'theirs.db'), '--data', dataDir, '--nodes', '1']);
+  await expectSession((await startCluster({ nodes: 1, clientPorts: true, dataDir })).node(1).client);
+});
 
 test('a cluster can be restored from the database file of a stopped etcd', needsEtcd, async () => {
   const folder = temporaryDirectory();
