@@ -1,0 +1,136 @@
+/** Tests that `oxide-kv import` refuses a file that cannot succeed, and reports success only for a whole import. */
+
+import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { run } from '../../../src/cli/main.ts';
+import { StoreClient } from '../../../src/client/store-client.ts';
+import { LEASES_MAX } from '../../../src/kv/operation.ts';
+import { LIMITS } from '../../../src/net/protocol.ts';
+import { startCluster } from '../../cluster/support.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
+import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
+
+/** Nothing listens at these endpoints, because the check asks the store nothing. */
+const ONE_CLUSTER = '127.0.0.1:1';
+const TWO_SHARDS = '127.0.0.1:1+127.0.0.1:2';
+
+const formatLine = (key: string, value: string, ttlMs?: number): string => `${JSON.stringify({ key, value, ttlMs })}\n`;
+
+function formatLines(prefix: string, count: number, ttlMs?: number): string {
+  return Array.from({ length: count }, (_, i) => formatLine(prefix + i, '', ttlMs)).join('');
+}
+
+function runImport(endpoint: string, stdin: string, ...options: readonly string[]): Promise<CommandResult> {
+  return runInProcess(['import', '-', '-e', endpoint, ...options], { stdin });
+}
+
+describe('the check of the leases', () => {
+  const fullCluster = formatLines('{a}', LEASES_MAX, 60_000);
+  const oneMore = formatLine('{a}more', '', 60_000);
+
+  test.each([
+    ['one cluster', ONE_CLUSTER, fullCluster + oneMore],
+    ['one of two shards', TWO_SHARDS, fullCluster + oneMore],
+    ['one cluster, until a later line', ONE_CLUSTER, fullCluster + oneMore + formatLine('{a}0', '')],
+  ])('refuses one expiring key too many for %s', async (_name, endpoint, lines) => {
+    expect(await runImport(endpoint, lines)).toEqual({
+      code: 1,
+      out: '',
+      err: 'oxide-kv: Cannot import, nothing was set: line 100001: one cluster can hold at most 100,000 keys with "ttlMs"\n',
+    });
+  });
+
+  const spareLines = [
+    formatLine('{a}0', 'again', 60_000),
+    formatLine('{a}permanent', ''),
+    formatLine('{a}1', 'made permanent'),
+    oneMore,
+  ];
+  test.each([
+    ['keys that are repeated or permanent', ONE_CLUSTER, fullCluster + spareLines.join(''), []],
+    ['internal keys', ONE_CLUSTER, fullCluster + formatLine('\0queue\0job', '', 60_000), []],
+    ['keys outside the prefix', ONE_CLUSTER, fullCluster + formatLine('b', '', 60_000), ['--prefix', '{a}']],
+    ['keys on another shard', TWO_SHARDS, formatLines('', 1.2 * LEASES_MAX, 60_000), []],
+    ['keys for etcd', `etcd://${ONE_CLUSTER}`, fullCluster + oneMore, []],
+  ])('does not count %s', async (_name, endpoint, lines, options) => {
+    expect(await runImport(endpoint, lines, '--dry-run', ...options)).toMatchObject({ code: 0, err: '' });
+  });
+});
+
+test.each([1, 2])('the check accepts exactly the sizes that %d clusters can store', async (clusterCount) => {
+  const addresses: string[] = [];
+  for (let i = 0; i < clusterCount; i++) {
+    addresses.push((await startCluster({ nodes: 1, clientPorts: true })).node(1).client);
+  }
+  const endpoint = addresses.join('+');
+  const key = 'k'.repeat(200);
+  const formatFile = (bytes: number): string => formatLine('small', '') + formatLine(key, 'x'.repeat(bytes), 60_000);
+
+  let [acceptedBytes, refusedBytes] = [LIMITS.requestBytesMax - 2048, LIMITS.requestBytesMax + 1];
+  while (refusedBytes - acceptedBytes > 1) {
+    const bytes = (acceptedBytes + refusedBytes) >> 1;
+    if ((await runImport(endpoint, formatFile(bytes), '--dry-run')).code === 0) acceptedBytes = bytes;
+    else refusedBytes = bytes;
+  }
+
+  const refusal = await runImport(endpoint, formatFile(refusedBytes));
+  expect(refusal.err).toMatch(/nothing was set: line 2: "key" and "value" have \d+ bytes together/);
+  const set = await runInProcess(['set', key, '-', '--ttl', '60s', '-e', endpoint], {
+    stdin: 'x'.repeat(refusedBytes),
+  });
+  expect(set.err).toMatch(/Request has \d+ bytes/);
+  expect(await runImport(endpoint, formatFile(acceptedBytes))).toEqual({ code: 0, out: 'Imported 2 keys\n', err: '' });
+});
+
+describe('an import does not report success', () => {
+  /** The file is far larger than what is read ahead of the first batch. */
+  const KEY_COUNT = 600;
+  const LINES = Array.from({ length: KEY_COUNT }, (_, i) => formatLine(`key ${1000 + i}`, 'x'.repeat(2000)));
+  const LINE_BYTES = LINES[0]?.length ?? 0;
+
+  /** Imports the lines with `--json`, and calls `disturb` before the first batch is written. */
+  async function importDisturbed(disturb: (file: string, signal: { isStopped: boolean }) => void) {
+    const cluster = await startCluster({ nodes: 1, clientPorts: true });
+    const file = join(temporaryDirectory(), 'keys.jsonl');
+    writeFileSync(file, LINES.join(''));
+
+    const signal = { stopped: new Promise<void>(() => {}), isStopped: false, release: () => undefined };
+    const spy = vi.spyOn(StoreClient.prototype, 'transaction');
+    onTestFinished(() => spy.mockRestore());
+    spy.mockImplementationOnce(function (this: StoreClient, writeBatch) {
+      disturb(file, signal);
+      return this.transaction(writeBatch);
+    });
+
+    const context = { ...createFakeContext({}), watchSignals: () => signal };
+    const code = await run(['import', file, '--json', '-e', cluster.node(1).client], context);
+    const { length: storedCount } = await cluster.client().scan('');
+    return { code, report: JSON.parse(context.outSink.text), storedCount };
+  }
+
+  test('if it is interrupted', async () => {
+    expect(await importDisturbed((_file, signal) => (signal.isStopped = true))).toEqual({
+      code: 130,
+      report: { ok: false, code: 'stopped', message: expect.stringContaining('after 60 keys: it was interrupted') },
+      storedCount: 60,
+    });
+  });
+
+  test.each<[string, (file: string) => void]>([
+    ['loses whole lines', (file) => truncateSync(file, (KEY_COUNT - 1) * LINE_BYTES)],
+    ['loses part of a line', (file) => truncateSync(file, KEY_COUNT * LINE_BYTES - 10)],
+    ['gains a line that was not checked', (file) => appendFileSync(file, formatLine('late', ''))],
+  ])('if its file %s', async (_name, change) => {
+    const { code, report, storedCount } = await importDisturbed(change);
+    expect([code, report.ok]).toEqual([1, false]);
+    expect(report.message).toMatch(new RegExp(`after ${storedCount} keys: ".*" has changed meanwhile`));
+  });
+
+  test('if its check is interrupted', async () => {
+    const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
+    const context = { ...createFakeContext({ stdin: formatLine('a', '') }), watchSignals: () => signal };
+    expect(await run(['import', '-', '--dry-run'], context)).toBe(130);
+    expect([context.outSink.text, context.errSink.text]).toEqual(['', 'oxide-kv: Interrupted, nothing was set\n']);
+  });
+});
