@@ -32,7 +32,7 @@ const ATTEMPTS_MAX = 3;
 const DESCRIPTION = joinParagraphs([
   'Shows the content of a data directory: its node, its log, its snapshots or tables, and any damage. DIR is the directory of one node, or the directory of `serve` with all its nodes. The command writes and locks nothing, so it is safe on a running node: it shows the data that are durable at that moment.',
   'The log and the small files are always checked. With --verify every byte is read, and all checksums are verified. Damage is reported with its file and offset.',
-  'With --keys, damaged parts of tables and snapshots are skipped, and a damaged log is read up to the damage. Each is named, and the exit code is 1.',
+  'With --keys, damaged parts of tables and snapshots are skipped, and a damaged log is read up to the damage. Each is named, and the exit code is 1. That also happens if a running node replaces a table meanwhile, so use `export` for the keys of a running store.',
   'Exit codes: 0 valid, 1 damaged or in another format, 2 not a data directory.',
 ]);
 
@@ -118,6 +118,10 @@ async function printKeys(paths: readonly string[], flags: InspectFlags, { out, e
   if (store.problems.size === 0) return EXIT.ok;
   for (const problem of store.problems) err.line(sanitize(problem));
   err.line('Keys can be missing, older values and deleted keys can return, and conditional writes can differ');
+  if ((await findLockHolder(path)) !== undefined) {
+    const cause = 'The node is running, and may have replaced files while they were read, which is no damage';
+    err.line(`${cause}. To copy the keys of a running store, use \`oxide-kv export\``);
+  }
   return EXIT.failed;
 }
 

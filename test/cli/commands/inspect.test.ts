@@ -1,6 +1,6 @@
 /** Tests the output and exit code of `oxide-kv inspect` for directories that are intact, in use or damaged. */
 
-import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
@@ -196,6 +196,18 @@ test('inspect --keys prints the key-values of one node as JSON lines', async () 
       /^As of index \d+, .*\nLater writes are missing because the log is damaged: wal\/000001\.wal: offset \d+: /,
     ),
   });
+});
+
+test('inspect --keys fails if a table is gone, and says so if a running node may have replaced it', async () => {
+  const path = join(copyFixture('format-9-lsm'), 'node-1');
+  const table = readdirSync(join(path, 'lsm')).find((name) => name.endsWith('.sst')) ?? expect.fail('No table');
+  rmSync(join(path, 'lsm', table));
+  expect(await inspect([path, '--keys', ''])).toMatchObject({ code: 1, err: expect.not.stringContaining('running') });
+
+  const lock = await DirectoryLock.take(path);
+  onTestFinished(() => lock.release());
+  const err = expect.stringMatching(/The node is running.*`oxide-kv export`\n$/);
+  expect(await inspect([path, '--keys', ''])).toMatchObject({ code: 1, err });
 });
 
 test('inspect --keys waits for a slow reader, so that a large store does not pile up in memory', async () => {
