@@ -7,7 +7,7 @@ import { readEnvelopeNumber, createNumberedEnvelope } from '../../conformance/tr
 
 const HEALTHY = { blocked: false, loss: 0, delayMs: 0 };
 
-/** The transport of node 1, which is connected to node 2. Its timers fire only when the test runs them. */
+/** The transport of node 1, which is connected to nodes 2 and 3. Its timers fire only when the test runs them. */
 class Fixture {
   readonly links = new LinkFaultTable();
   readonly timers: { readonly delayMs: number; readonly run: () => void }[] = [];
@@ -18,11 +18,15 @@ class Fixture {
     inner: { send: (_to, envelopes) => void this.sentNumbers.push(...envelopes.map(readEnvelopeNumber)) },
     links: this.links,
     random: new Random(1),
-    setTimer: (delayMs, run) => void this.timers.push({ delayMs, run }),
+    setTimer: (delayMs, run) => {
+      const timer = { delayMs, run };
+      this.timers.push(timer);
+      return () => void this.timers.splice(this.timers.indexOf(timer), 1);
+    },
   });
 
   constructor() {
-    this.transport.handleConnected(2);
+    for (const peer of [2, 3]) this.transport.handleConnected(peer);
   }
 }
 
@@ -71,11 +75,11 @@ describe('FaultyTransport', () => {
     transport.send(2, [createNumberedEnvelope(1)]);
     transport.send(2, [createNumberedEnvelope(2)]);
     links.set(1, 2, { ...HEALTHY, blocked: true });
-    timers[0]?.run();
+    timers.shift()?.run();
     links.set(1, 2, HEALTHY);
+    expect(timers).toHaveLength(1);
     transport.handleConnected(2);
-    timers[1]?.run();
-    expect([timers.length, sentNumbers]).toEqual([2, []]);
+    expect([timers, sentNumbers]).toEqual([[], []]);
   });
 
   test('holds at most 4,096 delayed frames, and drops further ones', () => {
@@ -87,6 +91,26 @@ describe('FaultyTransport', () => {
     expect(sentNumbers).toHaveLength(4096);
     transport.send(2, [createNumberedEnvelope(1)]);
     expect(timers).toHaveLength(1);
+  });
+
+  test.each([
+    ['another link', 3, [5], 4096 + 100],
+    ['the same link with a shorter delay', 2, [5], 4096],
+    ['the same link with a longer delay', 2, [60_000], 4096],
+    ['the same link with the same delay after a repair', 2, [0, 30_000], 4096],
+  ])('does not let the full queue of one fault cost frames on %s', (_name, peer, delays, timerCount) => {
+    const { links, transport, sentNumbers, timers } = new Fixture();
+    links.set(1, 2, { ...HEALTHY, delayMs: 30_000 });
+    for (let i = 0; i < 5000; i++) transport.send(2, [createNumberedEnvelope(0)]);
+
+    for (const delayMs of delays) {
+      links.set(1, peer, { ...HEALTHY, delayMs });
+      for (let i = 0; i < 100; i++) transport.send(peer, [createNumberedEnvelope(1)]);
+    }
+
+    expect(timers).toHaveLength(timerCount);
+    for (const { run } of timers) run();
+    expect(sentNumbers.filter((number) => number === 1)).toHaveLength(100 * delays.length);
   });
 
   test('passes frames for a node outside the link table straight to the inner transport', () => {
