@@ -4,10 +4,20 @@
  */
 
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { Cluster } from '../../../src/cluster/cluster.ts';
 import { DirectoryLock, emptyDirectory, findLockHolder } from '../../../src/cluster/directory/directory-lock.ts';
+import { NodeFileSystem } from '../../../src/storage/fs.ts';
 import { CliProcess } from '../../cli/processes.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
 import { findFreePorts } from '../../support/ports.ts';
@@ -81,7 +91,7 @@ describe('DirectoryLock.take()', () => {
     const restoredDirectories: string[] = [];
     const locks = await Promise.all(
       [directory, emptiedDirectory, deletedDirectory].map((each) =>
-        DirectoryLock.take(each, () => restoredDirectories.push(each)),
+        DirectoryLock.take(each, { onRestored: () => restoredDirectories.push(each) }),
       ),
     );
     onTestFinished(() => locks.forEach((lock) => lock.release()));
@@ -250,5 +260,35 @@ test('a killed `serve` can be restarted at once', async () => {
     onTestFinished(async () => void (await child.stop('SIGKILL')));
     await child.waitForOutput(/"ready"/);
     await child.stop('SIGKILL');
+  }
+});
+
+test('an unreadable directory is reported once, costs only its node, and is still checked afterwards', async () => {
+  const dataDir = temporaryDirectory();
+  const cluster = await startCluster({ dataDir });
+  await cluster.transferLeader(1);
+  const events = collectEvents(cluster);
+  const listLockEvents = () => events.filter(({ kind }) => kind === 'lock').map(({ node, text }) => [node, text]);
+  const [directory, away] = [`${dataDir}/node-3`, `${dataDir}/away`];
+  const failure = [3, expect.stringMatching(/^cannot check the lock of ".*node-3": .*(?:ELOOP|ENOENT)/)];
+  const restoration = [3, expect.stringMatching(/^restores the lock/)];
+  const exists = vi.spyOn(NodeFileSystem.prototype, 'exists');
+  onTestFinished(() => exists.mockRestore());
+  const countChecks = (): number => exists.mock.calls.filter(([path]) => path.startsWith(`${directory}/LOCK`)).length;
+
+  const expectedEvents: unknown[] = [];
+  for (const value of ['first', 'second']) {
+    // Permissions do not stop root, so a link to itself makes the directory unreadable.
+    renameSync(directory, away);
+    symlinkSync('node-3', directory);
+    const checkCount = countChecks();
+    await until('the check has failed several times', () => countChecks() > checkCount + 3);
+    await cluster.client().set('a', value);
+
+    for (const name of listLocks(away)) rmSync(`${away}/${name}`);
+    rmSync(directory);
+    renameSync(away, directory);
+    expectedEvents.push(failure, restoration);
+    await expect.poll(listLockEvents).toEqual(expectedEvents);
   }
 });
