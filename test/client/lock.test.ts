@@ -1,10 +1,18 @@
 /** Tests `lock()` against a fake node, with process pauses and with late or lost responses. */
 
-import { expect, test } from 'vitest';
+import { describe, expect, test, vi } from 'vitest';
 import { PortTransport } from '../../src/client/port-transport.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
-import { type KeyValue, type Txn, createLockTokenCompare } from '../../src/kv/operation.ts';
+import {
+  type KeyValue,
+  type Txn,
+  createDelete,
+  createLockTokenCompare,
+  createUnchangedSinceCompare,
+} from '../../src/kv/operation.ts';
 import { fromLatin1 } from '../../src/lib/bytes.ts';
+import type { ErrorCode } from '../../src/lib/errors.ts';
+import { createSingleKeyRange } from '../../src/lib/key-range.ts';
 import { FAKE_CLOCK, FakePort, useFakeTimers, openSession, advanceTime } from './support.ts';
 
 useFakeTimers();
@@ -25,6 +33,9 @@ class LockClient {
     timeoutMs: 60_000,
   });
 
+  /** Whether the call of `lock()` has ended. */
+  hasEnded = false;
+
   static async start(): Promise<LockClient> {
     const lockClient = new LockClient();
     lockClient.#transport.attach(1, lockClient.port);
@@ -33,7 +44,7 @@ class LockClient {
       Object.assign(lockClient, { signal, token });
       return new Promise((resolve) => (lockClient.endCallback = resolve));
     };
-    void lockClient.client.lock('job', hold, { ttlMs: TTL_MS });
+    void lockClient.client.lock('job', hold, { ttlMs: TTL_MS }).then(() => (lockClient.hasEnded = true));
     await openSession(lockClient.port);
     return lockClient;
   }
@@ -144,4 +155,79 @@ test('a renewal overtakes the writes that wait in the client', async () => {
   lockClient.port.reply(lockClient.port.lastRequest.id, { kind: 'done', index: 6, result });
   await advanceTime();
   expect(lockClient.port.frames.at(-1)).toMatchObject([{ request: { operation: { kind: 'txn' } } }, {}]);
+});
+
+describe('a release that fails', () => {
+  /** Ends the callback, and rejects the release with an error that the dispatcher does not retry. */
+  async function failRelease(code: ErrorCode = 'storage_full'): Promise<LockClient> {
+    const lockClient = await LockClient.start();
+    await lockClient.respond(5);
+    lockClient.endCallback();
+    await advanceTime();
+    expect([lockClient.hasEnded, lockClient.lastTxn.success]).toEqual([false, [createDelete('job')]]);
+
+    lockClient.port.reject(lockClient.port.lastRequest.id, code);
+    await advanceTime();
+    expect(lockClient.hasEnded).toBe(true);
+    return lockClient;
+  }
+
+  /** Rejects each request for this long, and returns their number. */
+  async function countRetries({ port }: LockClient, ms: number): Promise<number> {
+    const requestCount = port.requests.length;
+    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 100) {
+      await advanceTime(100);
+      port.reject(port.lastRequest.id, 'storage_full');
+    }
+    return port.requests.length - requestCount;
+  }
+
+  test('is repeated with the same conditions until it succeeds', async () => {
+    const lockClient = await failRelease();
+    const release = lockClient.lastTxn;
+    expect(await countRetries(lockClient, 2500)).toBe(2);
+    await advanceTime(1000);
+    expect(lockClient.lastTxn).toEqual(release);
+    await lockClient.respond(6);
+    expect(await countRetries(lockClient, TTL_MS)).toBe(0);
+  });
+
+  test('is repeated about once a second for the time to live', async () => {
+    expect(await countRetries(await failRelease(), 3 * TTL_MS)).toBeOneOf([8, 9]);
+    expect(vi.getTimerCount()).toBe(0);
+  });
+
+  test('is not repeated after the client was closed', async () => {
+    const lockClient = await failRelease();
+    await lockClient.client.close();
+    expect([await countRetries(lockClient, 2000), vi.getTimerCount()]).toEqual([0, 0]);
+  });
+
+  test('is not repeated if the error is permanent', async () => {
+    expect(await countRetries(await failRelease('bad_request'), TTL_MS)).toBe(0);
+  });
+});
+
+test('a renewal requires that the key is as the holder has last seen it, and survives one whose response was lost', async () => {
+  const lockClient = await LockClient.start();
+  const [put] = lockClient.lastTxn.success;
+  const value = put?.kind === 'put' ? fromLatin1(put.value) : new Uint8Array();
+  const expectRenewalSince = async (revision: number): Promise<void> => {
+    await advanceTime(TTL_MS * 0.21);
+    expect(lockClient.lastTxn.compares).toContainEqual(
+      createUnchangedSinceCompare(createSingleKeyRange('job'), revision),
+    );
+  };
+
+  await lockClient.respond(5);
+  await expectRenewalSince(5);
+  await lockClient.respond(6);
+  await expectRenewalSince(6);
+  await lockClient.respond(9, [{ key: 'job', createRevision: 5, modRevision: 8, version: 3, lease: 1n, value }]);
+  await expectRenewalSince(8);
+  expect(lockClient.signal?.aborted).toBe(false);
+
+  // The key was not overwritten, so that is not the reason when it is gone later.
+  await lockClient.respond(10, []);
+  expect(String(lockClient.signal?.reason)).toContain('another client may hold it');
 });
