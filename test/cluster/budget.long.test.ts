@@ -59,7 +59,9 @@ test('reset() deletes in batches', async () => {
 });
 
 test('a sharded client and a direct client both clear a shard in batches, and keep the key that holds its shard number', async () => {
-  const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map(createStoreClient);
+  const stores = (await Promise.all([startCluster({ nodes: 1 }), startCluster({ nodes: 1 })])).map((each) =>
+    createStoreClient(each),
+  );
   const client = sharded(stores);
   await client.get('a');
   for (const cleaner of [client, at(stores, 0)]) {

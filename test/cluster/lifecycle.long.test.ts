@@ -409,7 +409,9 @@ function runWithoutStop(directory: string, finalCode: string): ReturnType<typeof
     const cluster = await Cluster.start({ nodes: 1 });
     await cluster.client().set('a', '1');
     console.log(await cluster.client().getText('a'));
-    void cluster.client().watch('a')[Symbol.asyncIterator]().next();
+    await cluster.client().watch('a', { after: 0 })[Symbol.asyncIterator]().next();
+    cluster.onEvent(() => undefined);
+    cluster.onView(() => undefined);
     ${finalCode}
   `;
   return runProgram(program, prelude);

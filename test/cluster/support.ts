@@ -6,6 +6,7 @@
 import { execFile } from 'node:child_process';
 import { connect } from 'node:net';
 import { afterAll, expect, onTestFinished } from 'vitest';
+import type { ClientOptions } from '../../src/client/api.ts';
 import { StoreClient } from '../../src/client/store-client.ts';
 import type { ClusterOptions, ClusterNode } from '../../src/cluster/api.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
@@ -23,8 +24,8 @@ export async function startCluster(options: ClusterOptions = {}): Promise<Cluste
 }
 
 /** Creates a client that also has the internal methods, such as those for leases. */
-export function createStoreClient(cluster: Cluster): StoreClient {
-  const client = cluster.client();
+export function createStoreClient(cluster: Cluster, options?: ClientOptions): StoreClient {
+  const client = cluster.client(options);
   if (client instanceof StoreClient) return client;
   throw new Error('The client of a cluster is not a StoreClient');
 }
@@ -106,7 +107,7 @@ export function sendLine(address: string, request: unknown): Promise<unknown> {
   });
 }
 
-const PACKAGE_URL = new URL('../../dist/src/index.js', import.meta.url).href;
+export const PACKAGE_URL: string = new URL('../../dist/src/index.js', import.meta.url).href;
 
 /**
  * Runs a program that uses the built package, in its own process.
@@ -115,7 +116,7 @@ const PACKAGE_URL = new URL('../../dist/src/index.js', import.meta.url).href;
  * @returns the program's output, once it has exited by itself
  */
 export function runProgram(program: string, prelude = ''): Promise<{ readonly code: number; readonly out: string }> {
-  const text = `${prelude}\nconst { Cluster, connect } = await import(${JSON.stringify(PACKAGE_URL)});\n${program}`;
+  const text = `${prelude}\nconst { Cluster, connect, sharded } = await import(${JSON.stringify(PACKAGE_URL)});\n${program}`;
   const args = ['--input-type=module', '--eval', text];
   return new Promise((resolve) => {
     execFile(process.execPath, args, { timeout: 25_000 }, (error, out, err) => {

@@ -21,7 +21,7 @@ function shareShards(): () => Promise<{
   const clusterGetters = [sharedCluster({ nodes: 1 }), sharedCluster({ nodes: 1 })];
   return async () => {
     const clusters = await Promise.all(clusterGetters.map((getCluster) => getCluster()));
-    const clients = clusters.map(createStoreClient);
+    const clients = clusters.map((each) => createStoreClient(each));
     const store = sharded(clusters.map((cluster) => cluster.client()));
     onTestFinished(async () => {
       await store.close();
