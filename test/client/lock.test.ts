@@ -157,31 +157,31 @@ test('a renewal overtakes the writes that wait in the client', async () => {
   expect(lockClient.port.frames.at(-1)).toMatchObject([{ request: { operation: { kind: 'txn' } } }, {}]);
 });
 
+/** Ends the callback, and rejects the release with an error that the dispatcher does not retry. */
+async function failRelease(code: ErrorCode = 'storage_full'): Promise<LockClient> {
+  const lockClient = await LockClient.start();
+  await lockClient.respond(5);
+  lockClient.endCallback();
+  await advanceTime();
+  expect([lockClient.hasEnded, lockClient.lastTxn.success]).toEqual([false, [createDelete('job')]]);
+
+  lockClient.port.reject(lockClient.port.lastRequest.id, code);
+  await advanceTime();
+  expect(lockClient.hasEnded).toBe(true);
+  return lockClient;
+}
+
+/** Rejects each request for this long, and returns their number. */
+async function countRetries({ port }: LockClient, ms: number): Promise<number> {
+  const requestCount = port.requests.length;
+  for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 100) {
+    await advanceTime(100);
+    port.reject(port.lastRequest.id, 'storage_full');
+  }
+  return port.requests.length - requestCount;
+}
+
 describe('a release that fails', () => {
-  /** Ends the callback, and rejects the release with an error that the dispatcher does not retry. */
-  async function failRelease(code: ErrorCode = 'storage_full'): Promise<LockClient> {
-    const lockClient = await LockClient.start();
-    await lockClient.respond(5);
-    lockClient.endCallback();
-    await advanceTime();
-    expect([lockClient.hasEnded, lockClient.lastTxn.success]).toEqual([false, [createDelete('job')]]);
-
-    lockClient.port.reject(lockClient.port.lastRequest.id, code);
-    await advanceTime();
-    expect(lockClient.hasEnded).toBe(true);
-    return lockClient;
-  }
-
-  /** Rejects each request for this long, and returns their number. */
-  async function countRetries({ port }: LockClient, ms: number): Promise<number> {
-    const requestCount = port.requests.length;
-    for (let elapsedMs = 0; elapsedMs < ms; elapsedMs += 100) {
-      await advanceTime(100);
-      port.reject(port.lastRequest.id, 'storage_full');
-    }
-    return port.requests.length - requestCount;
-  }
-
   test('is repeated with the same conditions until it succeeds', async () => {
     const lockClient = await failRelease();
     const release = lockClient.lastTxn;
