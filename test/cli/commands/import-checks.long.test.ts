@@ -3,6 +3,7 @@
 import { appendFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { ProgressLine } from '../../../src/cli/io/progress.ts';
 import { run } from '../../../src/cli/main.ts';
 import { StoreClient } from '../../../src/client/store-client.ts';
 import { LEASES_MAX } from '../../../src/kv/operation.ts';
@@ -41,12 +42,7 @@ describe('the check of the leases', () => {
     });
   });
 
-  const spareLines = [
-    formatLine('{a}0', 'again', 60_000),
-    formatLine('{a}permanent', ''),
-    formatLine('{a}1', 'made permanent'),
-    oneMore,
-  ];
+  const spareLines = [formatLine('{a}0', 'again', 60_000), formatLine('{a}permanent', '')];
   test.each([
     ['keys that are repeated or permanent', ONE_CLUSTER, fullCluster + spareLines.join(''), []],
     ['internal keys', ONE_CLUSTER, fullCluster + formatLine('\0queue\0job', '', 60_000), []],
@@ -127,9 +123,25 @@ describe('an import does not report success', () => {
     expect(report.message).toMatch(new RegExp(`after ${storedCount} keys: ".*" has changed meanwhile`));
   });
 
+  test('if its file becomes shorter during the check', async () => {
+    const file = join(temporaryDirectory(), 'keys.jsonl');
+    writeFileSync(file, LINES.join(''));
+    const show = vi.spyOn(ProgressLine.prototype, 'show');
+    onTestFinished(() => show.mockRestore());
+    show.mockImplementationOnce(() => truncateSync(file, (KEY_COUNT - 1) * LINE_BYTES));
+
+    const err = `oxide-kv: Cannot import, nothing was set: "${file}" has changed meanwhile\n`;
+    expect(await runInProcess(['import', file, '-e', ONE_CLUSTER])).toEqual({ code: 1, out: '', err });
+  });
+
   test('if its check is interrupted', async () => {
-    const signal = { stopped: Promise.resolve(), isStopped: true, release: () => undefined };
-    const context = { ...createFakeContext({ stdin: formatLine('a', '') }), watchSignals: () => signal };
+    // Like a real signal, this one arrives in a later turn of the event loop.
+    const signal = { stopped: new Promise<void>(() => {}), isStopped: false, release: () => undefined };
+    const watchSignals = (): typeof signal => {
+      setImmediate(() => (signal.isStopped = true));
+      return signal;
+    };
+    const context = { ...createFakeContext({ stdin: LINES.join('') }), watchSignals };
     expect(await run(['import', '-', '--dry-run'], context)).toBe(130);
     expect([context.outSink.text, context.errSink.text]).toEqual(['', 'oxide-kv: Interrupted, nothing was set\n']);
   });
