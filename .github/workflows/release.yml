@@ -20,6 +20,8 @@ jobs:
     timeout-minutes: 150
     steps:
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # Node.js 25 and newer need this library, which the image lacks. setup-node runs npm before .ci/run could install it.
+      - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends libatomic1
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:

@@ -1,12 +1,18 @@
-# Each push: the newcomer's tests and the smoke test on every supported version of Node.js and on the systems that
-# laptops run, and the whole gate on the oldest and the newest version, split among several machines. If they pass on
-# main, the page that teaches Raft becomes the repository's web site. For that, choose "GitHub Actions" as the source of
-# Pages in its settings.
+# Each push to main and each pull request: the newcomer's tests and the smoke test on every supported version of Node.js
+# and on the systems that laptops run, and the whole gate on the oldest and the newest version, split among several
+# machines. If they pass on main, the page that teaches Raft becomes the repository's web site. For that, choose
+# "GitHub Actions" as the source of Pages in its settings.
 name: test
 on:
   push:
-    branches: ['**']
+    branches: [main]
   pull_request:
+
+# A newer push to a pull request cancels its older run. Each run on main has a group of its own, because GitHub also
+# cancels a run that waits in a group when another one joins it.
+concurrency:
+  group: test-${{ github.event.pull_request.number || format('run-{0}', github.run_id) }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 permissions:
   contents: read
@@ -66,6 +72,8 @@ jobs:
         part: [quick, long 1/4, long 2/4, long 3/4, long 4/4]
     steps:
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      # Node.js 25 and newer need this library, which the image lacks. setup-node runs npm before .ci/run could install it.
+      - run: apt-get -qq update && apt-get -qq install -y --no-install-recommends libatomic1
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
