@@ -113,6 +113,16 @@ const PAPER_OPENINGS: Readonly<Record<string, Opening>> = {
     await episode.awaitSituation('a write', hasMissedWrite);
     await episode.press(['l', 'c']);
   },
+  async 'a pause keeps a long but conflicting log'(episode, leader) {
+    await episode.type('load off');
+    await episode.type(`isolate n${leader}`);
+    for (const value of [1, 2, 3, 4, 5, 6, 7, 8]) await episode.type(`set zebra lost${value} via n${leader}`);
+    await episode.awaitSituation('a successor', (now) => (findLeader(now)?.id ?? leader) !== leader);
+    await episode.type('pause');
+    await episode.type('heal');
+    for (let i = 0; i < 4; i++) await episode.type('step');
+    await episode.type('resume');
+  },
 };
 
 function hasMissedWrite({ nodes }: Observation): boolean {

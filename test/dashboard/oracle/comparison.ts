@@ -73,6 +73,16 @@ export function findLeader({ nodes }: Observation): (PortStatus & { readonly id:
   return leaders.toSorted((a, b) => b.raft.term - a.raft.term)[0];
 }
 
+/** A log has an entry only if index and term agree, and it then has all earlier entries too (Log Matching). */
+function hasCommittedEntries(follower: PortStatus, leader: PortStatus): boolean {
+  const { commit, term } = leader.raft;
+  if (follower.raft.commit >= commit) return true;
+  const findTerm = ({ term_starts }: PortStatus): number | undefined =>
+    term_starts.findLast(({ index }) => index <= commit)?.term;
+  // An entry that is only in the leader's snapshot has no term start. A leader commits entries of its own term.
+  return follower.raft.last.index >= commit && findTerm(follower) === (findTerm(leader) ?? term);
+}
+
 function compare(subject: Subject, name: string, shown: unknown, actual: unknown): Comparison {
   const mismatch = `${name}: the screen shows ${JSON.stringify(shown)}, the sources say ${JSON.stringify(actual)}`;
   return check(subject, isDeepStrictEqual(shown, actual), mismatch);
@@ -127,7 +137,7 @@ function* compareHeader(
     const status = getStatus(id);
     if (status?.storage !== 'ok' || status.raft.leader !== leader?.id) return false;
     // A refused node knows the leader and its term, too. Only its log shows that it takes no part in replication.
-    return status.raft.term === leader.raft.term && status.raft.last.index >= leader.raft.commit;
+    return status.raft.term === leader.raft.term && hasCommittedEntries(status, leader);
   };
   const strayVoters = committed.voters.filter((id) => !isFollowing(id));
   if (header.health === 'HEALTHY') {

@@ -31,6 +31,7 @@ export interface PortStatus {
     readonly peers: readonly { readonly id: number; readonly match: number }[];
   };
   readonly members: readonly { readonly id: number; readonly role: string }[];
+  readonly term_starts: readonly { readonly index: number; readonly term: number }[];
   readonly client: string;
   readonly storage: string;
   readonly problems: readonly string[];
