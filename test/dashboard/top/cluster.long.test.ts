@@ -3,6 +3,7 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { RemoteSource } from '../../../src/dashboard/top/source.ts';
 import { Cluster } from '../../../src/index.ts';
+import { until } from '../../support/until.ts';
 
 const PATIENCE = { timeout: 30_000 };
 
@@ -35,5 +36,37 @@ test('it finds the members and their keys, changes no term, index or revision, a
   await expect.poll(readFrame, PATIENCE).toMatchObject({
     summary: { health: 'DEGRADED', upCount: 2 },
     keyspace: { rows: [{ key: 'color', unknownNodeIds: [leader] }] },
+  });
+});
+
+test('it takes back no committed write when only a deposed leader is left', async () => {
+  // Without check-quorum, a leader that is cut off keeps its role.
+  const cluster = await Cluster.start({ nodes: 3, clientPorts: true }, 'paperDemo');
+  onTestFinished(() => cluster.stop());
+  const client = cluster.client();
+  await client.set('x', '1');
+  await until('all nodes have x', () => cluster.view().nodes.every(({ status }) => status?.keys === 1));
+
+  const deposedId = cluster.view().leader;
+  cluster.isolate(deposedId);
+  const revision = await client.set('x', '2');
+  await until('the majority has applied the write', () =>
+    cluster.view().nodes.every(({ id, status }) => id === deposedId || status?.revision === revision),
+  );
+  await (await cluster.leader()).crash();
+  await until('the third node is a candidate', () =>
+    cluster.view().nodes.some(({ status }) => status?.raft.role === 'candidate'),
+  );
+
+  const source = new RemoteSource({ readCertificates: undefined });
+  onTestFinished(() => source.close());
+  source.addEndpoints(cluster.nodes.map((node) => node.client));
+  const readFrame = async (): Promise<unknown> => {
+    await source.updateKeyspace({ filter: '', offset: 0, count: 5 });
+    return source.hasMembers && source.read();
+  };
+  await expect.poll(readFrame, PATIENCE).toMatchObject({
+    summary: { leader: deposedId },
+    keyspace: { rows: [{ key: 'x', value: '2', differences: [{ node: deposedId, value: '1' }] }] },
   });
 });
