@@ -89,3 +89,8 @@ test('the script of the built page draws every section of the essay’s first pa
   const titles = FIRST_PART.lessons.map(({ title }) => title);
   expect(window.document.querySelector('#root')?.listTexts()).toEqual(expect.arrayContaining(titles));
 });
+
+test('the built page opts out of Dark Reader, which would erase the colours of its figures', () => {
+  const html = readFileSync(new URL('../../../dist/oxide-kv.html', import.meta.url), 'utf8');
+  expect(html.slice(0, html.indexOf('<style'))).toContain('<meta name="darkreader-lock"');
+});
