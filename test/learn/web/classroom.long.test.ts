@@ -268,6 +268,26 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await expect.poll(() => row.locator('b').innerText()).toBe('1');
   });
 
+  test('on a phone, "Contents" leads from a section of either part to the download and to the levels', async () => {
+    await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+    for (const { name } of [SECTION, at(ALL_SECTIONS, ALL_SECTIONS.length - 1)]) {
+      const phone = await openPage(name);
+      await phone.setViewportSize({ width: 360, height: 640 });
+      const contents = phone.locator(`#${name}`).getByRole('button', { name: 'Contents' });
+      const dialog = phone.getByRole('dialog');
+
+      await contents.click();
+      const download = phone.waitForEvent('download');
+      await dialog.getByRole('link', { name: 'Download' }).click();
+      expect((await download).suggestedFilename()).toBe('raft.html');
+
+      await contents.click();
+      await dialog.getByRole('button', { name: 'Levels' }).click();
+      await dialog.getByRole('link', { name: at(LEVELS, 1).title }).click();
+      await phone.getByRole('heading', { name: at(LEVELS, 1).title, level: 1 }).waitFor();
+    }
+  });
+
   test('the page makes no network request when it is opened as a local file', async () => {
     const student = await openPage(SECTION.name, new URL('../../../dist/oxide-kv.html', import.meta.url).href);
     await clickChoice(student, 0);
