@@ -2,14 +2,16 @@
 
 import { afterEach, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
+import { createLevelFragment } from '../../../src/learn/lessons/level-link.ts';
 import { ALL_SECTIONS, listRuns } from '../../../src/learn/lessons/parts.ts';
 import { CrashRun, describeAvailability } from '../../../src/learn/web/essay/crash-run.ts';
 import { createStillFragment, recordSection, STILL_MS } from '../../../src/learn/web/essay/recording.ts';
 import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
+import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
-import { closePlayers, openPlayer } from './players.ts';
+import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
 
 /** Each run of each figure, as a figure of its own. */
 const RUNS = ALL_SECTIONS.flatMap(listRuns);
@@ -106,4 +108,40 @@ test('the cluster of the figure with switches works exactly while a majority run
     expect(caption).toContain(`${5 - crashedIds.size} of 5`);
     expect(caption).toContain(crashedIds.size < 3 ? 'the cluster works' : 'The cluster has stopped');
   }
+});
+
+test.each(RUNS)('every "Timeout" that is offered at the start of $name begins an election', async (section) => {
+  const recording = await recordSection(section);
+  const fragment = defined(createStillFragment(recording, at(recording.stills, 0)), 'fragment');
+  const player = await openPlayer(fragment);
+  const commands = listOfferedCommands(player.view).filter((command) => command.startsWith('timeout'));
+
+  for (const command of commands) {
+    await player.runCommand(command);
+    expect([player.view.notice, player.view.moveCount], command).toEqual(['', 1]);
+    await player.undo();
+  }
+});
+
+test('a reader who makes n3 time out first in the section on timeouts sees it win', async () => {
+  const player = await openPlayer('election-timeout');
+  player.setPlaying(false);
+  await player.runCommand('timeout n3');
+  player.setPlaying(true);
+  while (getFrame(player).servers.every(({ role }) => role !== 'leader')) await player.tick(100);
+  expect(at(getFrame(player).servers, 2)).toMatchObject({ role: 'leader', currentTerm: 1 });
+});
+
+test('a level that begins at time 0 refuses "Timeout" with advice that the page can follow', async () => {
+  const lines = ['# Elect n2', '# cluster: 3 nodes', '# tools: timeout', '# text: Elect n2.', '# goal: leader n2'];
+  lines.push('# hint: Make n2 time out.', '# why: n2 asked first.');
+  const player = await openPlayer(await createLevelFragment([...lines, '# solution', 'timeout n2'].join('\n')));
+  await player.runCommand('timeout n2');
+  expect(player.view.notice).toMatch(/have not greeted each other.* Let time run for a moment first\.$/);
+
+  player.setPlaying(true);
+  while (player.view.nowMs < 20) await player.tick(100);
+  await player.runCommand('timeout n2');
+  await playUntilPaused(player);
+  expect(player.view.isSolved).toBe(true);
 });
