@@ -3,13 +3,9 @@
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { connect } from '../../src/client/connect.ts';
 import { Cluster } from '../../src/cluster/cluster.ts';
-import {
-  ADD_NODE_VALIDATORS,
-  CLIENT_VALIDATORS,
-  LINK_VALIDATORS,
-  checkClusterOptions,
-} from '../../src/cluster/options.ts';
-import { checkOptions } from '../../src/lib/options.ts';
+import { checkClusterOptions } from '../../src/cluster/options.ts';
+import { LONG } from '../support/tags.ts';
+import { startCluster } from './support.ts';
 
 /** The options are given as JSON to bypass the type checker. */
 test.each([
@@ -72,16 +68,27 @@ test('new Cluster() throws an error that recommends Cluster.start()', () => {
   expect(() => Reflect.construct(Cluster, [{ nodes: 1 }])).toThrow('await Cluster.start(options)');
 });
 
-test('the other methods validate their options too', () => {
-  expect(() => checkOptions('client()', JSON.parse('{"node":"1"}'), CLIENT_VALIDATORS)).toThrow(
-    'client(): node is "1", expected a whole number, 1 or more',
-  );
-  expect(() => checkOptions('addNode()', JSON.parse('{"learner":1}'), ADD_NODE_VALIDATORS)).toThrow(
-    'addNode(): learner is 1, expected true or false',
-  );
-  const withBigint: object = { node: 1n };
-  expect(() => checkOptions('client()', withBigint, CLIENT_VALIDATORS)).toThrow('node is 1n, expected a whole number');
-  const withFunction: object = { node: () => 1 };
-  expect(() => checkOptions('client()', withFunction, CLIENT_VALIDATORS)).toThrow('node is a function, expected');
-  expect(() => checkOptions('link()', { loss: 0.2, delayMs: 5 }, LINK_VALIDATORS)).not.toThrow();
+test('the other methods validate their options too', LONG, async () => {
+  const cluster = await startCluster({ nodes: 2 });
+  const badTimeout = { timeoutMs: '5' };
+  const rows: readonly (readonly [keyof Cluster & string, readonly unknown[], string])[] = [
+    ['client', [{ node: '1' }], 'node is "1", expected a whole number, 1 or more'],
+    ['client', [{ node: 1n }], 'node is 1n, expected a whole number'],
+    ['client', [{ node: () => 1 }], 'node is a function, expected'],
+    ['leader', [badTimeout], 'timeoutMs is "5"'],
+    ['addNode', [{ learner: 1 }], 'learner is 1, expected true or false'],
+    ['removeNode', [2, { keepData: 'no' }], 'keepData is "no"'],
+    ['replaceNode', [2, { keepData: 'no' }], 'keepData is "no"'],
+    ['promoteNode', [2, badTimeout], 'timeoutMs is "5"'],
+    ['transferLeader', [2, badTimeout], 'timeoutMs is "5"'],
+    ['link', [1, 2, { loss: 20 }], 'loss is 20'],
+    ['compactHistory', [0], 'revision is 0'],
+  ];
+
+  for (const [method, args, problem] of rows) {
+    const call = async (): Promise<unknown> => Reflect.apply(Object(cluster[method]), cluster, args);
+    const message = expect.stringContaining(`${method}(): ${problem}`);
+    await expect(call(), method).rejects.toMatchObject({ code: 'bad_request', message });
+  }
+  expect([cluster.nodes.length, cluster.view().links]).toEqual([2, []]);
 });
