@@ -125,6 +125,15 @@ test('the release of a lock that is repeated in the background does not keep a p
   expect(await runProgram(program)).toEqual({ code: 0, out: 'reached its end\n' });
 });
 
+test('a program that emits the event of a signal itself keeps running, and keeps its data', async () => {
+  const program = `
+    const cluster = await Cluster.start({ nodes: 1 });
+    process.once('SIGINT', () => console.log('handled'));
+    for (let i = 0; i < 2; i++) process.emit('SIGINT');
+    await cluster.client().set('a', '1');`;
+  expect(await runProgram(program)).toEqual({ code: 0, out: 'handled\n' });
+});
+
 describe('a cluster does not change what a signal does to a program', () => {
   // Ink depends on this package, as execa and nyc do.
   const signalExitPath = createRequire(import.meta.resolve('ink')).resolve('signal-exit');
