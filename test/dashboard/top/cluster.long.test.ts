@@ -3,7 +3,9 @@
 import { expect, onTestFinished, test } from 'vitest';
 import { RemoteSource } from '../../../src/dashboard/top/source.ts';
 import { Cluster } from '../../../src/index.ts';
+import { getStatus } from '../../cluster/support.ts';
 import { until } from '../../support/until.ts';
+import { PausedDemo } from '../paused-demo.ts';
 
 const PATIENCE = { timeout: 30_000 };
 
@@ -69,4 +71,39 @@ test('it takes back no committed write when only a deposed leader is left', asyn
     summary: { leader: deposedId },
     keyspace: { rows: [{ key: 'x', value: '2', differences: [{ node: deposedId, value: '1' }] }] },
   });
+});
+
+test('it takes back no committed write while a pause keeps a returning follower from catching up', async () => {
+  const demo = await PausedDemo.start({ nodes: 3, clientPorts: true });
+  const { cluster } = demo;
+  await demo.run('resume');
+  const { leader } = cluster.view();
+  const id = leader === 1 ? 2 : 1;
+  for (const command of [`isolate n${id}`, 'set a 1']) await demo.run(command);
+
+  const source = new RemoteSource({ readCertificates: undefined });
+  onTestFinished(() => source.close());
+  source.addEndpoints(cluster.nodes.map((node) => node.client));
+  const readValue = async (): Promise<string | undefined> => {
+    await source.updateKeyspace({ filter: '', offset: 0, count: 5 });
+    return source.hasMembers ? source.read().keyspace.rows[0]?.value : undefined;
+  };
+  // The leader must have given up on the follower, so that its return takes several steps.
+  const isReplicating = (): boolean =>
+    getStatus(cluster, leader)?.raft.peers.some((peer) => peer.id === id && peer.mode === 'replicate') === true;
+  await until('the follower is not keeping up', () => getStatus(cluster, leader)?.silentPeers.includes(id) === true);
+  await expect.poll(readValue, PATIENCE).toBe('1');
+
+  for (const command of ['pause', 'heal']) await demo.run(command);
+  const shownValues = new Set<string | undefined>();
+  await until('the follower has caught up', async () => {
+    await demo.run('step');
+    // The source asks the nodes a few times a second.
+    for (let i = 0; i < 6; i++) {
+      await demo.awaitViews(1);
+      shownValues.add(await readValue());
+    }
+    return isReplicating() && getStatus(cluster, id)?.revision === getStatus(cluster, leader)?.revision;
+  });
+  expect([...shownValues]).toEqual(['1']);
 });
