@@ -283,6 +283,12 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
 
       await contents.click();
       await dialog.getByRole('button', { name: 'Levels' }).click();
+      await dialog.getByRole('link', { name: at(LEVELS, 1).title }).waitFor();
+      await phone.keyboard.press('Escape');
+      await phone.locator(`#${name} button:focus`).waitFor();
+
+      await contents.click();
+      await dialog.getByRole('button', { name: 'Levels' }).click();
       await dialog.getByRole('link', { name: at(LEVELS, 1).title }).click();
       await phone.getByRole('heading', { name: at(LEVELS, 1).title, level: 1 }).waitFor();
     }
