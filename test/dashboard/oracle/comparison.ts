@@ -79,7 +79,7 @@ function hasCommittedEntries(follower: PortStatus, leader: PortStatus): boolean 
   if (follower.raft.commit >= commit) return true;
   const findTerm = ({ term_starts }: PortStatus): number | undefined =>
     term_starts.findLast(({ index }) => index <= commit)?.term;
-  // An entry that is only in the leader's snapshot has no term start. A leader commits entries of its own term.
+  // An entry that is only in the leader's snapshot has no term start. Only the leader's own term is then a proof.
   return follower.raft.last.index >= commit && findTerm(follower) === (findTerm(leader) ?? term);
 }
 
