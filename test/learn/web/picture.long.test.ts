@@ -40,7 +40,9 @@ test('the arcs of the election timers are proportional to the time that is left'
   const html = renderToStaticMarkup(createElement(Cluster, props));
   const arcs = Array.from(html.matchAll(/class="timer"[^>]*stroke-dasharray="([\d.]+)/g), ([, arc]) => Number(arc));
   const timesLeftMs = frame.servers.map(({ electionTimer }) => (electionTimer?.deadlineMs ?? 0) - nowMs);
-  expect(arcs).toEqual(timesLeftMs.map((ms) => expect.closeTo(ms / Math.max(...timesLeftMs))));
+  // A full circle stands for the longest timeout, of which the section's prelude has used up a little.
+  const timeoutsMs = frame.servers.map(({ electionTimer: timer }) => (timer ? timer.deadlineMs - timer.startMs : 0));
+  expect(arcs).toEqual(timesLeftMs.map((ms) => expect.closeTo(ms / Math.max(...timeoutsMs))));
 });
 
 test('a restarted server knows only its snapshot to be committed, until a leader tells it more', async () => {
