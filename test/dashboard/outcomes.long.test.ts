@@ -4,7 +4,9 @@ import { setImmediate } from 'node:timers/promises';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { compactHistory } from '../../src/cluster/shared-methods.ts';
 import { CommandRunner } from '../../src/dashboard/input/command-runner.ts';
+import { type IncidentState, observeIncident } from '../../src/dashboard/outcome/incident.ts';
 import { type Outcome, Outcomes } from '../../src/dashboard/outcome/outcomes.ts';
+import { summarizeNodes } from '../../src/dashboard/state/dashboard-state.ts';
 import { wrap } from '../../src/dashboard/terminal/text.ts';
 import { mutantRegistry } from '../../src/sim/mutants/index.ts';
 import { VirtualCluster, type VirtualClusterOptions } from '../../src/sim/virtual/virtual-cluster.ts';
@@ -86,6 +88,26 @@ test('a fault of a leader that has only just taken over is timed by itself', asy
   await cluster.time.runFor(5000, () => cluster.view().leader > 1);
   const { leader } = cluster.view();
   expect((await play(`crash n${leader}`))?.text).toMatch(new RegExp(`^Leader n${leader} crashed\\. n\\d took over`));
+});
+
+test('a fault of a leader just after a transfer to it is timed by itself, even if no view fell into the transfer', async () => {
+  const { cluster, give } = await start();
+  let state: IncidentState | undefined;
+  const observe = (): string | undefined => {
+    const view = cluster.view();
+    const nodes = summarizeNodes(view);
+    const facts = { nodes, writableNodes: nodes, hasCurrentLeader: true, hasWorkingLeader: true, patienceMs: 2000 };
+    state = observeIncident(state, { ...view, ...facts }, () => undefined);
+    return state.outcome?.text;
+  };
+
+  observe();
+  await give('transfer n3', 100);
+  expect(observe()).toMatch(/^n1 stopped leading\. n3 took over/);
+  await give('isolate n3', 10);
+  observe();
+  await give(1000);
+  expect(observe()).toMatch(/^Leader n3 was cut off\. n\d took over in 1\.0 s/);
 });
 
 test('an election is not timed from a fault that the leader has outlasted', async () => {
