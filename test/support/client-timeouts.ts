@@ -14,7 +14,12 @@ export const LONG_TIMEOUT_ARGS = ['--timeout', String(LONG_TIMEOUT_MS)];
 /** A client would take a much larger step for a stall of its process, and extend its deadlines. */
 const STEP_MS = 100;
 
-/** Controls the clock of all clients in this thread until the test ends. It does not suit concurrent tests. */
+/**
+ * Controls the clock of all clients in this thread until the test ends. It does not suit concurrent tests.
+ *
+ * Create it before the clients. It cannot fire a timer that was set earlier, so a client with such a timer would take
+ * each skip for a stall, and its requests would never time out.
+ */
 export class ClientTimeouts {
   readonly #timers = new Set<{ readonly intervalMs: number; readonly run: () => void; skippedMs: number }>();
   readonly #sendSpies = [vi.spyOn(PortTransport.prototype, 'send'), vi.spyOn(RemoteTransport.prototype, 'send')];

@@ -1,6 +1,6 @@
 /** Tests that the stack trace of every client error includes the application function that awaits the call. */
 
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { Cluster, type ClusterClient, connect, sharded } from '../../../src/index.ts';
 import { ClientTimeouts, LONG_TIMEOUT, LONG_TIMEOUT_MS } from '../../support/client-timeouts.ts';
 import { until } from '../../support/until.ts';
@@ -40,24 +40,18 @@ describe.each([
   ['shards', 2, true],
   ['shards that it has not used yet', 2, false],
 ])('a client of %s', (_, clusterCount, isOpenedByConnect) => {
-  let client: ClusterClient;
-
-  beforeAll(async () => {
+  test('includes the caller in the stack trace of each method’s error when the cluster is down', async () => {
+    const timeouts = new ClientTimeouts();
     const clusters = await Promise.all(
       Array.from({ length: clusterCount }, () => Cluster.start({ nodes: 1, clientPorts: true })),
     );
     const endpoint = clusters.map((cluster) => cluster.node(1).client).join('+');
-    const stop = (): Promise<unknown> => Promise.all(clusters.map((cluster) => cluster.stop()));
-    client = isOpenedByConnect
+    const client = isOpenedByConnect
       ? await connect(endpoint, LONG_TIMEOUT)
       : sharded(await Promise.all(endpoint.split('+').map((each) => connect(each, LONG_TIMEOUT))));
-    await stop();
-  });
+    onTestFinished(() => client.close());
+    await Promise.all(clusters.map((cluster) => cluster.stop()));
 
-  afterAll(() => client.close());
-
-  test('includes the caller in the stack trace of each method’s error when the cluster is down', async () => {
-    const timeouts = new ClientTimeouts();
     let hasEnded = false;
     const calls = Promise.all(
       Object.entries(CALLS).map(async ([name, run]) => {
