@@ -1,11 +1,8 @@
-/** Checks that InFlightMap behaves like a Map, and leaks no memory. */
+/** Checks that InFlightMap behaves like a Map. */
 
-import { getHeapSpaceStatistics } from 'node:v8';
 import { describe, expect, test } from 'vitest';
 import { InFlightMap } from '../../src/lib/in-flight.ts';
 import { Random } from '../../src/lib/random.ts';
-import { collectGarbage } from '../support/garbage.ts';
-import { LONG } from '../support/tags.ts';
 
 describe('InFlightMap', () => {
   test('behaves like a Map sorted by key, for any sequence of calls', () => {
@@ -54,24 +51,4 @@ describe('InFlightMap', () => {
     expect(visitedKeys).toEqual(Array.from({ length: 20 }, (_, i) => 2 * i));
     expect(inFlight.size).toBe(20);
   });
-
-  test('retains no deleted items, even after V8 has promoted the map to the old generation', LONG, () => {
-    const inFlight = new InFlightMap<number[]>();
-    inFlight.set(0, []);
-    // These collections promote the map to the old generation. A plain Map there would keep many deleted items alive
-    // until the next full collection.
-    for (let i = 0; i < 3; i++) collectGarbage();
-    const bytesBefore = measureOldSpaceBytes();
-    for (let i = 1; i < 300_000; i++) {
-      inFlight.set(i, [i, i, i, i, i, i, i, i, i, i]);
-      if (i % 256 === 0) for (let j = i - 255; j <= i; j++) inFlight.delete(j);
-    }
-    expect(measureOldSpaceBytes() - bytesBefore).toBeLessThan(2 ** 20);
-  });
 });
-
-/** Returns the size of the objects that have survived young-generation collections. */
-function measureOldSpaceBytes(): number {
-  const oldSpace = getHeapSpaceStatistics().find(({ space_name: name }) => name === 'old_space');
-  return oldSpace?.space_used_size ?? NaN;
-}

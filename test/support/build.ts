@@ -11,9 +11,9 @@ import { posix } from 'node:path';
 import type { TestProject } from 'vitest/node';
 
 /** No test in these folders starts a thread or a program of ours, and so none needs the build. */
-const BUILDLESS_FOLDERS = /^test\/(?:lib|raft|kv|node)\//;
+const BUILDLESS_FOLDERS = /^test\/(?:raft|kv|node)\//;
 /** In these folders, only the files of long tests need it. */
-const MOSTLY_BUILDLESS_FOLDERS = /^test\/(?:net|sim\/[^/]+|learn\/lessons)\//;
+const MOSTLY_BUILDLESS_FOLDERS = /^test\/(?:lib|net|sim\/[^/]+|learn\/lessons)\//;
 
 export default function setup(project: TestProject): void {
   if (process.env['OXIDE_KV_SKIP_BUILD'] === '1') return;
