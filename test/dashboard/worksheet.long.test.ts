@@ -11,6 +11,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import type { Size } from '../../src/dashboard/terminal/layout.ts';
 import { at, unreachable } from '../../src/lib/assert.ts';
 import { REQUEST_TIMEOUT_MS } from '../../src/script/executor.ts';
+import { LOAD_KEYS } from '../../src/script/workload.ts';
 import { BIN } from '../cli/processes.ts';
 import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
@@ -220,8 +221,23 @@ async function startDemo(student: Student, command: string): Promise<void> {
   await typeCommand(student, `transfer ${leader}`);
   await waitForQuotes(student, 'the first leader', [`HEALTHY leader ${leader}`]);
   await playStep(student, { name: 'the preparation', actions: PREPARATION, quotes: ['Messages'] });
-  // A pause would otherwise hold the last write of the load or the no-op of n1, which no student is fast enough for.
-  await pollScreen(student.pty, 'logs without uncommitted entries', (screen) => !/^│ .n\d .*\(\d+\)/m.test(screen));
+  await drainLoad(student);
+}
+
+/**
+ * Waits until every node knows that the last write of the load is committed. A pause could otherwise hold that write,
+ * which no student is fast enough for. The logs alone do not tell, because a busy dashboard may still show a frame from
+ * before `ww`. So one more write follows those of the load, and its response names the index to wait for.
+ */
+async function drainLoad(student: Student): Promise<void> {
+  // The experiment must go as it does for a student. The logs do not name a key of the load, `via` opens no session,
+  // and no experiment uses the client of n2.
+  const command = `set ${at(LOAD_KEYS, 0)} 0 via n2`;
+  await typeCommand(student, command);
+
+  const isDrained = (screen: string): boolean =>
+    screen.includes(`\n ${command} → at index`) && hasSettled(screen) && !/^│ .n\d .*\(\d+\)/m.test(screen);
+  await pollScreen(student.pty, 'logs without uncommitted entries', isDrained);
 }
 
 async function runInShell(pty: Pty, command: string): Promise<void> {
@@ -324,11 +340,16 @@ function showsQuotes(screen: string, quotes: readonly string[]): boolean {
   const text = removeEarlierMessages(screen);
   return quotes.every((quote) => {
     const escaped = quote.replaceAll(/[$()*+.?[\\\]^{|}]/g, String.raw`\$&`);
-    return new RegExp(escaped.replaceAll(' ', ' +').replaceAll('…', '.+')).test(text);
+    const pattern = escaped.replaceAll(' ', ' +').replaceAll('…', '.+');
+    // Above the lanes, a role stands before the name of its node, so `n1 ★n2` must not pass for `n1 ★`.
+    return new RegExp(String.raw`${pattern}(?!n\d)`).test(text);
   });
 }
 
-/** Removes the messages above the last action (›), so that no quotation is satisfied by an earlier step. */
+/**
+ * Removes the messages above the last action (›), so that no quotation is satisfied by an earlier step. The names of
+ * the lanes stay, because they show the present roles.
+ */
 function removeEarlierMessages(screen: string): string {
-  return screen.replace(/(?<=╭─ Messages [^\n]*\n).*│ +› /s, '');
+  return screen.replace(/(?<=╭─ Messages [^\n]*\n[^\n]*\n).*│ +› /s, '');
 }
