@@ -5,11 +5,14 @@ import { join } from 'node:path';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { ProgressLine } from '../../../src/cli/io/progress.ts';
 import { run } from '../../../src/cli/main.ts';
+import { findShardIndex } from '../../../src/client/sharding/sharded.ts';
 import { StoreClient } from '../../../src/client/store-client.ts';
 import { LEASES_MAX } from '../../../src/kv/operation.ts';
 import { LIMITS } from '../../../src/net/protocol.ts';
 import { startCluster } from '../../cluster/support.ts';
 import { temporaryDirectory } from '../../support/directories.ts';
+import { requirePrograms } from '../../support/requirements.ts';
+import { startEtcdForTest } from '../../support/transports.ts';
 import { type CommandResult, createFakeContext, runInProcess } from '../fake-context.ts';
 
 /** Nothing listens at these endpoints, because the check asks the store nothing. */
@@ -24,6 +27,15 @@ function formatLines(prefix: string, count: number, ttlMs?: number): string {
 
 function runImport(endpoint: string, stdin: string, ...options: readonly string[]): Promise<CommandResult> {
   return runInProcess(['import', '-', '-e', endpoint, ...options], { stdin });
+}
+
+/** Starts a store of one cluster, or of several shards, and returns its endpoint. */
+async function startStore(clusterCount: number): Promise<string> {
+  const addresses: string[] = [];
+  for (let i = 0; i < clusterCount; i++) {
+    addresses.push((await startCluster({ nodes: 1, clientPorts: true })).node(1).client);
+  }
+  return addresses.join('+');
 }
 
 describe('the check of the leases', () => {
@@ -54,29 +66,62 @@ describe('the check of the leases', () => {
   });
 });
 
-test.each([1, 2])('the check accepts exactly the sizes that %d clusters can store', async (clusterCount) => {
-  const addresses: string[] = [];
-  for (let i = 0; i < clusterCount; i++) {
-    addresses.push((await startCluster({ nodes: 1, clientPorts: true })).node(1).client);
-  }
-  const endpoint = addresses.join('+');
-  const key = 'k'.repeat(200);
-  const formatFile = (bytes: number): string => formatLine('small', '') + formatLine(key, 'x'.repeat(bytes), 60_000);
+test('shards take as many expiring keys as the check allows, even if some are set again', async () => {
+  const endpoint = await startStore(2);
+  // A transaction on both shards would lock the keys of the second one, and each such lock needs a further lease.
+  expect([findShardIndex('{d}', 2), findShardIndex('{a}', 2)]).toEqual([0, 1]);
+  const repeatedLines = formatLine('{d}', '') + formatLines('{a}', 10, 3_600_000);
 
-  let [acceptedBytes, refusedBytes] = [LIMITS.requestBytesMax - 2048, LIMITS.requestBytesMax + 1];
-  while (refusedBytes - acceptedBytes > 1) {
-    const bytes = (acceptedBytes + refusedBytes) >> 1;
-    if ((await runImport(endpoint, formatFile(bytes), '--dry-run')).code === 0) acceptedBytes = bytes;
-    else refusedBytes = bytes;
+  const result = await runImport(endpoint, formatLines('{a}', LEASES_MAX, 3_600_000) + repeatedLines);
+  expect(result).toEqual({ code: 0, out: 'Imported 100,011 keys\n', err: '' });
+});
+
+describe('the check of the sizes', () => {
+  const KEY = 'k'.repeat(200);
+  const formatFile = (bytes: number): string => formatLine('small', '') + formatLine(KEY, 'x'.repeat(bytes), 60_000);
+
+  /** Checks that the largest value which passes the check is stored, and returns its size. */
+  async function importLargestValue(endpoint: string): Promise<number> {
+    let [acceptedBytes, refusedBytes] = [LIMITS.requestBytesMax - 2048, LIMITS.requestBytesMax + 1];
+    while (refusedBytes - acceptedBytes > 1) {
+      const bytes = (acceptedBytes + refusedBytes) >> 1;
+      if ((await runImport(endpoint, formatFile(bytes), '--dry-run')).code === 0) acceptedBytes = bytes;
+      else refusedBytes = bytes;
+    }
+
+    const refusal = await runImport(endpoint, formatFile(refusedBytes));
+    expect(refusal.err).toMatch(/nothing was set: line 2: "key" and "value" have \d+ bytes together/);
+    expect(await runImport(endpoint, formatFile(acceptedBytes))).toEqual({
+      code: 0,
+      out: 'Imported 2 keys\n',
+      err: '',
+    });
+    return acceptedBytes;
   }
 
-  const refusal = await runImport(endpoint, formatFile(refusedBytes));
-  expect(refusal.err).toMatch(/nothing was set: line 2: "key" and "value" have \d+ bytes together/);
-  const set = await runInProcess(['set', key, '-', '--ttl', '60s', '-e', endpoint], {
-    stdin: 'x'.repeat(refusedBytes),
+  const setValue = (endpoint: string, bytes: number): Promise<CommandResult> =>
+    runInProcess(['set', KEY, '-', '--ttl', '60s', '-e', endpoint], { stdin: 'x'.repeat(bytes) });
+
+  test.each([1, 2])('accepts exactly the sizes that %d clusters can store', async (clusterCount) => {
+    const endpoint = await startStore(clusterCount);
+    const acceptedBytes = await importLargestValue(endpoint);
+    expect((await setValue(endpoint, acceptedBytes + 1)).err).toMatch(/Request has \d+ bytes/);
   });
-  expect(set.err).toMatch(/Request has \d+ bytes/);
-  expect(await runImport(endpoint, formatFile(acceptedBytes))).toEqual({ code: 0, out: 'Imported 2 keys\n', err: '' });
+
+  test('accepts only the sizes that etcd can store, and nearly all of them', requirePrograms('etcd'), async () => {
+    const endpoint = `etcd://${await startEtcdForTest()}`;
+    const acceptedBytes = await importLargestValue(endpoint);
+    expect((await setValue(endpoint, acceptedBytes + 64)).err).toMatch(/request is too large/);
+  });
+
+  test('refuses the empty key only for etcd', async () => {
+    const lines = formatLine('a', '') + formatLine('', '');
+    expect((await runImport(ONE_CLUSTER, lines, '--dry-run')).code).toBe(0);
+    expect((await runImport(`etcd://${ONE_CLUSTER}`, lines, '--dry-run', '--prefix', 'a')).code).toBe(0);
+    expect((await runImport(`etcd://${ONE_CLUSTER}`, lines, '--dry-run')).err).toBe(
+      'oxide-kv: Cannot import, nothing was set: line 2: etcd does not allow an empty key\n',
+    );
+  });
 });
 
 describe('an import does not report success', () => {
@@ -120,7 +165,9 @@ describe('an import does not report success', () => {
   ])('if its file %s', async (_name, change) => {
     const { code, report, storedCount } = await importDisturbed(change);
     expect([code, report.ok]).toEqual([1, false]);
-    expect(report.message).toMatch(new RegExp(`after ${storedCount} keys: ".*" has changed meanwhile`));
+    expect(report.message).toMatch(
+      new RegExp(`after ${storedCount} keys: ".*" has changed meanwhile; check that it is`),
+    );
   });
 
   test('if its file becomes shorter during the check', async () => {
