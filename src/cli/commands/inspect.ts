@@ -101,6 +101,7 @@ async function printKeys(paths: readonly string[], flags: InspectFlags, { out, e
   }
 
   const prefix = toLatin1(readKey(flags.keys ?? '', {}));
+  const wasRunning = (await findLockHolder(path)) !== undefined;
   const store = openKeyValues({ path, prefix });
   for (const keyValue of store.keyValues) {
     if (out.isClosed) break;
@@ -118,8 +119,11 @@ async function printKeys(paths: readonly string[], flags: InspectFlags, { out, e
   if (store.problems.size === 0) return EXIT.ok;
   for (const problem of store.problems) err.line(sanitize(problem));
   err.line('Keys can be missing, older values and deleted keys can return, and conditional writes can differ');
-  if ((await findLockHolder(path)) !== undefined) {
-    const cause = 'The node is running, and may have replaced files while they were read, which is no damage';
+
+  const isRunning = (await findLockHolder(path)) !== undefined;
+  if (isRunning || wasRunning) {
+    const state = isRunning ? 'is running' : 'was running';
+    const cause = `The node ${state}, and may have replaced files while they were read, which is no damage`;
     err.line(`${cause}. To copy the keys of a running store, use \`oxide-kv export\``);
   }
   return EXIT.failed;

@@ -208,6 +208,12 @@ test('inspect --keys fails if a table is gone, and says so if a running node may
   onTestFinished(() => lock.release());
   const err = expect.stringMatching(/The node is running.*`oxide-kv export`\n$/);
   expect(await inspect([path, '--keys', ''])).toMatchObject({ code: 1, err });
+
+  // The node stops before the last key has been printed.
+  const context = createFakeContext({});
+  vi.spyOn(context.out, 'writeAndWait').mockImplementationOnce(async () => lock.release());
+  expect(await run(['inspect', path, '--keys', ''], context)).toBe(1);
+  expect(context.errSink.text).toMatch(/The node was running.*`oxide-kv export`\n$/);
 });
 
 test('inspect --keys waits for a slow reader, so that a large store does not pile up in memory', async () => {
