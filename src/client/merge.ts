@@ -1,6 +1,7 @@
 /** Helpers to merge asynchronous iterators, and to cancel an iterator while it waits for its next item. */
 
 import { at } from '../lib/assert.ts';
+import { ignoreExpectedError } from '../lib/errors.ts';
 import { rethrow } from './rethrow.ts';
 
 /** Merges sources that are each sorted by `getKey`, and keeps that order. */
@@ -24,7 +25,7 @@ export async function* mergeSorted<T>(
 
 /**
  * Merges sources in the order in which their items arrive. The result ends when all sources have ended. If the consumer
- * stops early, the sources are ended too.
+ * stops early or a source fails, the sources are ended too.
  */
 export function mergeByArrival<T>(
   sourcesPromise: Promise<readonly AsyncIterator<T>[]>,
@@ -78,16 +79,21 @@ async function* interleave<T>(
   const sources = await sourcesPromise.catch(rethrow);
   for (const source of sources) pull(source);
 
-  // Each source has one call of `next()` open, so a slow consumer slows all sources down and nothing piles up.
-  for (let openCount = sources.length; openCount > 0;) {
-    if (readyResults.length === 0) await new Promise<void>((resolve) => (wake = resolve));
-    const { resultPromise, source } = at(readyResults.splice(0, 1), 0);
-    const result = await resultPromise.catch(rethrow);
-    if (result.done === true) {
-      openCount -= 1;
-    } else {
-      if (isWanted(result.value)) yield result.value;
-      pull(source);
+  try {
+    // Each source has one call of `next()` open, so a slow consumer slows all sources down and nothing piles up.
+    for (let openCount = sources.length; openCount > 0;) {
+      if (readyResults.length === 0) await new Promise<void>((resolve) => (wake = resolve));
+      const { resultPromise, source } = at(readyResults.splice(0, 1), 0);
+      const result = await resultPromise.catch(rethrow);
+      if (result.done === true) {
+        openCount -= 1;
+      } else {
+        if (isWanted(result.value)) yield result.value;
+        pull(source);
+      }
     }
+  } finally {
+    // A `for await` loop does not call `return()` after an error, so the other sources would stay open.
+    for (const source of sources) source.return?.().catch(ignoreExpectedError);
   }
 }
