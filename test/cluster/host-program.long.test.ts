@@ -125,6 +125,39 @@ test('the release of a lock that is repeated in the background does not keep a p
   expect(await runProgram(program)).toEqual({ code: 0, out: 'reached its end\n' });
 });
 
+test('a watch that fails on one shard ends on the others too, and does not keep a program alive', async () => {
+  const program = `
+    const clusters = await Promise.all([1, 2].map(() => Cluster.start({ nodes: 1 })));
+    const client = sharded(clusters.map((cluster) => cluster.client()));
+    const changes = client.watch('')[Symbol.asyncIterator]();
+    const failure = (async () => { for (;;) await changes.next(); })().catch((error) => error.code);
+    await clusters[0].holdWatches();
+    for (let i = 0; i < 20; i++) await client.set('key ' + i, '');
+    await clusters[0].compactHistory();
+    await clusters[0].releaseWatches();
+    console.log(await failure);`;
+  expect(await runProgram(program)).toEqual({ code: 0, out: 'unavailable\n' });
+});
+
+test.each(['crash', 'wipe'])('a program lives while it awaits %s() of a node that has just started', async (method) => {
+  // The call is made when the thread has reported its start, but before the supervisor has read that report.
+  const program = `
+    const node = (await Cluster.start({ nodes: 1 })).node(1);
+    await node.crash();
+    await new Promise((resolve) => {
+      const { on } = MessagePort.prototype;
+      MessagePort.prototype.on = function (name, listener) {
+        return on.call(this, name, (message) => {
+          if (message?.kind === 'started') resolve(node.${method}());
+          listener(message);
+        });
+      };
+      node.restart().catch(() => {});
+    });
+    console.log('reached its end');`;
+  expect(await runProgram(program)).toEqual({ code: 0, out: 'reached its end\n' });
+});
+
 test('a program that emits the event of a signal itself keeps running, and keeps its data', async () => {
   const program = `
     const cluster = await Cluster.start({ nodes: 1 });
@@ -140,13 +173,19 @@ describe('a cluster does not change what a signal does to a program', () => {
   const onExit = `createRequire(process.cwd() + '/')(${JSON.stringify(signalExitPath)})(() => console.log('handled'));`;
   const handleOnce = `process.once(signal, () => setImmediate(() => console.log('handled')));`;
   const exitOnce = `process.once(signal, () => setImmediate(() => { console.log('handled'); process.exit(7); }));`;
+  const raiseAgain = `process.once(signal, () => setImmediate(() => {
+    writeSync(1, 'handled\\n');
+    process.kill(process.pid, signal);
+    process.exit(7);
+  }));`;
 
   // The columns are the handler, the signals that are needed, the exit status, and whether the directory is removed.
   const handlers = [
     ['no handler', '', 1, undefined, true],
     ['signal-exit', onExit, 1, undefined, false],
     ['a once() handler that exits later', exitOnce, 1, 7, true],
-    ['a once() handler, and a second signal', handleOnce, 2, undefined, true],
+    ['a once() handler, and a second signal', handleOnce, 2, undefined, false],
+    ['a once() handler that raises the signal again', raiseAgain, 1, undefined, false],
   ] as const;
   const rows = sampleRows(['SIGINT', 'SIGTERM', 'SIGHUP'] as const, 3).flatMap((signal) =>
     handlers.flatMap(([name, ...rest]) => ['before', 'after'].map((order) => [name, order, signal, ...rest] as const)),
@@ -157,6 +196,7 @@ describe('a cluster does not change what a signal does to a program', () => {
     async (_name, order, signal, handler, signalCount, exitCode, isRemoved) => {
       const start = 'await Cluster.start({ nodes: 1 });';
       const program = `
+      import { writeSync } from 'node:fs';
       import { createRequire } from 'node:module';
       import { Cluster } from ${JSON.stringify(PACKAGE_URL)};
       const signal = '${signal}';
