@@ -74,8 +74,15 @@ function startProxy(directory: string, etcdPort: number, port: number): CliProce
   return new CliProcess(['grpc-proxy', 'start', ...options], { program: 'etcd' });
 }
 
-/** Starts a single-member etcd that serves clients on `port`, and peers on the next port. The caller must stop it. */
-export function startEtcd(directory: string, port: number): CliProcess {
+/**
+ * Starts an etcd that serves clients on `port`, and peers on the next port. It is its cluster's only member, unless
+ * `moreOptions` say otherwise. The caller must stop it.
+ */
+export function startEtcd(
+  directory: string,
+  port: number,
+  moreOptions: Readonly<Record<string, string | number>> = {},
+): CliProcess {
   const client = `http://127.0.0.1:${port}`;
   const peer = `http://127.0.0.1:${port + 1}`;
   const options = {
@@ -86,6 +93,7 @@ export function startEtcd(directory: string, port: number): CliProcess {
     'listen-peer-urls': peer,
     'initial-advertise-peer-urls': peer,
     'initial-cluster': `default=${peer}`,
+    ...moreOptions,
   };
   const args = Object.entries(options).map(([name, value]) => `--${name}=${value}`);
   return new CliProcess(args, { program: 'etcd' });

@@ -15,7 +15,7 @@ import {
 import { getClusterName } from '../status-document.ts';
 import type { Attempt, AttemptOutcome, TransportWatch } from '../transport.ts';
 import { EtcdCalls, type Credentials } from './calls.ts';
-import { isLoginRejected } from './failures.ts';
+import { isLoginRejected, isPermissionDenied } from './failures.ts';
 import { EtcdRequests, fetchEtcdStatus } from './requests.ts';
 import { isProxyStatus } from './status.ts';
 import { EtcdWatches } from './watches.ts';
@@ -145,7 +145,15 @@ export class EtcdConnection implements NodeConnection {
   }
 }
 
-function toHandshakeError({ code, message }: CallFailure): Error {
+function toHandshakeError(failure: CallFailure): Error {
+  // See https://github.com/etcd-io/etcd/issues/21663.
+  if (isPermissionDenied(failure)) {
+    return new WrongProtocolError(
+      'this version of etcd tells its status only to users with the role root, so no other user can connect',
+    );
+  }
+
+  const { code, message } = failure;
   return code === STATUS_CODES.unimplemented.grpc
     ? new WrongProtocolError(`another program listens there, which answers "${message}"`)
     : new Error(message);

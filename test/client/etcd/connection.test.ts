@@ -65,13 +65,13 @@ describe('authentication with etcd', () => {
     expect(etcd.calls[0]?.request).toEqual({ name: 'ann', password: 'secret' });
   });
 
-  test('renews the token for a watch, and reports a watch that the user has no permission for', async () => {
+  test('tells a stale token from a missing permission, if a watch gets the same error for both, as on 3.4.16', async () => {
     let [tokenCount, validToken] = [0, 't1'];
     const etcd: FakeEtcd = await FakeEtcd.open(({ method, request, token, send }) => {
       if (method === 'Auth/Authenticate') return { token: `t${(tokenCount += 1)}` };
       if (method === 'KV/Txn') {
         if (token !== validToken) throw new EtcdError('unauthenticated', 'etcdserver: invalid auth token');
-        return createReadResponse();
+        return { header: { revision: 5 }, succeeded: true };
       }
       if (getValueAtPath(request, 'create_request') === undefined) return undefined;
       const watch_id = etcd.calls.length;
@@ -97,6 +97,34 @@ describe('authentication with etcd', () => {
     });
     expect(tokenCount).toBe(2);
     await Promise.all([first.return?.(), second.return?.()]);
+  });
+
+  test.each([
+    ['invalidArgument', 'etcdserver: revision of auth store is old'],
+    // This is the error of etcd 3.4.16.
+    ['unknown', 'auth: revision in header is old'],
+  ] as const)(
+    'a write outlasts a login that times out, and a new token that is old already: %s',
+    async (code, text) => {
+      let loginCount = 0;
+      const etcd = await FakeEtcd.open(({ method, token }) => {
+        if (token === 't4') return PUT_RESPONSE;
+        if (method !== 'Auth/Authenticate') throw new EtcdError(code, text);
+        loginCount += 1;
+        if (loginCount === 2) throw new EtcdError('unavailable', 'etcdserver: request timed out');
+        return { token: `t${loginCount}` };
+      });
+      expect(await (await connectClient(etcd, login)).set('a', '1')).toBe(6);
+    },
+  );
+
+  test('says at once that only root can connect to an etcd that guards its status, as 3.5.30 does', async () => {
+    const etcd = await FakeEtcd.open(() => ({ token: 't1' }));
+    etcd.statusError = new EtcdError('permissionDenied', 'etcdserver: permission denied');
+    await expect(connectClient(etcd, { ...login, timeoutMs: 10_000 })).rejects.toThrow(
+      'only to users with the role root',
+    );
+    expect(etcd.calls).toHaveLength(1);
   });
 
   test('reports a wrong password at once', async () => {

@@ -39,6 +39,8 @@ export class FakeEtcd {
    * test may respond later with {@link ReceivedCall.send}. It may throw an EtcdError to reject the call.
    */
   respond: (call: ReceivedCall) => object | undefined;
+  /** If this is set, Status fails with it. */
+  statusError: EtcdError | undefined;
   endpoint = '';
   closeConnections: () => void = () => undefined;
 
@@ -86,6 +88,7 @@ export class FakeEtcd {
   }
 
   #handleCall(call: ReceivedCall): object | undefined {
+    if (call.method === 'Maintenance/Status' && this.statusError !== undefined) throw this.statusError;
     if (call.method === 'Maintenance/Status') return { ...STATUS_FIELDS, version: '3.5.0' };
     if (call.method === 'Cluster/MemberList') return { members: [{ ID: 1n, clientURLs: [] }] };
     this.calls.push(call);
