@@ -54,6 +54,10 @@ export type ChangeProblem =
   | 'named_twice'
   /** No majority of the new voters has replied recently. */
   | 'no_majority'
+  /** The new voters have no majority without a node that has run out of disk space or of another resource. */
+  | 'no_write_majority'
+  /** A learner is to be promoted before it has received enough of the log. */
+  | 'not_caught_up'
   | 'already_member'
   | 'not_member'
   | 'cannot_remove_last_server'
