@@ -151,6 +151,17 @@ describe('Cluster.removeNode()', () => {
     await cluster.removeNode(followerId);
     expect(cluster.nodes).toHaveLength(2);
   });
+
+  test('counts a removed node for the quorum if wiped nodes begin again with the first configuration', async () => {
+    const cluster = await startCluster({ nodes: 4 });
+    await cluster.removeNode(4);
+    await until('the view shows the removal', () => cluster.view().quorum === 2);
+
+    for (const node of cluster.nodes) await node.wipe();
+    for (const node of cluster.nodes) await node.restart();
+    await cluster.leader();
+    expect(cluster.view()).toMatchObject({ runningCount: 3, quorum: 3 });
+  });
 });
 
 describe('Cluster.transferLeader() and ClusterNode.compact()', () => {
