@@ -38,7 +38,7 @@ describe('parseCommand()', () => {
     });
     expect(parseAction('set road home via rome')).toMatchObject({
       request: { value: 'home via rome' },
-      via: 0,
+      via: undefined,
     });
   });
 

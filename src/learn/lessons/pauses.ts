@@ -272,9 +272,9 @@ function matchesLine(commands: StudentCommands, index: number, line: string): bo
 
   const { action } = parsed;
   const expected = parseAction(line);
-  if (action.kind === 'request' && expected.kind === 'request' && expected.via === 0) {
+  if (action.kind === 'request' && expected.kind === 'request' && expected.via === undefined) {
     const isMentioned = commands.slice(0, index).some(({ text }) => text.includes(`n${action.via}`));
-    if (!isMentioned) return formatAction({ ...action, via: 0 }) === formatAction(expected);
+    if (!isMentioned) return formatAction({ ...action, via: undefined }) === formatAction(expected);
   }
   return formatAction(omitNext(action)) === formatAction(omitNext(expected));
 }
