@@ -47,7 +47,7 @@ function declareSyntax(command: Command) {
     .argument('<HISTORY>')
     .option(
       '--budget-ms <N>',
-      `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which take a few seconds)`,
+      `Time limit, after which the result is undecided (default: a limit of ${SEARCH_STEPS_MAX.toLocaleString('en')} steps, which can take minutes on a hard history)`,
       createIntegerParser(1, 86_400_000),
     )
     .option('--json', 'Print one JSON document');

@@ -29,7 +29,7 @@ export type CheckResult =
   /** The search gave up on `keys` after `steps` steps. The other keys are linearizable. */
   | { readonly kind: 'undecided'; readonly keys: readonly string[]; readonly steps: number };
 
-/** The default limit on the search steps of a check, which amounts to a few seconds of work. */
+/** The default limit on the search steps of a check. It bounds no time, because the cost of a step varies. */
 export const SEARCH_STEPS_MAX = 10_000_000;
 
 /**
