@@ -3,10 +3,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { chooseProfiles } from '../../src/sim/fuzz/mutant-profiles.ts';
 import { simulate } from '../../src/sim/fuzz/run-seeds.ts';
 import { MUTANTS } from '../../src/sim/mutants/index.ts';
 import { type CorpusEntry, formatCorpus, parseCorpus } from '../support/corpus.ts';
-import { chooseProfiles } from './mutant-search.ts';
 
 const HELP = `Usage: npm run tool -- corpus
 

@@ -5,9 +5,9 @@
  */
 
 import { cpus } from 'node:os';
+import { chooseProfiles } from '../../src/sim/fuzz/mutant-profiles.ts';
 import type { ProfileName } from '../../src/sim/fuzz/report.ts';
 import { shrinkFailure, simulate } from '../../src/sim/fuzz/run-seeds.ts';
-import { SAFETY_HOOK_MUTANTS } from '../../src/sim/mutants/node.ts';
 
 /** The effort that it took to catch one mutant. */
 export interface CaughtMutant {
@@ -20,37 +20,8 @@ export interface CaughtMutant {
   readonly script: readonly string[];
 }
 
-/**
- * The default profiles take long to catch these mutants. The listed profiles generate the necessary faults more often.
- */
-const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map([
-  ['snapshot-without-sessions', ['full']],
-  ['accepts-a-wiped-member', ['full', 'disk']],
-  ['applies-retries-twice', ['full']],
-  ['forgets-a-new-key', ['full']],
-  ['checks-the-lease-with-stale-time', ['lease']],
-  ['steps-down-when-all-disks-are-full', ['disk']],
-  ['truncates-only-in-memory', ['log']],
-  ['commits-by-heartbeat', ['damage']],
-  ['trusts-a-damaged-log', ['damage']],
-  ['ignores-the-lost-log', ['damage']],
-  ['never-syncs', ['log']],
-  ['directory-without-sync', ['log']],
-]);
-/**
- * The default profiles. A mutant of the Raft core is usually caught by `core`, but some need the other profiles. A
- * mutant of the node code needs a profile that simulates whole nodes.
- */
-const RAFT_MUTANT_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
-const NODE_MUTANT_PROFILES: readonly ProfileName[] = ['disk', 'full'];
 /** The maximum number of runs that are spent on shrinking one script. */
 const SHRINK_RUNS_MAX: Readonly<Record<'core' | 'nodes', number>> = { core: 60, nodes: 12 };
-
-/** Returns the profiles in which to search for a mutant, in order. */
-export function chooseProfiles(name: string): readonly ProfileName[] {
-  const isNodeMutant = SAFETY_HOOK_MUTANTS.some((mutant) => mutant.name === name);
-  return PROFILES_BY_MUTANT.get(name) ?? (isNodeMutant ? NODE_MUTANT_PROFILES : RAFT_MUTANT_PROFILES);
-}
 
 /**
  * Runs seeds from 1 up, with `budgetSeconds` of processor time for each profile. Returns undefined if the mutant
