@@ -19,8 +19,10 @@ const SEEDS_MAX = 1000;
 
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
 
+/** Only the profile that `sim --broken` chooses counts, because the command promises that it can catch the mutant. */
 function catchesMutant({ profile, seed, broken }: CorpusEntry): boolean {
-  return simulate(profile, { seed, mutantName: broken }).failure !== undefined;
+  const isDefaultProfile = profile === chooseProfiles(broken)[0];
+  return isDefaultProfile && simulate(profile, { seed, mutantName: broken }).failure !== undefined;
 }
 
 /**

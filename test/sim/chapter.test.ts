@@ -8,10 +8,11 @@ import { runSim } from '../cli/commands/sim-fixture.ts';
 import { findCodeBlocks, readPage } from '../support/readme.ts';
 
 const PAGE = readPage('src/sim/README.md');
-const [COMMAND = '', MUTANT_LINE = '', ...FAILURE_LINES] = at(findCodeBlocks('shrink', PAGE), 0).trimEnd().split('\n');
+const EXAMPLE_LINES = at(findCodeBlocks('shrink', PAGE), 0).trimEnd().split('\n');
+const [COMMAND = '', MUTANT_LINE = '', PROFILE_LINE = '', ...FAILURE_LINES] = EXAMPLE_LINES;
 
 // The command itself would start a pool of threads, which takes several times as long as the runs.
-test('the first seed of the command fails, and shrinks as the chapter shows', () => {
+test('the first seed of the command fails, and shrinks as the chapter shows', async () => {
   const [, mutantName = '', firstSeed] = /sim --broken (\S+) --seeds (\d+)\.\.\d+$/.exec(COMMAND) ?? [];
   const options = { seed: Number(firstSeed), mutantName };
   const failure = defined(simulate('core', options).failure, 'the failure');
@@ -26,6 +27,9 @@ test('the first seed of the command fails, and shrinks as the chapter shows', ()
     rerunEvery: 0,
   });
   expect(lines).toEqual(FAILURE_LINES);
+
+  const { out } = await runSim('--broken', mutantName, '--seed', String(options.seed));
+  expect(out.split('\n').slice(0, 2)).toEqual([MUTANT_LINE, PROFILE_LINE]);
 });
 
 test('the last command shows the election that the chapter describes', async () => {

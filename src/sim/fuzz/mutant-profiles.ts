@@ -27,7 +27,12 @@ const PROFILES_BY_MUTANT: ReadonlyMap<string, readonly ProfileName[]> = new Map(
 const RAFT_MUTANT_PROFILES: readonly ProfileName[] = ['core', 'membership', 'lease', 'full'];
 const NODE_MUTANT_PROFILES: readonly ProfileName[] = ['disk', 'full'];
 
-/** Returns the profiles in which to search for a mutant, in order. */
+/**
+ * Returns the profiles in which to search for a mutant, in order. The first one is the default of `sim --broken`.
+ *
+ * @example
+ *   chooseProfiles('never-syncs'); // ['log']
+ */
 export function chooseProfiles(name: string): readonly ProfileName[] {
   const isNodeMutant = SAFETY_HOOK_MUTANTS.some((mutant) => mutant.name === name);
   return PROFILES_BY_MUTANT.get(name) ?? (isNodeMutant ? NODE_MUTANT_PROFILES : RAFT_MUTANT_PROFILES);

@@ -49,7 +49,7 @@ describe('sim', () => {
   test('detects an injected bug, shrinks the fault script, and prints the command that reproduces the failure', async () => {
     const { code, out } = await runSim('--broken', 'lowers-the-match-index', '--seeds', '2..2000', '--jobs', '1');
     expect(code).toBe(1);
-    expect(out).toMatch(/^Broken on purpose: \w.*\n\nSeed \d+ violates [a-z]+/);
+    expect(out).toMatch(/^Broken on purpose: \w.*\nProfile: core, .*\n\nSeed \d+ violates [a-z]+/);
     const [, shrunkCount, originalCount] = /^Script \((\d+) faults?, shrunk from (\d+) /m.exec(out) ?? [];
     expect(Number(shrunkCount)).toBeLessThan(Number(originalCount));
     const reproduceArgs = /^To reproduce: oxide-kv sim (.*) --trace$/m.exec(out)?.[1] ?? '';
@@ -59,6 +59,28 @@ describe('sim', () => {
     expect(replayed.code).toBe(1);
     expect(replayed.out).toMatch(/^Broken on purpose: .*\n\nSeed /);
     expect(replayed.out).toContain(/^Seed .* violates .*$/m.exec(out)?.[0]);
+  });
+
+  test('--broken chooses a profile that catches the bug, and names it first', async () => {
+    const { code, out } = await runSim('--broken', 'never-syncs', '--seed', '1');
+    expect(code).toBe(1);
+    expect(out).toMatch(/^Broken on purpose: .*\nProfile: log, .*\n\nSeed 1 violates /);
+    expect(out).not.toContain('harmless');
+  });
+
+  test.each([
+    ['--broken never-syncs --profile core --seed 1', 'Use --profile log'],
+    ['--broken never-syncs --profile core --seeds 1..2', 'Use --profile log'],
+    ['--broken forgets-its-vote --seed 1', 'Run more seeds'],
+    ['--broken forgets-its-vote --profile core --seeds 1..2', 'Run more seeds'],
+  ])('%s finds nothing, and says that this proves nothing', async (line, advice) => {
+    const warning = new RegExp(`does not make the bug harmless\\.\n.*${advice}`);
+    const argv = [...line.split(' '), '--jobs', '1'];
+    expect(await runSim(...argv)).toMatchObject({ code: 0, out: expect.stringMatching(warning) });
+
+    const { out, err } = await runSim(...argv, '--json');
+    expect(JSON.stringify(JSON.parse(out))).toContain('"profile":"core"');
+    expect(err).toMatch(warning);
   });
 
   test('counts one of a thing in the singular, and claims no success if every seed was vacuous', () => {

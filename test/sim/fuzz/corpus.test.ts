@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
+import { chooseProfiles } from '../../../src/sim/fuzz/mutant-profiles.ts';
 import { simulate } from '../../../src/sim/fuzz/run-seeds.ts';
 import { MUTANTS } from '../../../src/sim/mutants/index.ts';
 import { type CorpusEntry, formatCorpus, parseCorpus } from '../../support/corpus.ts';
@@ -18,6 +19,11 @@ describe('the corpus', () => {
   test('has one seed for each mutant', () => {
     const coveredNames = CORPUS.map(({ broken }) => broken);
     expect(coveredNames, ADVICE).toEqual(MUTANTS.map(({ name }) => name));
+  });
+
+  test('catches each mutant in the profile that `sim --broken` chooses for it', () => {
+    const otherEntries = CORPUS.filter(({ broken, profile }) => profile !== chooseProfiles(broken)[0]);
+    expect(otherEntries, ADVICE).toEqual([]);
   });
 
   test('parses what it formats, and rejects invalid entries', () => {
