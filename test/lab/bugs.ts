@@ -5,7 +5,14 @@
  */
 
 import type { CodeError, Stage } from '../../src/lab/protocol.ts';
-import { EMPTY_HEARTBEATS, type Edit, type Fixture, STRICT_CHECK_QUORUM, createBatchEdits } from './fixtures.ts';
+import {
+  EMPTY_HEARTBEATS,
+  type Edit,
+  type Fixture,
+  STRICT_CHECK_QUORUM,
+  createBatchEdits,
+  createOutboxEdits,
+} from './fixtures.ts';
 
 export interface Bug extends Fixture {
   /** The lab must find the bug in this stage, or in an earlier one. */
@@ -26,6 +33,11 @@ function createRewriteEdit(condition: string): Edit {
     }`,
   ];
 }
+
+const REFUSE_CONFLICT: Edit = [
+  'index += 1;',
+  'index += 1; if (this.log[index] && this.log[index].term !== entry.term) return this.reply(from, false, 0);',
+];
 
 const ELECTION_BUGS: readonly Bug[] = [
   { name: 'votes twice', stage: 1, edits: [['&& isFree ', '']] },
@@ -168,6 +180,34 @@ const LOG_BUGS: readonly Bug[] = [
     edits: [['this.matchIndex[peer] = 0;', 'this.matchIndex[peer] ??= 0;']],
   },
   { name: 'Figure 8', stage: 3, edits: [[' && this.log[n].term === this.currentTerm', '']] },
+  { name: 'Figure 8 behind a new command', stage: 3, edits: [['this.log[n].term', 'this.log[this.lastIndex].term']] },
+  { name: 'deposed leader retries', stage: 3, edits: [["this.role !== 'leader' || m.term", 'm.term']] },
+  {
+    name: 'deposed leader sends a last heartbeat',
+    stage: 3,
+    edits: [
+      [
+        "if (this.role === 'leader') this.resetTimer();",
+        "const wasLeader = this.role === 'leader'; this.resetTimer();",
+      ],
+      [
+        'this.votedFor = null; this.save();',
+        'this.votedFor = null; this.save(); if (wasLeader) this.io.peers.forEach((peer) => this.replicate(peer));',
+      ],
+    ],
+  },
+  { name: 'conflicting entry refused', stage: 2, edits: [REFUSE_CONFLICT] },
+  {
+    name: 'conflicting entry refused, with numbered requests',
+    stage: 2,
+    edits: [REFUSE_CONFLICT, ["type: 'AppendEntries',", "type: 'AppendEntries', id: (this.id = (this.id ?? 0) + 1),"]],
+  },
+  { name: 'conflicting entry refused, with an outbox', stage: 2, edits: [REFUSE_CONFLICT, ...createOutboxEdits(1)] },
+  {
+    name: 'long request refused',
+    stage: 2,
+    edits: [['let index =', 'if (m.entries.length > 40) return this.reply(from, false, 0); let index =']],
+  },
   {
     name: 'entries beyond a batch of 32 counted as stored',
     stage: 2,

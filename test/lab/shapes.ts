@@ -27,6 +27,7 @@ const STAGES = {
   'commits beyond the last new entry': 3,
   'sort without a comparator': 3,
   'Figure 8': 3,
+  'Figure 8 behind a new command': 3,
   'vote not persisted': 4,
   'term not persisted': 4,
   'log not persisted': 4,
@@ -91,6 +92,7 @@ export const SHAPES: readonly Shape[] = [
       'commits beyond the last new entry': ['Math.min(m.commit, length)', 'Math.min(m.commit, this.log.length)'],
       'sort without a comparator': NO_COMPARATOR,
       'Figure 8': [' && this.termAt(safe) === this.currentTerm', ''],
+      'Figure 8 behind a new command': ['this.termAt(safe)', 'this.termAt(this.log.length)'],
       'vote not persisted': ['votedFor: this.votedFor, ', ''],
       'term not persisted': [
         'currentTerm: this.currentTerm, votedFor',
@@ -156,6 +158,7 @@ export const SHAPES: readonly Shape[] = [
       ],
       'sort without a comparator': NO_COMPARATOR,
       'Figure 8': [' && this.log[index].term === this.currentTerm', ''],
+      'Figure 8 behind a new command': ['this.log[index].term === this.c', 'this.log.at(-1).term === this.c'],
       'vote not persisted': ['this.votedFor = from; this.saveHardState();', 'this.votedFor = from;'],
       'term not persisted': [
         'term: this.currentTerm, vote: this.votedFor, entries: this.log });',
@@ -254,6 +257,7 @@ export const SHAPES: readonly Shape[] = [
       'matchIndex is the length of the log': ['Math.max(n.known[from], entry ? at + 1 : at)', 'n.log.length'],
       'commits beyond the last new entry': ['Math.min(commit, entry ? at + 1 : at)', 'Math.min(commit, n.log.length)'],
       'Figure 8': [' && n.log[size - 1].term === n.currentTerm', ''],
+      'Figure 8 behind a new command': ['n.log[size - 1].term ===', 'n.log.at(-1).term ==='],
       'vote not persisted': ['n.votedFor = from; save(n);', 'n.votedFor = from;'],
       'term not persisted': ['[n.currentTerm, n.votedFor', '[n.log.at(-1)?.term ?? 0, n.votedFor'],
       'log not persisted': ['.concat(entry); save(n);', '.concat(entry);'],

@@ -37,6 +37,9 @@ test.for([
   ['known entries appended again if new ones follow', RULES.append],
   ['commits beyond a full batch of 8', RULES.followerCommit],
   ['commits beyond a full batch of 64', RULES.followerCommit],
+  ['Figure 8 behind a new command', RULES.earlierTermEntries],
+  ['tick: Figure 8 behind a new command', RULES.earlierTermEntries],
+  ['pre-vote: Figure 8 behind a new command', RULES.earlierTermEntries],
   ['outbox: commits beyond the last new entry', RULES.followerCommit],
 ] as const)('a script finds the bug "%s" with each seed', LONG, async ([name, rule]) => {
   const bug = [...BUGS, ...SHAPE_BUGS].find((each) => each.name === name) ?? expect.unreachable();
