@@ -21,6 +21,7 @@ import {
   detectWinWithoutMajority,
   detectMissedStepDown,
   detectLostState,
+  detectAppendByDeposedLeader,
   detectSecondVote,
   detectStaleResponse,
   detectStaleVote,
@@ -71,6 +72,7 @@ const ELECTION_DETECTORS = [
 const LOG_DETECTORS = [
   detectLostState,
   detectMissedStepDown,
+  detectAppendByDeposedLeader,
   detectWrongLeaderLog,
   detectWrongArguments,
   detectAppendFromOtherTerm,
@@ -127,14 +129,14 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
     }
     case 'A leader is elected':
       return (
-        runDetectors(trace, [detectWrongArguments]) ??
+        runDetectors(trace, [detectAppendByDeposedLeader, detectWrongArguments]) ??
         explainNoLeader(
           trace,
           nodes.map((id) => simulation.node(id)),
         )
       );
     case 'A leader stays':
-      return runDetectors(trace, [detectWrongArguments]) ?? explainLostLeader(trace);
+      return runDetectors(trace, [detectAppendByDeposedLeader, detectWrongArguments]) ?? explainLostLeader(trace);
     case 'Commands arrive':
     case 'Commands are applied':
       return (
@@ -142,15 +144,17 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
         explainUnappliedCommand(trace, violation)
       );
     case 'No storm':
-      return lastStep.atMs === undefined ? undefined : explainMessageStorm(trace);
+      if (lastStep.atMs === undefined) return undefined;
+      return runDetectors(trace, [detectAppendByDeposedLeader]) ?? explainMessageStorm(trace);
     case 'Reads are fresh':
       return explainStaleRead(trace, violation);
     case 'Reads are answered':
       return simulation.node(at(nodes, 0)).state.role === 'leader'
         ? explainUnansweredRead(trace, violation)
         : explainLostLeader(trace);
-    case 'Snapshot is true':
     case 'No exception':
+      return runDetectors(trace, [detectAppendByDeposedLeader]);
+    case 'Snapshot is true':
       return undefined;
     default:
       return unreachable(property);

@@ -41,6 +41,22 @@ test.for([
 });
 
 test.for([
+  ['deposed leader retries', 1],
+  // With this seed, the run ends with an exception on another node.
+  ['deposed leader retries', 3],
+  ['deposed leader sends a last heartbeat', 1],
+] as const)('the report on "%s" with seed %d marks the step that sends', async ([name, seed]) => {
+  const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
+  const { outcome } = await checkFixture(bug, seed);
+  const { cause, steps, reread } = outcome.kind === 'failed' ? outcome.failure : expect.unreachable();
+  expect(reread).toEqual([RULES.higherTerm, RULES.replicate]);
+  expect(steps[cause?.step ?? -1]).toMatchObject({
+    state: { role: 'follower' },
+    sent: expect.arrayContaining([expect.objectContaining({ type: 'AppendEntries' })]),
+  });
+});
+
+test.for([
   ['late request lowers commitIndex', -1, [RULES.commitIndex, RULES.followerCommit, RULES.apply]],
   ['new leader resets commitIndex', -1, [RULES.commitIndex, RULES.apply]],
   ['restored log taken for committed', 1, [RULES.commitIndex]],
