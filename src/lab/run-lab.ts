@@ -41,6 +41,12 @@ const ADAPTER_SILENCE_SECONDS_MAX = 30;
 const WORKERS_MAX = 5;
 export const STDERR_CHARACTERS_MAX = 10_000;
 
+/** The worker also holds the record of a run, so the node's own data need not be what has filled it. */
+const FULL_WORKER_ERROR: CodeError = {
+  ...OUT_OF_MEMORY_ERROR,
+  remedy: `${OUT_OF_MEMORY_ERROR.remedy} An endless exchange of long messages can also fill it, because the lab records them.`,
+};
+
 const EVENT_TIMEOUT_ERROR: CodeError = {
   kind: 'limit',
   message: `The node has not finished one event after ${EVENT_SECONDS_MAX} seconds.`,
@@ -247,7 +253,7 @@ async function superviseWorker(
     if (report.kind === 'heartbeat') {
       slowLoopLocation = report.loop;
       if (slowLoopLocation === undefined) silenceSeconds = 0;
-      if (report.memoryBytes > MEMORY_BYTES_MAX) stopWorker(OUT_OF_MEMORY_ERROR);
+      if (report.memoryBytes > MEMORY_BYTES_MAX) stopWorker(FULL_WORKER_ERROR);
       if (report.cpuMs > 1000 * limits.cpuSeconds) stopWorker(createCpuTimeError(limits));
     }
     onReport(report);
@@ -297,7 +303,7 @@ export function killAdapter(pid: number): void {
  * files.
  */
 export function explainExit(stderr: string): CodeError {
-  if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return OUT_OF_MEMORY_ERROR;
+  if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return FULL_WORKER_ERROR;
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
   const message = truncateAndSanitize(`The process that runs the node has ended early. ${reason}`.trim());
   if (/\blab-file-\d+:\d/.test(stderr)) return { kind: 'exception', message };
