@@ -2,13 +2,15 @@
 
 import { once } from 'node:events';
 import { connect as connectHttp2, createServer } from 'node:http2';
+import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { RemoteCluster, connect, connectToAll } from '../../src/client/connect.ts';
 import { RemoteTransport } from '../../src/client/remote-transport.ts';
 import { catchErrorCode, sharedCluster } from '../cluster/support.ts';
+import { temporaryDirectory } from '../support/directories.ts';
 import { findFreePorts } from '../support/ports.ts';
 import { requirePrograms } from '../support/requirements.ts';
-import { startEtcdForTest } from '../support/transports.ts';
+import { startEtcd, startEtcdForTest, startGrpcProxy } from '../support/transports.ts';
 import { closeLater } from './servers.ts';
 
 const getCluster = sharedCluster({ nodes: 1, clientPorts: true });
@@ -95,4 +97,28 @@ test('a write whose response is too large ends as unknown, and keeps its keys', 
 
   await client.set('later', '');
   expect((await client.scan('file/')).map(({ version }) => version)).toEqual(keys.map(() => 2));
+});
+
+test('a limit of gRPC proves "no effect" for a request, but not for a response', requirePrograms('etcd'), async () => {
+  const directory = temporaryDirectory();
+  const port = await findFreePorts(3);
+  const etcd = startEtcd(join(directory, 'etcd'), port, { 'max-request-bytes': 500_000 });
+  onTestFinished(async () => void (await etcd.stop('SIGKILL')));
+  const direct = await connect(`etcd://127.0.0.1:${port}`);
+  closeLater(direct);
+  expect(await catchErrorCode(direct.set('large', Buffer.alloc(1_200_000)))).toBe('too_large');
+
+  const limits = ['--max-send-bytes=900000', '--max-recv-bytes=1000000'];
+  const proxy = startGrpcProxy(join(directory, 'proxy'), port, port + 2, ...limits);
+  onTestFinished(async () => void (await proxy.stop('SIGKILL')));
+  const proxied = await connect(`etcd://127.0.0.1:${port + 2}`);
+  closeLater(proxied);
+
+  const keys = ['file/a', 'file/b', 'file/c'];
+  for (const key of keys) await direct.set(key, Buffer.alloc(400_000));
+  const write = proxied.transaction((tx) => keys.forEach((key) => tx.set(key, 'new', { ttlMs: 3_600_000 })));
+  expect(await catchErrorCode(write)).toBe('unknown');
+
+  await proxied.set('later', '');
+  expect((await direct.scan('file/')).map(({ version }) => version)).toEqual([2, 2, 2]);
 });

@@ -53,7 +53,7 @@ function createEtcdTransport({ hasProxy = false } = {}): NamedTransport {
 
     // The proxy backs off if its first attempt to reach the member fails.
     await (await connect(`etcd://127.0.0.1:${port}`)).close();
-    processes.push(startProxy(join(directory, 'proxy'), port, port + 2));
+    processes.push(startGrpcProxy(join(directory, 'proxy'), port, port + 2));
     return `etcd://127.0.0.1:${port + 2}`;
   };
   afterAll(async () => {
@@ -64,14 +64,20 @@ function createEtcdTransport({ hasProxy = false } = {}): NamedTransport {
   return [name, async () => connect(await (endpoint ??= start()))];
 }
 
-function startProxy(directory: string, etcdPort: number, port: number): CliProcess {
+/** Starts `etcd grpc-proxy` on `port`. The caller must stop it. */
+export function startGrpcProxy(
+  directory: string,
+  etcdPort: number,
+  port: number,
+  ...moreOptions: readonly string[]
+): CliProcess {
   const options = [
     `--data-dir=${directory}`,
     `--endpoints=127.0.0.1:${etcdPort}`,
     `--listen-addr=127.0.0.1:${port}`,
     `--advertise-client-url=127.0.0.1:${port}`,
   ];
-  return new CliProcess(['grpc-proxy', 'start', ...options], { program: 'etcd' });
+  return new CliProcess(['grpc-proxy', 'start', ...options, ...moreOptions], { program: 'etcd' });
 }
 
 /**
