@@ -6,6 +6,7 @@ import { PutRequest } from '../../../src/net/grpc/etcd-messages.ts';
 import { encodeWithPrefix } from '../../../src/net/grpc/grpc-call.ts';
 import { LONG } from '../../support/tags.ts';
 import { until } from '../../support/until.ts';
+import { sendAndReadAll } from '../raw-connection.ts';
 import { startServer } from '../start-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
@@ -84,4 +85,18 @@ test.each([
 
   for (const send of replies) send();
   expect(await call.outcome).toMatchObject({ code: 0 });
+});
+
+const HTTP_PUT = 'POST /v3/kv/put HTTP/1.1\r\nContent-Length: 14\r\n\r\n{"key":"YQ=="}';
+
+test.each([
+  [400, 'GET junk\r\n\r\n'],
+  [431, `GET /health HTTP/1.1\r\nCookie: ${'a'.repeat(70_000)}\r\n\r\n`],
+])('over HTTP/1, a pending write does not get the status %d of the request behind it', async (status, request) => {
+  const service = new StoreService();
+  service.deliver = () => undefined;
+  const { port } = await startServer(service);
+
+  expect(await sendAndReadAll(port, request)).toMatch(new RegExp(`^HTTP/1.1 ${status} `));
+  expect(await sendAndReadAll(port, HTTP_PUT + request)).toBe('');
 });
