@@ -34,6 +34,7 @@ function createRewriteEdit(condition: string): Edit {
   ];
 }
 
+const RETRY_IN_ANY_ROLE: Edit = ["this.role !== 'leader' || m.term", 'm.term'];
 const REFUSE_CONFLICT: Edit = [
   'index += 1;',
   'index += 1; if (this.log[index] && this.log[index].term !== entry.term) return this.reply(from, false, 0);',
@@ -181,7 +182,16 @@ const LOG_BUGS: readonly Bug[] = [
   },
   { name: 'Figure 8', stage: 3, edits: [[' && this.log[n].term === this.currentTerm', '']] },
   { name: 'Figure 8 behind a new command', stage: 3, edits: [['this.log[n].term', 'this.log[this.lastIndex].term']] },
-  { name: 'deposed leader retries', stage: 3, edits: [["this.role !== 'leader' || m.term", 'm.term']] },
+  { name: 'deposed leader retries', stage: 3, edits: [RETRY_IN_ANY_ROLE] },
+  { name: 'deposed leader retries, with an outbox', stage: 3, edits: [RETRY_IN_ANY_ROLE, ...createOutboxEdits(1)] },
+  {
+    name: 'deposed leader lets its heartbeat timer fire once more',
+    stage: 3,
+    edits: [
+      ["if (this.role !== 'leader') return;", ''],
+      ["this.io.setTimer('heartbeat', 50);", "if (this.role === 'leader') this.io.setTimer('heartbeat', 50);"],
+    ],
+  },
   {
     name: 'deposed leader sends a last heartbeat',
     stage: 3,

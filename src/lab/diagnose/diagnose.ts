@@ -153,7 +153,7 @@ function findCause(trace: Trace, violation: Violation): Finding | undefined {
         ? explainUnansweredRead(trace, violation)
         : explainLostLeader(trace);
     case 'No exception':
-      return runDetectors(trace, [detectAppendByDeposedLeader]);
+      return runDetectors(trace, [detectAppendByDeposedLeader, detectWrongArguments]);
     case 'Snapshot is true':
       return undefined;
     default:

@@ -41,15 +41,17 @@ test.for([
 });
 
 test.for([
-  ['deposed leader retries', 1],
+  ['deposed leader retries', 1, RULES.replicate],
   // With this seed, the run ends with an exception on another node.
-  ['deposed leader retries', 3],
-  ['deposed leader sends a last heartbeat', 1],
-] as const)('the report on "%s" with seed %d marks the step that sends', async ([name, seed]) => {
+  ['deposed leader retries', 3, RULES.replicate],
+  ['deposed leader sends a last heartbeat', 1, RULES.replicate],
+  ['deposed leader retries, with an outbox', 1, RULES.heartbeat],
+  ['deposed leader lets its heartbeat timer fire once more', 1, RULES.heartbeat],
+] as const)('the report on "%s" with seed %d marks the step that sends', async ([name, seed, leaderRule]) => {
   const bug = BUGS.find((each) => each.name === name) ?? expect.unreachable();
   const { outcome } = await checkFixture(bug, seed);
   const { cause, steps, reread } = outcome.kind === 'failed' ? outcome.failure : expect.unreachable();
-  expect(reread).toEqual([RULES.higherTerm, RULES.replicate]);
+  expect(reread).toEqual([RULES.higherTerm, leaderRule]);
   expect(steps[cause?.step ?? -1]).toMatchObject({
     state: { role: 'follower' },
     sent: expect.arrayContaining([expect.objectContaining({ type: 'AppendEntries' })]),
