@@ -51,8 +51,8 @@ const SIZES: readonly Size[] = sampleRows([REQUIRED_SIZE, { width: 120, height: 
 const PRESSES_MAX = 60;
 /** A frame may show half of a step. The step has ended if the screen stays the same for several frames. */
 const STILL_MS = 800;
-/** These keys change the rows of the messages: they make a step, scroll, or inject or repair a fault. */
-const KEYS_WITH_ROWS = /^(?:\.|↑|(?:\d?[chprxz])+)$/;
+/** These keys change the rows of the messages: they make a step, or inject or repair a fault. */
+const KEYS_WITH_ROWS = /^(?:\.|(?:\d?[chprxz])+)$/;
 const BUILD_INPUTS = [
   'bin',
   'src',
@@ -257,6 +257,8 @@ async function pressKeys({ pty, isCareful }: Student, keys: string): Promise<voi
     await pollScreen(pty, 'the shell', (screen) => screen.trimEnd().endsWith(PROMPT));
   } else if (keys === 'Space') {
     await pollScreen(pty, 'the effect of Space', (screen) => isPaused(screen) !== isPaused(before));
+  } else if (keys === '↑') {
+    await pollScreen(pty, 'the effect of ↑', (screen) => readHeldPosition(screen) !== readHeldPosition(before));
   } else if (KEYS_WITH_ROWS.test(keys)) {
     const hasChanged = (screen: string): boolean =>
       readRows(screen) !== readRows(before) || (keys === '.' && screen.includes('nothing happened'));
@@ -274,6 +276,9 @@ async function waitUntilStill(pty: Pty): Promise<void> {
 }
 
 async function pressUntil(student: Student, key: string, quote: string): Promise<void> {
+  // A row that is already in sight moves on with the next messages. Only the first ↑ holds the rows in place.
+  if (key === '↑') await pressKeys(student, key);
+
   for (let count = 0; !showsQuotes(student.pty.screen(), [quote]); count++) {
     expect(count, `the presses of ${key} until ${quote}\n${student.pty.screen()}`).toBeLessThan(PRESSES_MAX);
     await pressKeys(student, key);
@@ -311,6 +316,11 @@ function hasSettled(screen: string): boolean {
 
 function isPaused(screen: string): boolean {
   return screen.includes('PAUSED');
+}
+
+/** Returns the position to which the messages are scrolled, or undefined while they follow the newest row. */
+function readHeldPosition(screen: string): string | undefined {
+  return /held at \d+/.exec(screen)?.[0];
 }
 
 /** Reads the cards, or else the table. A node that is down has no commitIndex, which is returned as 0. */
