@@ -276,7 +276,7 @@ async function waitUntilStill(pty: Pty): Promise<void> {
 }
 
 async function pressUntil(student: Student, key: string, quote: string): Promise<void> {
-  // A row that is already in sight moves on with the next messages. Only the first ↑ holds the rows in place.
+  // New messages push a row out of sight until ↑ holds the panel, so press it even if the quotation is in sight.
   if (key === '↑') await pressKeys(student, key);
 
   for (let count = 0; !showsQuotes(student.pty.screen(), [quote]); count++) {
