@@ -3,10 +3,11 @@
 import { expect, test } from 'vitest';
 import { RULES } from '../../../src/lab/diagnose/figure2.ts';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
+import type { StudentProgram } from '../../../src/lab/protocol.ts';
 import { runLab } from '../../../src/lab/run-lab.ts';
 import { Adversary } from '../../../src/lab/search/adversary.ts';
 import { completeRequest, findLastMessage } from '../../../src/lab/search/receiver-steps.ts';
-import { playRun } from '../../../src/lab/search/shrink.ts';
+import { playRun, shrink } from '../../../src/lab/search/shrink.ts';
 import { Random } from '../../../src/lib/random.ts';
 import { BUGS } from '../bugs.ts';
 import { type Edit, withFixture } from '../fixtures.ts';
@@ -26,6 +27,41 @@ test.for([
       cause: { text: expect.stringContaining('keeps refusing') },
       reread: expect.arrayContaining([rule]),
     },
+  });
+});
+
+/** Only a log of more than 80 entries shows this mistake, and the failing run then has tens of thousands of steps. */
+const REFUSE_VERY_LONG_REQUEST: Edit = [
+  'let index =',
+  'if (m.entries.length > 80) return this.reply(from, false, 0); let index =',
+];
+
+test('a run that is too long to shrink is replayed only once, without its repeated commands', async () => {
+  await withFixture({ name: '', edits: [REFUSE_VERY_LONG_REQUEST] }, (path) => {
+    const loadedProgram = loadProgram(path);
+    let eventCount = 0;
+    const program: StudentProgram = {
+      handle(...args) {
+        eventCount += 1;
+        return loadedProgram.handle(...args);
+      },
+    };
+    const run = playRun({ program, stage: 2, clusterSize: 3, seed: '1' }, (simulation) => {
+      const leader = simulation.node(1);
+      new Adversary(simulation, new Random(1)).elect(leader, [simulation.node(2)]);
+      for (let i = 0; i < 120; i++) {
+        const trigger = { kind: 'command', isRepeated: i % 30 === 1 } as const;
+        simulation.execute({ id: 10_000 + i, node: leader.id, trigger, randomValue: 0 });
+      }
+      return { seed: 1, downNodeIds: [] };
+    });
+    const eventsPerRun = eventCount;
+
+    eventCount = 0;
+    const { violation, actions } = shrink(run ?? expect.unreachable());
+    expect(violation.property).toBe('No storm');
+    expect(actions.filter(({ trigger }) => trigger.kind === 'command' && trigger.isRepeated)).toEqual([]);
+    expect(eventCount).toBeLessThan(2 * eventsPerRun);
   });
 });
 
