@@ -43,7 +43,8 @@ export const STDERR_CHARACTERS_MAX = 10_000;
 
 /** The worker also holds the record of a run, so the node's own data need not be what has filled it. */
 const FULL_WORKER_ERROR: CodeError = {
-  ...OUT_OF_MEMORY_ERROR,
+  kind: 'limit',
+  message: 'The process that runs the node is out of memory.',
   remedy: `${OUT_OF_MEMORY_ERROR.remedy} An endless exchange of long messages can also fill it, because the lab records them.`,
 };
 

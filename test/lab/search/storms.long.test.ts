@@ -65,6 +65,23 @@ test('a run that is too long to shrink is replayed only once, without its repeat
   });
 });
 
+test('if the record of a run fills the worker, the report does not claim that the node has filled it', async () => {
+  // The refused requests are large, and no two are equal, so the lab can neither share their texts nor see them repeat.
+  const numberRequests: Edit = [
+    "type: 'AppendEntries',",
+    "type: 'AppendEntries', id: String((this.id = (this.id ?? 0) + 1)).padStart(prevLogIndex + 80 < this.lastIndex ? 10_000 : 0),",
+  ];
+  const { outcome } = await withFixture({ name: '', edits: [REFUSE_VERY_LONG_REQUEST, numberRequests] }, (path) =>
+    runLab(path, { seed: 4, firstStage: 2, lastStage: 2 }),
+  );
+  expect(outcome).toMatchObject({
+    error: {
+      message: 'The process that runs the node is out of memory.',
+      remedy: expect.stringContaining('An endless exchange'),
+    },
+  });
+});
+
 /** The leader answers every refusal, but steps back only one entry per round trip. Each heartbeat adds an exchange. */
 const SLOW_REPAIR: readonly Edit[] = [
   [
