@@ -36,34 +36,41 @@ const REFUSE_VERY_LONG_REQUEST: Edit = [
   'if (m.entries.length > 80) return this.reply(from, false, 0); let index =',
 ];
 
-test('a run that is too long to shrink is replayed only once, without its repeated commands', async () => {
-  await withFixture({ name: '', edits: [REFUSE_VERY_LONG_REQUEST] }, (path) => {
-    const loadedProgram = loadProgram(path);
-    let eventCount = 0;
-    const program: StudentProgram = {
-      handle(...args) {
-        eventCount += 1;
-        return loadedProgram.handle(...args);
-      },
-    };
-    const run = playRun({ program, stage: 2, clusterSize: 3, seed: '1' }, (simulation) => {
-      const leader = simulation.node(1);
-      new Adversary(simulation, new Random(1)).elect(leader, [simulation.node(2)]);
-      for (let i = 0; i < 120; i++) {
-        const trigger = { kind: 'command', isRepeated: i % 30 === 1 } as const;
-        simulation.execute({ id: 10_000 + i, node: leader.id, trigger, randomValue: 0 });
-      }
-      return { seed: 1, downNodeIds: [] };
-    });
-    const eventsPerRun = eventCount;
+// One replay of the first run exceeds the budget of the shrinker, and one of the second uses most of it.
+test.for([
+  { commandCount: 120, replaysMax: 1 },
+  { commandCount: 90, replaysMax: 6 },
+])(
+  'a storm over $commandCount entries is not replayed for each repeated command',
+  async ({ commandCount, replaysMax }) => {
+    await withFixture({ name: '', edits: [REFUSE_VERY_LONG_REQUEST] }, (path) => {
+      const loadedProgram = loadProgram(path);
+      let eventCount = 0;
+      const program: StudentProgram = {
+        handle(...args) {
+          eventCount += 1;
+          return loadedProgram.handle(...args);
+        },
+      };
+      const run = playRun({ program, stage: 2, clusterSize: 3, seed: '1' }, (simulation) => {
+        const leader = simulation.node(1);
+        new Adversary(simulation, new Random(1)).elect(leader, [simulation.node(2)]);
+        for (let i = 0; i < commandCount; i++) {
+          const trigger = { kind: 'command', isRepeated: i % 8 === 1 } as const;
+          simulation.execute({ id: 10_000 + i, node: leader.id, trigger, randomValue: 0 });
+        }
+        return { seed: 1, downNodeIds: [] };
+      });
+      const eventsPerRun = eventCount;
 
-    eventCount = 0;
-    const { violation, actions } = shrink(run ?? expect.unreachable());
-    expect(violation.property).toBe('No storm');
-    expect(actions.filter(({ trigger }) => trigger.kind === 'command' && trigger.isRepeated)).toEqual([]);
-    expect(eventCount).toBeLessThan(2 * eventsPerRun);
-  });
-});
+      eventCount = 0;
+      const { violation, actions } = shrink(run ?? expect.unreachable());
+      expect(violation.property).toBe('No storm');
+      expect(actions.filter(({ trigger }) => trigger.kind === 'command' && trigger.isRepeated)).toEqual([]);
+      expect(eventCount).toBeLessThan((replaysMax + 1) * eventsPerRun);
+    });
+  },
+);
 
 test('if the record of a run fills the worker, the report does not claim that the node has filled it', async () => {
   // The refused requests are large, and no two are equal, so the lab can neither share their texts nor see them repeat.
