@@ -7,6 +7,7 @@ import { unreachable } from '../../lib/assert.ts';
 import { formatCount } from '../../lib/units.ts';
 import { type Language, spell } from '../languages.ts';
 import type { Failure, NodeState, SentMessage, FailureStep } from '../protocol.ts';
+import { LIVENESS_DEFINITIONS } from '../search/safety.ts';
 import {
   describeCrash,
   describeStateMachineCalls,
@@ -174,7 +175,7 @@ class Diagram {
    * shown.
    */
   #addFaultFreePhase(first: number): void {
-    const { steps, end, cause, error } = this.#failure;
+    const { steps, end, cause, property } = this.#failure;
     const downNodesText = end.flatMap(({ node, isDown }) => (isDown ? ` n${node} is down.` : [])).join('');
     const introText = first > 0 ? 'Messages that have not arrived are lost. From here on' : 'In this run';
     this.#addRemark(`${introText}, the network is reliable and all nodes share one clock.${downNodesText}`);
@@ -186,7 +187,8 @@ class Diagram {
       ...this.#selectExcerpt(Math.max(first, commandPosition)),
     ]);
     if (cause?.step !== undefined && cause.step >= first) shownPositions.add(cause.step);
-    if (error !== undefined) shownPositions.add(steps.length - 1);
+    const isViolatedByLastStep = !Object.hasOwn(LIVENESS_DEFINITIONS, property);
+    if (isViolatedByLastStep) shownPositions.add(steps.length - 1);
 
     let nextPosition = first;
     let isComplete = true;

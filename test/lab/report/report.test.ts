@@ -135,9 +135,15 @@ test('the report of a long run collapses each uneventful election into one line'
 
 test('the report of a long liveness check shows only the steps around the cause of the failure, and summarizes the rest', () => {
   const steps = createElections(1000).map((step, i) => ({ ...step, atMs: 5 * i }));
-  const text = format(createResult(steps, { cause: { text: 'Here.', step: 2000 } }));
+  const text = format(createResult(steps, { property: 'A leader stays', cause: { text: 'Here.', step: 2000 } }));
   expect(text.split('\n').length).toBeLessThan(45);
   expect(text).toMatch(/1,995 more steps\n » 2001 .*999 more steps\n {2}In 15.0 s of virtual time: 1,000 × timer/s);
+});
+
+test('if safety is violated late in the fault-free phase, the report shows the step that violates it', () => {
+  const steps = createElections(1000).map((step, i) => ({ ...step, atMs: 5 * i }));
+  const text = format(createResult(steps, { property: 'Election Safety', cause: { text: 'Here.', step: 2000 } }));
+  expect(text).toMatch(/998 more steps\n +3000 /);
 });
 
 test('the report of a passing solution says what was checked, and how to check more', () => {
