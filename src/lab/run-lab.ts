@@ -269,7 +269,8 @@ async function superviseWorker(
 
   throwIfInterrupted(worker.signalCode);
   if (exceededLimit === undefined && (signal.aborted || worker.exitCode === 0)) return undefined;
-  return { ...(slowLoopLocation && { location: slowLoopLocation }), ...(exceededLimit ?? explainExit(stderr)) };
+  const error = exceededLimit ?? explainExit(stderr, FULL_WORKER_ERROR);
+  return { ...(slowLoopLocation && { location: slowLoopLocation }), ...error };
 }
 
 function createCpuTimeError({ cpuSeconds }: WorkerLimits): CodeError {
@@ -302,9 +303,11 @@ export function killAdapter(pid: number): void {
 /**
  * Explains why a worker has ended. An exception counts as the student's only if its stack leads through the student's
  * files.
+ *
+ * @param memoryError is the result if the worker has run out of memory. The default suits a thread that runs one node.
  */
-export function explainExit(stderr: string): CodeError {
-  if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return FULL_WORKER_ERROR;
+export function explainExit(stderr: string, memoryError = OUT_OF_MEMORY_ERROR): CodeError {
+  if (/out.of.memory|invalid (?:size|array length|table size)/i.test(stderr)) return memoryError;
   const reason = /^\w*Error\b.*/m.exec(stderr)?.[0] ?? '';
   const message = truncateAndSanitize(`The process that runs the node has ended early. ${reason}`.trim());
   if (/\blab-file-\d+:\d/.test(stderr)) return { kind: 'exception', message };

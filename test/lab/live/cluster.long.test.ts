@@ -174,11 +174,16 @@ describe('a live cluster', () => {
       undefined,
     ],
     ['a syntax error', 'let let;', /./, 7],
-    ['one huge allocation', 'if (this.io.id === 1) this.x = "x".repeat(2e8).split("");', /out of memory/, undefined],
+    [
+      'one huge allocation',
+      'if (this.io.id === 1) this.x = "x".repeat(2e8).split("");',
+      /node runs out of memory/,
+      undefined,
+    ],
     [
       'a leak of buffers',
       "(this.x ??= []).push(Buffer.alloc(1e8)); this.io.setTimer('t', 1);",
-      /out of memory/,
+      /node runs out of memory/,
       undefined,
     ],
     [
