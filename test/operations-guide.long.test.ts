@@ -1,7 +1,8 @@
 /** Runs each procedure of the operations guide from the guide's own text, and then compares the data. */
 
+import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import { beforeEach, describe, expect, onTestFinished, test } from 'vitest';
@@ -15,7 +16,7 @@ import { BIN, CliProcess } from './cli/processes.ts';
 import { temporaryDirectory } from './support/directories.ts';
 import { findFreePorts } from './support/ports.ts';
 import { ROOT, findCodeBlocks, readPage } from './support/readme.ts';
-import { requireLinux, requirePrograms } from './support/requirements.ts';
+import { probeMount, requireKernel, requireLinux, requirePrograms } from './support/requirements.ts';
 import { startEtcd } from './support/transports.ts';
 
 const GUIDE = readPage('src/guides/operations.md');
@@ -176,6 +177,34 @@ test('two machines get new disks, one right after the other', requireLinux('bash
   expect(await readData(`127.0.0.1:${firstPort + 2}`)).toEqual(data);
 });
 
+const NEEDS_MOUNT = requireKernel(['bash', 'mount', 'umount'], probeMount);
+
+test('a machine gets a new disk while another one is at its quota', NEEDS_MOUNT, async () => {
+  const smallDisk = getMachineDirectory(3);
+  mkdirSync(smallDisk);
+  execFileSync('mount', ['-t', 'tmpfs', '-o', 'size=64m', 'tmpfs', smallDisk]);
+  onTestFinished(() => void execFileSync('umount', ['-l', smallDisk]));
+  const machines = await runWithServers(readBlock('machines'));
+  await expect.poll(() => run('transfer', '1')).toMatchObject({ code: 0 });
+
+  await using client = await connect(storeAddress);
+  let keyCount = 0;
+  const writeAndReadStatus = async (): Promise<string> => {
+    for (let i = 0; i < 3; i++) await client.set(`large/${keyCount++}`, 'v'.repeat(200_000));
+    return (await run('status')).out;
+  };
+  await expect.poll(writeAndReadStatus, { timeout: 90_000 }).toMatch(/^n3: It cannot complete its writes/m);
+
+  await at(machines, 1).stop('SIGKILL');
+  rmSync(getMachineDirectory(2), { recursive: true });
+  // The recipe begins when writes have stopped, by which time the leader has noticed that the node is gone.
+  await expect.poll(async () => (await run('set', 'x', '1', '--timeout', '2s')).code).not.toBe(0);
+  await renewDisk(2);
+
+  await expect.poll(() => run('set', 'x', '2')).toMatchObject({ code: 0 });
+  expect(await client.scan('large/')).toHaveLength(keyCount);
+});
+
 test('each recipe that adds a voter goes on to wait for it', () => {
   const recipes = GUIDE.split(/^(?:#+|-) /m).filter((recipe) => recipe.includes('member add'));
   expect(recipes.length).toBeGreaterThanOrEqual(4);
@@ -324,7 +353,7 @@ describe('in an emergency', requireLinux('bash', 'curl', 'etcdctl'), () => {
 
   test('the only survivor gives its data to a new cluster, and to the command that snapshot save names', async () => {
     const { data, survivor } = await loseMajority();
-    const { err } = await run('snapshot', 'save', join(folder, 'refused.db'));
+    const { err } = await run('snapshot', 'save', join(folder, 'refused.db'), '--timeout', '2s');
     expect(err).toContain('If a majority is lost for good');
     await runShell(at(err.split('`'), 1).replace('FILE', 'survivor.db'));
     expect(await readBackupData('survivor.db')).toEqual(data);
