@@ -1,14 +1,17 @@
 /**
- * Tests `oxide-kv snapshot save` and `restore` with an interrupted save, repeated restores, a sharded store and the LSM
- * engine.
+ * Tests `oxide-kv snapshot save` and `restore` with an interrupted save, an election, repeated restores, a sharded
+ * store and the LSM engine.
  */
 
+import { once } from 'node:events';
 import { readFileSync, readdirSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
+import { findFreePorts } from '../../support/ports.ts';
 import { folder, runCommand, testRestore, useBackup } from '../commands/snapshot-suite.ts';
 import { createFakeContext, runInProcess } from '../fake-context.ts';
 
@@ -84,4 +87,72 @@ describe('oxide-kv snapshot', () => {
   });
 
   testRestore(['lsm']);
+});
+
+/** Starts three nodes, writes a key, and crashes all but the first. */
+async function loseMajority(): Promise<Cluster> {
+  const cluster = await Cluster.start({ nodes: 3, clientPorts: true });
+  onTestFinished(() => cluster.stop());
+  await cluster.client().set('color', 'green');
+  for (const id of [2, 3]) await cluster.node(id).crash();
+  const readStatus = (): Promise<unknown> => runCommand(['status'], cluster.node(1).client);
+  await expect.poll(readStatus).toMatchObject({ err: expect.stringContaining('No leader') });
+  return cluster;
+}
+
+/** Starts a save that would wait for an hour, and returns once it has said that it waits. */
+async function startSave(path: string, endpoints: string, overrides = {}): Promise<{ exitCode: Promise<number> }> {
+  const context = { ...createFakeContext({ env: { OXIDE_KV_ENDPOINT: endpoints } }), ...overrides };
+  const exitCode = run(['snapshot', 'save', path, '--timeout', '1h'], context);
+  await expect.poll(() => context.errSink.text).toMatch(/^Waiting: .* is not ready/);
+  return { exitCode };
+}
+
+describe('oxide-kv snapshot save without a leader', () => {
+  test('waits for the election, also if its node restarts meanwhile', async () => {
+    const cluster = await loseMajority();
+    const path = join(folder, 'after-election.db');
+    const { exitCode } = await startSave(path, cluster.node(1).client);
+
+    await cluster.node(1).crash();
+    for (const id of [2, 3, 1]) await cluster.node(id).restart();
+    expect(await exitCode).toBe(0);
+    expect(readFileSync(path, 'latin1')).toContain('green');
+  });
+
+  test('does not spend its timeout on an endpoint that is silent', async () => {
+    const cluster = await loseMajority();
+    const silentServer = createServer((socket) => socket.on('error', () => undefined).resume());
+    const port = await findFreePorts(1);
+    await once(silentServer.listen(port, '127.0.0.1'), 'listening');
+    onTestFinished(() => void silentServer.close());
+    const { exitCode } = await startSave(join(folder, 'silent.db'), `${cluster.node(1).client},127.0.0.1:${port}`);
+
+    await cluster.node(2).restart();
+    expect(await exitCode).toBe(0);
+  });
+
+  test('can be interrupted while it waits, and leaves no file', async () => {
+    const cluster = await loseMajority();
+    const interruption = new AbortController();
+    const signals = { stopped: once(interruption.signal, 'abort'), isStopped: false, release: () => undefined };
+    const path = join(folder, 'interrupted.db');
+    const { exitCode } = await startSave(path, cluster.node(1).client, { watchSignals: () => signals });
+
+    signals.isStopped = true;
+    interruption.abort();
+    expect(await exitCode).toBe(130);
+    expect(readdirSync(folder).filter((name) => name.startsWith('interrupted'))).toEqual([]);
+  });
+
+  test('advises a rescue only at the end of its timeout', async () => {
+    const cluster = await loseMajority();
+    const startMs = performance.now();
+    const args = ['snapshot', 'save', join(folder, 'never.db'), '--timeout', '2s'];
+    expect(await runCommand(args, cluster.node(1).client)).toMatchObject({
+      code: 69,
+      err: expect.stringContaining('If a majority is lost for good'),
+    });
+    expect(performance.now() - startMs).toBeGreaterThanOrEqual(2000);
+  });
 });
