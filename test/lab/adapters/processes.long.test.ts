@@ -93,6 +93,21 @@ class Raft:
     expect(error).toMatchObject({ kind: 'lab', message: expect.stringMatching(/^Install (?:Python 3\.10|Go 1\.19) /) });
   });
 
+  test.for([['GOOS=windows'], ['GOARCH=s390x'], ['GOAMD64=v4', 'GOARM64=v9.5']])(
+    'builds for this machine if Go has stored %s',
+    async (settings) => {
+      const path = writeNode('go');
+      stubEnv('GOENV', join(dirname(path), 'settings'));
+      writeFileSync(join(dirname(path), 'settings'), `${settings.join('\n')}\n`);
+
+      const compilation = await compile(path, createFolder(dirname(path), 'build'));
+      const build = 'build' in compilation ? compilation.build : expect.unreachable(compilation.error.message);
+      const buildSettings = execFileSync('go', ['version', '-m', build.command], { encoding: 'utf8' });
+      expect(buildSettings).toContain('GOOS=linux');
+      for (const setting of settings) expect(buildSettings).not.toContain(setting);
+    },
+  );
+
   test.for(ADAPTED_LANGUAGES)('runs live in %s, and restarts from the first version of its file', async (language) => {
     const path = writeNode(language);
     const temporaryFolder = createFolder(dirname(path), 'temporary');
