@@ -19,10 +19,14 @@ user_pref("network.proxy.failover_direct", false);
 `;
 
 /** Starts a browser for the current test. The returned function runs a WebDriver command, and returns its value. */
-export async function openFirefox(): Promise<(command: string, parameters: object) => Promise<unknown>> {
+export async function openFirefox(
+  preferences: Readonly<Record<string, number>> = {},
+): Promise<(command: string, parameters: object) => Promise<unknown>> {
   const profile = temporaryDirectory();
-  writeFileSync(join(profile, 'user.js'), PREFERENCES);
-  const flags = ['--headless', '--marionette', '--no-remote', '--profile', profile];
+  const lines = Object.entries(preferences).map(([name, value]) => `user_pref("${name}", ${value});\n`);
+  writeFileSync(join(profile, 'user.js'), PREFERENCES + lines.join(''));
+  // With system access, a script can start the browser's translator.
+  const flags = ['--headless', '--marionette', '--remote-allow-system-access', '--no-remote', '--profile', profile];
   const child = spawn('firefox-esr', flags, { stdio: 'ignore', env: { ...process.env, HOME: profile } });
   const exited = once(child, 'exit');
   onTestFinished(async () => {

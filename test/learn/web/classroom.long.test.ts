@@ -8,6 +8,7 @@ import type { Slide } from '../../../src/learn/lessons/slides.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const SECTION = defined(
   ALL_SECTIONS.find(({ name }) => name === 'election-timeout'),
@@ -43,7 +44,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   let errors: Error[] = [];
 
   async function openPage(fragment: string, address = server.urls[0]): Promise<Page> {
-    const page = await (await browser.newContext({ reducedMotion: 'reduce' })).newPage();
+    const page = await openWatchedPage(browser, { reducedMotion: 'reduce' });
     page.on('request', (request) => requests.push(request.url()));
     page.on('pageerror', (error) => errors.push(error));
     await page.goto(`${address}#${fragment}`);
@@ -62,7 +63,7 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
   afterEach(async () => {
     for (const context of browser.contexts()) await context.close();
     await server.close();
-    expect(errors).toEqual([]);
+    expect([...errors, ...takeTranslationFaults()]).toEqual([]);
   });
 
   afterAll(() => browser.close());

@@ -1,12 +1,13 @@
 /** Opens every level, and free play, of the built page on a laptop and on a phone, and checks what is in view. */
 
 import type { Browser, Page } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { PARTS } from '../../../src/learn/lessons/parts.ts';
 import { defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { findLastPart, installIsInView, isPartInView, listLayoutFaults } from './page-probes.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const LAPTOP = { width: 1280, height: 720 };
@@ -20,9 +21,10 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
   let page: Page;
   beforeAll(async () => {
     browser = await launchChromium();
-    page = await browser.newPage({ viewport: LAPTOP, reducedMotion: 'reduce' });
+    page = await openWatchedPage(browser, { viewport: LAPTOP, reducedMotion: 'reduce' });
     await page.addInitScript(installIsInView);
   });
+  afterEach(() => expect(takeTranslationFaults()).toEqual([]));
   afterAll(() => browser.close());
 
   async function openScene({ name, title }: { name: string; title: string }): Promise<void> {
@@ -122,7 +124,7 @@ describe('the layout of the page', NEEDS_CHROMIUM, () => {
   });
 
   async function openPage(fragment: string, options: Parameters<Browser['newPage']>[0]): Promise<Page> {
-    const ownPage = await browser.newPage({ viewport: LAPTOP, reducedMotion: 'reduce', ...options });
+    const ownPage = await openWatchedPage(browser, { viewport: LAPTOP, reducedMotion: 'reduce', ...options });
     onTestFinished(() => ownPage.close());
     await ownPage.goto(`${PAGE.href}#${fragment}`);
     return ownPage;

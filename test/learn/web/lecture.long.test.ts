@@ -7,6 +7,7 @@ import { formatSlideFragment, listSlides, type Slide } from '../../../src/learn/
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { listSlideFaults, listSmallTexts } from './lecture-faults.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const FILE_URL = new URL('../../../dist/oxide-kv.html', import.meta.url).href;
 const SLIDE_COUNTS_MAX = new Map([
@@ -36,7 +37,7 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
   const errors: Error[] = [];
 
   async function openPage(url: string, reducedMotion: 'reduce' | 'no-preference'): Promise<Page> {
-    const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, reducedMotion });
+    const page = await openWatchedPage(browser, { viewport: { width: 1280, height: 720 }, reducedMotion });
     page.on('pageerror', (error) => errors.push(error));
     onTestFinished(() => page.close());
     await page.goto(url);
@@ -46,7 +47,7 @@ describe('the lecture', NEEDS_CHROMIUM, () => {
   beforeAll(async () => {
     browser = await launchChromium();
   });
-  afterEach(() => expect(errors).toEqual([]));
+  afterEach(() => expect([...errors, ...takeTranslationFaults()]).toEqual([]));
   afterAll(() => browser.close());
 
   test('PageDown leads through all slides and PageUp back, and each slide can be read from afar', async () => {

@@ -16,6 +16,7 @@ import { type Edit, withFixture } from '../../lab/fixtures.ts';
 import { READS } from '../../lab/optional-stages.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
 import { inspectSection, installProbe, listAccessibilityFaults } from './page-probes.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 const AXE_SCRIPT = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
@@ -65,7 +66,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
   afterAll(() => browser.close());
   afterEach(async () => {
     await Promise.all(browser.contexts().map((context) => context.close()));
-    expect(problems.splice(0)).toEqual([]);
+    expect([...problems.splice(0), ...takeTranslationFaults()]).toEqual([]);
   });
 
   async function openPage(
@@ -73,7 +74,7 @@ describe('the page', NEEDS_CHROMIUM, () => {
     options: BrowserContextOptions = {},
     script: string | (() => void) = '',
   ): Promise<Page> {
-    const page = await browser.newPage({ viewport: { width: 1280, height: 720 }, ...options });
+    const page = await openWatchedPage(browser, { viewport: { width: 1280, height: 720 }, ...options });
     page.on('pageerror', (error) => problems.push(String(error)));
     page.on('console', (message) => problems.push(message.text()));
     page.on('request', (request) => request.url().startsWith('file:') || problems.push(request.url()));

@@ -1,12 +1,13 @@
 /** Prints the sheet and the essay in Chromium, and opens them as a student whose teacher withholds the answers. */
 
 import type { Browser, Page } from 'playwright-core';
-import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { SECTIONS } from '../../../src/learn/lessons/essay.ts';
 import { EXAM_QUESTIONS } from '../../../src/learn/lessons/exam.ts';
 import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
 
@@ -20,8 +21,9 @@ describe('the sheet and the printed essay', NEEDS_CHROMIUM, () => {
   let page: Page;
   beforeAll(async () => {
     browser = await launchChromium();
-    page = await browser.newPage({ viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
+    page = await openWatchedPage(browser, { viewport: { width: 390, height: 664 }, reducedMotion: 'reduce' });
   });
+  afterEach(() => expect(takeTranslationFaults()).toEqual([]));
   afterAll(() => browser.close());
 
   test('the essay leads to the sheet, which fits a phone, prints on three pages and links back', async () => {

@@ -6,6 +6,9 @@
 import { type CSSProperties, type ReactNode, type SVGProps, useSyncExternalStore } from 'react';
 import type { Message } from '../../../sim/trace/trace.ts';
 
+/** Keeps a browser's translator out of an SVG picture. React's types have this attribute only for HTML elements. */
+export const UNTRANSLATED = { translate: 'no' } as const;
+
 /** The server or message that the student has selected. The inspector shows its details. */
 export type Selection = { readonly kind: 'server' | 'message'; readonly id: number } | undefined;
 

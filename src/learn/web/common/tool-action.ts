@@ -7,3 +7,11 @@ export interface ToolAction {
   /** The keyboard shortcut of the button. */
   readonly key?: string | undefined;
 }
+
+/**
+ * Returns the `translate` attribute of an action's button. A label such as "Crash" may be translated, but one such as
+ * "set x 1" is the command as it is typed, and as the hints quote it.
+ */
+export function chooseTranslation({ label, command }: ToolAction): 'no' | undefined {
+  return label.split(' ')[0] === command.split(' ')[0] ? 'no' : undefined;
+}

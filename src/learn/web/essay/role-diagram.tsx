@@ -1,6 +1,7 @@
 /** The three roles of a server, and the events that change its role, as in Figure 4 of the paper. */
 
 import type { ReactNode } from 'react';
+import { UNTRANSLATED } from '../common/glyphs.tsx';
 
 const ROLES = [
   { role: 'follower', x: 1 },
@@ -30,7 +31,7 @@ const DESCRIPTION =
 
 export function RoleDiagram(): ReactNode {
   return (
-    <svg className="role-diagram" viewBox="0 0 360 150" role="img" aria-label={DESCRIPTION}>
+    <svg className="role-diagram" viewBox="0 0 360 150" role="img" aria-label={DESCRIPTION} {...UNTRANSLATED}>
       <marker id="role-arrow" viewBox="0 0 8 8" refX={7} refY={4} markerWidth={6} markerHeight={6} orient="auto">
         <polygon points="0,0 8,4 0,8" />
       </marker>

@@ -15,7 +15,7 @@ import {
 } from '../../../lab/report/report-text.ts';
 import { unreachable } from '../../../lib/assert.ts';
 import { formatServers } from '../../lessons/diagram-steps.ts';
-import { formatText } from '../common/prose.tsx';
+import { formatMarkup, formatText, wrapText } from '../common/prose.tsx';
 
 interface LabPanelProps {
   readonly failure: EmbeddedFailure;
@@ -73,15 +73,19 @@ function ErrorDetails({ error: { message, remedy, location, fields } }: { error:
   const lines = Object.entries(fields ?? {}).map(([name, value]) => `${name}: ${value}`);
   return (
     <section>
-      <small>{location === undefined ? 'The error' : `${location.file}:${location.line}`}</small>
-      {location !== undefined && <pre>{location.source.trim()}</pre>}
+      {location === undefined ? (
+        <small>The error</small>
+      ) : (
+        <small translate="no">{`${location.file}:${location.line}`}</small>
+      )}
+      {location !== undefined && <pre translate="no">{location.source.trim()}</pre>}
       <p>
-        <b>{message}</b> {formatText(remedy ?? '')}
+        <b>{message}</b> {formatMarkup(remedy ?? '')}
       </p>
       {lines.length > 0 && (
         <details>
           <summary>The fields of the node</summary>
-          <pre>{lines.join('\n')}</pre>
+          <pre translate="no">{lines.join('\n')}</pre>
         </details>
       )}
     </section>
@@ -113,22 +117,24 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
   return (
     <>
       <small>
-        {step ? `Step ${position} of ${stepCount}${time}` : boundaryTitle}
-        <kbd aria-hidden="true">← →</kbd>
+        {wrapText(step ? `Step ${position} of ${stepCount}${time}` : boundaryTitle)}
+        <kbd aria-hidden="true" translate="no">
+          ← →
+        </kbd>
       </small>
       {position === 0 && <p>The nodes have run their constructors.</p>}
       {position > steps.length && stepCount > steps.length && (
-        <p>{`Steps ${position} to ${stepCount} are left out.`}</p>
+        <p>{wrapText(`Steps ${position} to ${stepCount} are left out.`)}</p>
       )}
-      {step !== undefined && <p>{spell(describeInput(step, message), failure.language)}</p>}
-      {message !== undefined && <pre>{formatMessage(message).slice(message.type.length).trim()}</pre>}
+      {step !== undefined && <p>{wrapText(spell(describeInput(step, message), failure.language))}</p>}
+      {message !== undefined && <pre translate="no">{formatMessage(message).slice(message.type.length).trim()}</pre>}
       {changes.length > 0 && <p>{formatText(`→ ${changes.join(', ')}`)}</p>}
-      {step !== undefined && <p className="muted">{describeOutput(step)}</p>}
-      {printedLines.length > 0 && <pre>{printedLines.join('\n')}</pre>}
+      {step !== undefined && <p className="muted">{wrapText(describeOutput(step))}</p>}
+      {printedLines.length > 0 && <pre translate="no">{printedLines.join('\n')}</pre>}
       {position === lastPosition && (
         <details open={step === undefined}>
           <summary>The timers at the end</summary>
-          <pre>{timerLines.join('\n')}</pre>
+          <pre translate="no">{timerLines.join('\n')}</pre>
         </details>
       )}
     </>

@@ -10,6 +10,7 @@ import type { Trace } from '../../../sim/trace/trace.ts';
 import type { DiagramContent } from '../../lessons/diagram-content.ts';
 import { findServer, readHistory } from '../../lessons/run-history.ts';
 import type { Selection } from '../common/glyphs.tsx';
+import { wrapText } from '../common/prose.tsx';
 import { Cluster } from '../pictures/cluster-picture.tsx';
 import { Inspector } from '../pictures/inspector.tsx';
 import { Logs } from '../pictures/logs.tsx';
@@ -63,7 +64,10 @@ export function LabView({ failure }: { readonly failure: EmbeddedFailure }): Rea
   const frameIndex = findFrameIndex(trace, position * STEP_MS);
   const viewToggle = (
     <button className="view-toggle" onClick={() => setDiagramShown(!isDiagramShown)}>
-      {isDiagramShown ? 'Show cluster' : 'Diagram'} <kbd aria-hidden="true">v</kbd>
+      {wrapText(isDiagramShown ? 'Show cluster' : 'Diagram')}
+      <kbd aria-hidden="true" translate="no">
+        v
+      </kbd>
     </button>
   );
   return (

@@ -11,7 +11,7 @@ import { ALL_SECTIONS, FIRST_PART, SECOND_PART } from '../../lessons/parts.ts';
 import { SAFETY_PROPERTIES } from '../../lessons/rules.ts';
 import type { Section } from '../../lessons/section.ts';
 import { CLOSING_QUESTIONS, findShownStep, LECTURE_FRAGMENT, type Slide } from '../../lessons/slides.ts';
-import { formatText } from '../common/prose.tsx';
+import { formatText, wrapText } from '../common/prose.tsx';
 import { usePlayback } from '../essay/playback.tsx';
 import { createStillFragment, type Recording, recordSection, type Still } from '../essay/recording.ts';
 import { StillPicture } from '../essay/still-picture.tsx';
@@ -112,11 +112,13 @@ function Stage({ slide, figure: { recording, still }, lectureClass }: SlideProps
   const summary = lectureClass?.summary;
   const { section, title } = slide.chapter;
   if (section !== undefined) return <StillPicture {...{ section, recording, still }} isWide />;
-  if (slide.kind === 'start') return summary === undefined ? <h1>{title}</h1> : <JoinPanel summary={summary} />;
+  if (slide.kind === 'start') {
+    return summary === undefined ? <h1>{wrapText(title)}</h1> : <JoinPanel summary={summary} />;
+  }
   if (slide.kind === 'end') {
     return (
       <>
-        <h1>{title}</h1>
+        <h1>{wrapText(title)}</h1>
         <nav className="lecture-levels" aria-label="Levels">
           <a className="button primary" href={`#${at(LEVELS, 0).name}`}>
             Play level 1
@@ -163,12 +165,14 @@ function Poll(props: { slide: Slide; question: Question; summary: ClassSummary |
           <li key={key}>
             <span className="grow">{formatText(choice)}</span>
             {isAnswered && key === question.correctKey && <strong>✓ Correct</strong>}
-            {votes !== undefined && <b>{votes[key] ?? 0}</b>}
+            {votes !== undefined && <b translate="no">{votes[key] ?? 0}</b>}
             {votes !== undefined && <progress aria-hidden="true" value={votes[key] ?? 0} max={voteCount} />}
           </li>
         ))}
       </ul>
-      {summary !== undefined && <small>{`${voteCount} of ${summary.studentCount} have answered${note}`}</small>}
+      {summary !== undefined && (
+        <small>{wrapText(`${voteCount} of ${summary.studentCount} have answered${note}`)}</small>
+      )}
       {summary === undefined && !isAnswered && <small>Vote by a show of hands.</small>}
     </section>
   );

@@ -14,6 +14,7 @@ import {
 } from '../../lessons/slides.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { rememberLecturePlace } from '../common/lecture-address.ts';
+import { wrapText } from '../common/prose.tsx';
 import { JoinPanel, type LectureClass, ProgressPanel, useLectureClass } from './lecture-class.tsx';
 import { PrintedSlides } from './lecture-print.tsx';
 import { SlideView, useSlideFigure } from './lecture-slide.tsx';
@@ -76,7 +77,7 @@ export function Lecture(props: { initialFragment: string; token: string }): Reac
         <title>{`Raft lecture · ${slide.chapter.title}`}</title>
         <header>
           <ChapterChooser slides={slides} slide={slide} onChoose={openChapter} />
-          {lectureClass.alert !== undefined && <p role="alert">{lectureClass.alert}</p>}
+          {lectureClass.alert !== undefined && <p role="alert">{wrapText(lectureClass.alert)}</p>}
           {figure.fragment !== undefined && (
             <a className="button quiet" href={`#${figure.fragment}`}>
               Take over
@@ -129,7 +130,7 @@ function PageButtons(props: { index: number; count: number; onTurn: (direction: 
       <button className="quiet" aria-label="Previous" aria-disabled={index === 0} onClick={() => onTurn(-1)}>
         <Icon name="back" />
       </button>
-      <span className="lecture-counter">{`${index + 1} / ${count}`}</span>
+      <span className="lecture-counter" translate="no">{`${index + 1} / ${count}`}</span>
       <button className="quiet" aria-label="Next" aria-disabled={index === count - 1} onClick={() => onTurn(1)}>
         <Icon name="step" />
       </button>
@@ -223,8 +224,8 @@ function PanelView({ panel, lectureClass }: { panel: Panel; lectureClass: Lectur
 function Obstacle({ text, alert }: { text: string; alert: string | undefined }): ReactNode {
   return (
     <main className="lecture-obstacle">
-      <p role="status">{text}</p>
-      {alert !== undefined && <p role="alert">{alert}</p>}
+      <p role="status">{wrapText(text)}</p>
+      {alert !== undefined && <p role="alert">{wrapText(alert)}</p>}
       <a className="button primary" href={`#${ESSAY_FRAGMENT}`}>
         Go to the essay
       </a>

@@ -11,6 +11,7 @@ import {
   type Selection,
   SvgIcon,
   Stroke,
+  UNTRANSLATED,
   useIsPhone,
   useMedia,
 } from '../common/glyphs.tsx';
@@ -70,6 +71,7 @@ export function Cluster({ frame, trace, nowMs, isWide = false, selection, onSele
         viewBox={`0 0 ${ring.width} ${ring.height}`}
         role="group"
         aria-label="The servers and the messages between them"
+        {...UNTRANSLATED}
       >
         {ids.flatMap((a) => ids.map((b) => a < b && <Link key={`${a}-${b}`} {...{ a, b, frame, ring }} />))}
         {frame.servers.map((server) => (
@@ -273,7 +275,7 @@ function MessageInFlight(props: SelectionProps & { placed: PlacedMessage }): Rea
 function Legend({ frame, isBrief }: { readonly frame: Frame; readonly isBrief: boolean }): ReactNode {
   const messagesByShape = new Map(frame.pending.map(({ message }) => [message.rpc + message.kind, message]));
   return (
-    <div className="legend cluster-legend">
+    <div className="legend cluster-legend" translate="no">
       {[...messagesByShape]
         .toSorted(([a], [b]) => b.localeCompare(a))
         .map(([key, message]) => (

@@ -4,8 +4,8 @@ import { type ReactNode, useState } from 'react';
 import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../../sim/trace/trace.ts';
 import { findLogEnd } from '../../lessons/run-history.ts';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from '../common/glyphs.tsx';
-import { formatText } from '../common/prose.tsx';
-import type { ToolAction } from '../common/tool-action.ts';
+import { formatText, wrapText } from '../common/prose.tsx';
+import { chooseTranslation, type ToolAction } from '../common/tool-action.ts';
 import { describeRole } from './cluster-picture.tsx';
 import { MoreButton } from './more-button.tsx';
 import { listVoterGroups } from './votes.tsx';
@@ -32,11 +32,22 @@ export function Inspector(props: InspectorProps): ReactNode {
   const { frame, selection, deliveryPreview, actions = [], moreActions = [], onCommand, isStudentCode = false } = props;
   const server = frame.servers.find(({ id }) => selection?.kind === 'server' && id === selection.id);
   const pending = frame.pending.find(({ message }) => selection?.kind === 'message' && message.id === selection.id);
+  const advice = `Select a server or a message to see its fields${isStudentCode ? '' : ' and to act on it'}.`;
 
   const [isExpanded, setExpanded] = useState(false);
   const drawButton = ({ label, command, key }: ToolAction): ReactNode => (
-    <button key={label} title={command} onClick={() => onCommand?.(command)}>
-      {label} {key !== undefined && <kbd aria-hidden="true">{key === 'Enter' ? '↵' : key}</kbd>}
+    <button
+      key={label}
+      title={command}
+      translate={chooseTranslation({ label, command })}
+      onClick={() => onCommand?.(command)}
+    >
+      {wrapText(label)}
+      {key !== undefined && (
+        <kbd aria-hidden="true" translate="no">
+          {key === 'Enter' ? '↵' : key}
+        </kbd>
+      )}
     </button>
   );
 
@@ -46,8 +57,7 @@ export function Inspector(props: InspectorProps): ReactNode {
       {pending !== undefined && <MessageDetails pending={pending} deliveryPreview={deliveryPreview} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
-          {selection?.kind === 'message' && 'That message is no longer on its way. '}
-          Select a server or a message to see its fields{isStudentCode ? '' : ' and to act on it'}.
+          {wrapText(selection?.kind === 'message' ? `That message is no longer on its way. ${advice}` : advice)}{' '}
         </p>
       )}
       <div className="actions inspector-actions">
@@ -61,7 +71,7 @@ export function Inspector(props: InspectorProps): ReactNode {
 
 function Fields({ fields }: { fields: readonly (readonly [name: string, value: ReactNode])[] }): ReactNode {
   return (
-    <dl className="fields">
+    <dl className="fields" translate="no">
       {fields.map(([name, value]) => (
         <div key={name} className={typeof value === 'string' && value.length > 20 ? 'long' : undefined}>
           <dt>{name}</dt>
@@ -88,7 +98,7 @@ function ServerDetails(props: InspectorProps & { server: ServerState }): ReactNo
 
   return (
     <>
-      <h2>
+      <h2 translate="no">
         {`n${id}`}
         <span className="muted">
           {status === 'frozen' && 'frozen '}
@@ -156,7 +166,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
 
   return (
     <>
-      <h2>
+      <h2 translate="no">
         <InlineSvg term={term}>
           <RpcGlyph {...message} />
         </InlineSvg>
@@ -171,7 +181,7 @@ function MessageDetails(props: { pending: PendingMessage; deliveryPreview: Deliv
               <span role="img" aria-label={isMet ? 'Yes:' : 'No:'}>
                 <Icon name={isMet ? 'check' : 'cross'} />
               </span>
-              <span>{formatText(text)}</span>
+              {formatText(text)}
             </p>
           ))}
         </div>

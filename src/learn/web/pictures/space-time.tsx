@@ -2,8 +2,8 @@
 
 import { type ReactNode, useMemo, useState } from 'react';
 import { STEP_LETTERS, type DiagramContent } from '../../lessons/diagram-content.ts';
-import { Box, type Point, InlineSvg, SvgIcon, useIsPhone } from '../common/glyphs.tsx';
-import { formatText } from '../common/prose.tsx';
+import { Box, type Point, InlineSvg, SvgIcon, UNTRANSLATED, useIsPhone } from '../common/glyphs.tsx';
+import { formatText, wrapText } from '../common/prose.tsx';
 import { layOutDiagram, measureCommand } from './space-time-layout.ts';
 import { Arrows, Callouts, type DiagramGeometry, FinalLogs, Lane, SmallGlyph } from './space-time-parts.tsx';
 
@@ -78,6 +78,7 @@ export function SpaceTimeDiagram(props: { content: DiagramContent; hasFinalLogs?
           viewBox={`0 0 ${geometry.bottomRight.join(' ')}`}
           style={{ minWidth }}
           role="img"
+          {...UNTRANSLATED}
           aria-label={content.title}
         >
           <desc>{content.steps.map(({ text }) => text.replaceAll(/`|\*\*/g, '')).join(' ')}</desc>
@@ -92,10 +93,10 @@ export function SpaceTimeDiagram(props: { content: DiagramContent; hasFinalLogs?
       <div className="legend">
         <SymbolLegend {...geometry} />
         <span>
-          {geometry.arrows.length} of {allDeliveries.length} messages
+          {wrapText(`${geometry.arrows.length} of ${allDeliveries.length} messages`)}
           {allDeliveries.length > content.deliveries.length && (
             <button type="button" onClick={() => setShowingAll(!isShowingAll)}>
-              {isShowingAll ? 'show fewer' : `show ${allDeliveries.length > MESSAGES_MAX ? 'more' : 'all'}`}
+              {wrapText(isShowingAll ? 'show fewer' : `show ${allDeliveries.length > MESSAGES_MAX ? 'more' : 'all'}`)}
             </button>
           )}
         </span>
@@ -119,7 +120,7 @@ function SymbolLegend({ arrows, laneEvents }: DiagramGeometry): ReactNode {
   }
 
   return Array.from(symbols, ([name, symbol]) => (
-    <span key={name}>
+    <span key={name} translate="no">
       <InlineSvg>{symbol}</InlineSvg>
       {name}
     </span>
@@ -132,7 +133,7 @@ export function DiagramSteps({ content }: { readonly content: DiagramContent }):
     <ol className={`steps prose ${content.violatedProperty === undefined ? '' : 'is-violated'}`}>
       {content.steps.map(({ text }, i) => (
         <li key={i}>
-          <i>{STEP_LETTERS[i]}</i>
+          <i translate="no">{STEP_LETTERS[i]}</i>
           <div>{formatText(text)}</div>
         </li>
       ))}
@@ -148,19 +149,17 @@ export function ViolationSummary({
 }): ReactNode {
   if (violatedProperty === undefined) return undefined;
   const letter = STEP_LETTERS[steps.findIndex(({ breaksRule }) => breaksRule)];
+  const source = violatedProperty.name === 'Linearizability' ? violatedProperty.section : 'Figure 3';
+  const causeTitle = letter === undefined ? 'The cause' : `The cause, at (${letter})`;
   return (
     <div className="evidence">
       <p>
-        <small>
-          The property ({violatedProperty.name === 'Linearizability' ? violatedProperty.section : 'Figure 3'})
-        </small>
+        <small>{wrapText(`The property (${source})`)}</small>
         {formatText(`**${violatedProperty.name}.** ${violatedProperty.text}`)}
       </p>
       {disabledRule !== undefined && (
         <p>
-          <small>
-            The cause{letter === undefined ? '' : `, at (${letter})`}: this rule is off ({disabledRule.section})
-          </small>
+          <small>{wrapText(`${causeTitle}: this rule is off (${disabledRule.section})`)}</small>
           {formatText(disabledRule.text)}
         </p>
       )}

@@ -53,7 +53,9 @@ export function Timeline(props: TimelineProps): ReactNode {
         <Icon name="step" />
       </button>
       <Track {...props} />
-      <b className="wide-only">{formatTime(nowMs)}</b>
+      <b className="wide-only" translate="no">
+        {formatTime(nowMs)}
+      </b>
       {speed !== undefined && (
         <select
           aria-label="Speed"
@@ -64,7 +66,7 @@ export function Timeline(props: TimelineProps): ReactNode {
           {[...new Set([...SPEEDS, speed])]
             .toSorted((a, b) => a - b)
             .map((each) => (
-              <option key={each} value={each}>{`${each}×`}</option>
+              <option key={each} value={each} translate="no">{`${each}×`}</option>
             ))}
         </select>
       )}
@@ -97,7 +99,7 @@ function Track(props: TimelineProps): ReactNode {
   const shownMarkers = spreadMarkers(markersInSpan, spanMs / (useIsPhone() ? 14 : 42), startMs + spanMs);
 
   return (
-    <div className="track">
+    <div className="track" translate="no">
       {terms.map(({ term, atMs }, i) => (
         <div
           key={term}

@@ -3,6 +3,7 @@
 import type { ReactNode } from 'react';
 import type { ServerState, Trace } from '../../../sim/trace/trace.ts';
 import { Term, createTermStyle } from '../common/glyphs.tsx';
+import { wrapText } from '../common/prose.tsx';
 
 /** The servers that have voted for one candidate in one term. Their replies may still be on the way. */
 interface Tally {
@@ -64,9 +65,9 @@ export function Votes(props: { tallies: readonly Tally[]; servers: readonly Serv
   return (
     <>
       <h2>
-        Votes <small>{`cast, but perhaps not received · majority: ${[...majorities].join(', ')}`}</small>
+        Votes <small>{wrapText(`cast, but perhaps not received · majority: ${[...majorities].join(', ')}`)}</small>
       </h2>
-      <table className="votes" aria-label="Votes per term and candidate">
+      <table className="votes" aria-label="Votes per term and candidate" translate="no">
         <tbody>
           {rows.map(({ term, candidate, name, members, votes, majority }, row) => (
             <tr key={row} style={createTermStyle(term)}>

@@ -6,7 +6,7 @@ import { GLOSSARY } from '../../lessons/glossary.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule, PROPERTIES } from '../../lessons/rules.ts';
 import { Icon } from '../common/glyphs.tsx';
-import { PaperReference, Paragraphs } from '../common/prose.tsx';
+import { PaperReference, Paragraphs, wrapText } from '../common/prose.tsx';
 import type { Player, PlayerView } from '../play/player.ts';
 import type { Scene } from '../play/scene.ts';
 
@@ -78,7 +78,7 @@ export function Dialog(props: { name: DialogName | 'contents'; onClose: () => vo
       }}
     >
       <div className="dialog-title">
-        <h2>{title}</h2>
+        <h2>{wrapText(title)}</h2>
         <button className="quiet close" aria-label="Close">
           <Icon name="cross" />
         </button>
@@ -155,7 +155,7 @@ function Share({ player }: PanelProps): ReactNode {
     <section>
       <p>This link contains the lesson and the whole run. Nothing is uploaded.</p>
       <input readOnly aria-label="Link" value={link} onFocus={({ target }) => target.select()} />
-      <p role="status">{status}</p>
+      <p role="status">{wrapText(status)}</p>
     </section>
   );
 }

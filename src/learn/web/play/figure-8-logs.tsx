@@ -17,7 +17,7 @@ export function FigureSteps({ steps }: { readonly steps: readonly FigureStep[] }
       {steps.map(({ letter, caption, servers, overwritingEntries }) => (
         <figure key={letter}>
           <figcaption>{formatText(`**(${letter})** ${caption}`)}</figcaption>
-          <table className="logs rows-smallest">
+          <table className="logs rows-smallest" translate="no">
             <Heading {...rowProps} />
             <tbody>
               {servers.map((each) => (

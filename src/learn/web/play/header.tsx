@@ -8,6 +8,7 @@ import { LEVELS } from '../../lessons/levels.ts';
 import { describeRule } from '../../lessons/rules.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { getLecturePlace } from '../common/lecture-address.ts';
+import { wrapText } from '../common/prose.tsx';
 import type { PanelProps } from './dialogs.tsx';
 
 export function Header({ scene, view: { violation }, onDialogChange }: PanelProps): ReactNode {
@@ -16,6 +17,7 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
   const showSafety = (): void => onDialogChange('safety');
   const disabledRule = mutantName === undefined ? undefined : describeRule(mutantName);
   const badge = scene.badge ?? (disabledRule && `Rule off: ${disabledRule.name}`);
+  const citation = disabledRule !== undefined && violation === undefined ? ` (${disabledRule.section})` : '';
   const otherExtensions = extensions.filter((name) => badge !== `Rule on: ${name}`);
   const safetyStatus = violation === undefined ? 'All 5 safety properties hold' : `${violation.property} violated`;
 
@@ -23,22 +25,21 @@ export function Header({ scene, view: { violation }, onDialogChange }: PanelProp
     <header>
       <Navigation current={scene.kind} levelNumber={levelNumber} onShowLevels={() => onDialogChange('levels')} />
       <div className="differences">
-        <small>Simulated</small>
+        <small>{wrapText('Simulated')}</small>
         {badge !== undefined && (
           <button className="verdict off" onClick={showSafety}>
-            {badge}
-            {disabledRule !== undefined && violation === undefined && ` (${disabledRule.section})`}
+            {wrapText(badge + citation)}
           </button>
         )}
         {otherExtensions.length > 0 && (
           <button className="verdict off" onClick={showSafety}>
-            On: {otherExtensions.join(', ')}
+            {wrapText(`On: ${otherExtensions.join(', ')}`)}
           </button>
         )}
       </div>
       <button className={`verdict ${violation ? 'bad' : 'good'}`} aria-label={safetyStatus} onClick={showSafety}>
         <Icon name={violation ? 'cross' : 'check'} />
-        <span className="wide-only">{safetyStatus}</span>
+        <span className="wide-only">{wrapText(safetyStatus)}</span>
       </button>
       <button className="quiet" aria-label="Glossary and keys" onClick={() => onDialogChange('glossary')}>
         ?
@@ -67,8 +68,8 @@ export function Navigation(props: { current: string; levelNumber?: number; onSho
           </a>
         )}
         <button className={getClassName('level')} aria-haspopup="dialog" onClick={onShowLevels}>
-          {levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`}
-          {levelNumber > 0 && <span className="muted wide-only">of {LEVELS.length}</span>}
+          {wrapText(levelNumber === 0 ? 'Levels' : `Level ${levelNumber}`)}
+          {levelNumber > 0 && <span className="muted wide-only">{`of ${LEVELS.length}`}</span>}
           <Icon name="down" />
         </button>
         <a className={getClassName('free')} href={`#${FREE_PLAY_NAME}`}>
@@ -88,7 +89,9 @@ export function Brand({ caption }: { readonly caption: string }): ReactNode {
           <circle key={i} cy={-6.8} r={i === 0 ? 3.2 : 2.5} transform={`rotate(${i * 72})`} />
         ))}
       </svg>
-      <span className="wide-only">Oxide-KV</span>
+      <span className="wide-only" translate="no">
+        Oxide-KV
+      </span>
       <small className="wide-only">{caption}</small>
     </a>
   );

@@ -7,7 +7,7 @@ import { parseGoals, type Question } from '../../lessons/lesson.ts';
 import { isLevel, type Level, countSolutionActions, describeTask } from '../../lessons/level.ts';
 import { LEVELS } from '../../lessons/levels.ts';
 import { Icon } from '../common/glyphs.tsx';
-import { formatText, Paragraphs } from '../common/prose.tsx';
+import { formatText, Paragraphs, wrapText } from '../common/prose.tsx';
 import { findForwardingNote } from '../pictures/client-corner.tsx';
 import { DiagramSteps } from '../pictures/space-time.tsx';
 import type { PanelProps } from './dialogs.tsx';
@@ -56,7 +56,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
         ) : (
           <p className="eyebrow">{formatText(describeScene(scene, diagram))}</p>
         )}
-        <h1>{diagram?.title ?? lesson.title}</h1>
+        <h1>{wrapText(diagram?.title ?? lesson.title)}</h1>
       </hgroup>
       <div key={`${isDiagramShown} ${isWon}`} className="lesson-body" tabIndex={0} role="group" aria-label="Text">
         {(isWon || !isDiagramShown) && (
@@ -76,7 +76,7 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
       {hasTools && <Toolbox {...props} />}
       {kind === 'level' && !isDiagramShown && (
         <div className="level-progress wide-only">
-          <small>{`${solvedCount} of ${LEVELS.length} levels solved`}</small>
+          <small>{wrapText(`${solvedCount} of ${LEVELS.length} levels solved`)}</small>
           <LevelProgressMarks {...props} />
         </div>
       )}
@@ -100,11 +100,12 @@ function Goal({ level, view: { isSolved, moveCount } }: PanelProps & { level: Le
     .map(({ description }) => description)
     .join(', and ');
   const solutionMoveCount = countSolutionActions(level);
+  const moves = `${moveCount} ${moveCount === 1 ? 'move' : 'moves'}`;
   return (
     <p className="goal">
       <small>
-        <b>{isSolved ? 'Solved' : 'Goal'}</b>
-        {`${moveCount} ${moveCount === 1 ? 'move' : 'moves'}${solutionMoveCount === 0 ? '' : ` · solvable in ${solutionMoveCount}`}`}
+        <b>{wrapText(isSolved ? 'Solved' : 'Goal')}</b>
+        {wrapText(solutionMoveCount === 0 ? moves : `${moves} · solvable in ${solutionMoveCount}`)}
       </small>
       {!isSolved && formatText(`Reach a state in which ${goal}.`)}
     </p>
@@ -127,7 +128,7 @@ function Prediction({ player, view, question }: PanelProps & { question: Questio
       {shownChoices.map(([key, choice]) => (
         <button key={key} aria-pressed={key === answer} onClick={() => void player.predict(key)}>
           {isSolved && <Icon name={key === correctKey ? 'check' : 'cross'} />}
-          <span>{formatText(choice)}</span>
+          {formatText(choice)}
         </button>
       ))}
       <small role="status">
@@ -194,7 +195,7 @@ function renderButton([label, target, attributes]: LessonButton, i: number): Rea
       {...attributes}
       onClick={() => (typeof target === 'string' ? location.assign(`#${target}`) : void target())}
     >
-      {label}
+      {wrapText(label)}
     </button>
   );
 }

@@ -3,7 +3,8 @@
  */
 
 import { type ReactNode, useState } from 'react';
-import type { ToolAction } from '../common/tool-action.ts';
+import { wrapText } from '../common/prose.tsx';
+import { chooseTranslation, type ToolAction } from '../common/tool-action.ts';
 import { MoreButton } from '../pictures/more-button.tsx';
 import type { PanelProps } from './dialogs.tsx';
 import {
@@ -35,6 +36,7 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
       <button
         key={label}
         title={command}
+        translate={chooseTranslation({ label, command })}
         disabled={!isEnabled || healsNothing(command, frame)}
         onClick={() => void player.runCommand(command)}
       >
@@ -63,7 +65,7 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
       </div>
       {selectionPurposes.length > 0 && (
         <div role="group" aria-label="Network">
-          <small>Choose {selectionPurposes.join(', or ')}</small>
+          <small>{wrapText(`Choose ${selectionPurposes.join(', or ')}`)}</small>
           {ids.map((id) => (
             <button key={id} aria-pressed={chosenIds.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
           ))}
@@ -81,6 +83,7 @@ function CommandLine({ onCommand }: { onCommand: (command: string) => void }): R
     <input
       aria-label="Command"
       placeholder="Or type a command: set y 2 via n1"
+      translate="no"
       autoCapitalize="off"
       spellCheck={false}
       maxLength={200}
