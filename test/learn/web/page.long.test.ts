@@ -1,7 +1,9 @@
 /** Uses the built page in Chromium, as a student would. */
 
-import { readFileSync, statSync } from 'node:fs';
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { loadProgram } from '../../../src/lab/load/load-program.ts';
@@ -15,7 +17,8 @@ import { assert, at, defined } from '../../../src/lib/assert.ts';
 import { type Edit, withFixture } from '../../lab/fixtures.ts';
 import { READS } from '../../lab/optional-stages.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
-import { inspectSection, installProbe, listAccessibilityFaults } from './page-probes.ts';
+import { temporaryDirectory } from '../../support/directories.ts';
+import { inspectSection, installIsInView, installProbe, isPartInView, listAccessibilityFaults } from './page-probes.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const PAGE = new URL('../../../dist/oxide-kv.html', import.meta.url);
@@ -378,6 +381,51 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.addInitScript(() => Reflect.deleteProperty(String.prototype, 'isWellFormed'));
     await page.reload();
     expect(await page.innerText('body')).toMatch(/^This page could not run.*Firefox \d+/);
+  });
+
+  /** Opens a page that is not watched for errors, keeps React from drawing anything new, and presses a button. */
+  async function openAndBreak(fragment: string, button: string): Promise<Page> {
+    const page = await browser.newPage({ reducedMotion: 'reduce' });
+    await page.goto(`${PAGE.href}#${fragment}`);
+    await page.locator(':is(.app, figure)[aria-busy=false]').first().waitFor();
+    expect(await page.innerText('body')).not.toContain('has failed');
+    await page.locator(button).evaluate((element: HTMLElement) => {
+      document.createElement = (): never => {
+        throw new Error('No <b>elements</b>');
+      };
+      element.click();
+    });
+    await page.getByRole('alert').waitFor();
+    return page;
+  }
+
+  test.for([
+    ['committing', '#committing .eyebrow button', '#committing h2'],
+    ['lecture/committing/step-1', '[aria-label=Next]', 'figure[data-kind=step]'],
+    ['figure-8', '[data-hint]', '.lesson.level h1'],
+  ] as const)('reports an error in %s as that, and reloads at the same place', async ([fragment, button, place]) => {
+    const page = await openAndBreak(fragment, button);
+    expect(await page.innerText('body')).toMatch(/^This page has failed\s+No <b>elements<\/b>\s+Reload$/);
+
+    await page.addInitScript(installIsInView);
+    await Promise.all([page.waitForEvent('load'), page.keyboard.press('Enter')]);
+    await page.locator(':is(.app, figure)[aria-busy=false]').first().waitFor();
+    expect(new URL(page.url()).hash).toBe(`#${fragment}`);
+    expect(await page.evaluate(isPartInView, place)).toBe(true);
+  });
+
+  test('opens another address after an error', async () => {
+    const page = await openAndBreak(FIRST_LEVEL.name, '[data-hint]');
+    await page.evaluate(() => (location.hash = 'sheet'));
+    await page.getByRole('heading', { name: 'Raft on three pages' }).waitFor();
+  });
+
+  test('does not blame the browser for a damaged run of the lab', async () => {
+    const path = join(temporaryDirectory(), 'failure.html');
+    writeFileSync(path, readFileSync(PAGE, 'utf8').replace('<div id="root"', '$& data-failure="{"'));
+    const page = await browser.newPage();
+    await page.goto(pathToFileURL(path).href);
+    expect(await page.innerText('body')).toMatch(/^This page has failed\s.*JSON.*\s+Reload$/s);
   });
 
   test('switches its theme, and prints in the light one', async () => {
