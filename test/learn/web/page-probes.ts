@@ -61,7 +61,9 @@ export function inspectSection(): { faults: string[]; shown: string; positions: 
   };
   for (const part of parts) checkFit(part, innerHeight, `${part.textContent} is off the screen`);
   checkFit(table, caption.getBoundingClientRect().top, 'the picture overflows');
-  if (caption.scrollHeight > caption.clientHeight + 1) faults.push('the caption overflows');
+  if (caption.clientHeight > Number.parseFloat(getComputedStyle(caption).minHeight) + 1) {
+    faults.push('the caption grows');
+  }
   if (document.documentElement.scrollWidth > innerWidth) faults.push('the page is too wide');
 
   const isVisible = (selector: string): boolean => findAll(selector).some((each) => each.checkVisibility());

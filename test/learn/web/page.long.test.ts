@@ -149,6 +149,16 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.getByRole('heading', { name: 'Figure 8', level: 1 }).waitFor();
   });
 
+  test('makes room for a caption that a translation has lengthened', async () => {
+    const page = await browser.newPage(PHONE);
+    await page.goto(PAGE.href);
+    const overflowPx = await page.locator('#one-server figcaption').evaluate((caption) => {
+      caption.textContent = 'eine viel längere Übersetzung '.repeat(6);
+      return caption.scrollHeight - caption.clientHeight;
+    });
+    expect(overflowPx).toBeLessThanOrEqual(1);
+  });
+
   test('opens free play at the caption shown, by keyboard, and returns to the section', async () => {
     const page = await openPage('figure-8-old-entry', { reducedMotion: 'reduce' });
     const section = page.locator('#figure-8-old-entry');
