@@ -31,7 +31,9 @@ export function takeTranslationFaults(): readonly string[] {
 /** This function runs in the page, so it uses nothing from outside itself. */
 function installTranslationProbe(): void {
   const literalSelector = 'svg:has(text), table, dl, pre, code, kbd, .picture';
-  const proseSelector = ':is(p, h1, li, figcaption, .prediction button, .lesson > .actions button):not(.picture *)';
+  // A paragraph may protect itself, if it lists state.
+  const proseSelector =
+    ':is(p:not([translate]), h1, li, figcaption, .prediction button, .lesson > .actions button):not(.picture *)';
 
   const isProtected = (element: Element): boolean => element.closest('[translate=no]') !== null;
   const report = (element: Element, fault: string): void => {
@@ -52,6 +54,9 @@ function installTranslationProbe(): void {
     }
   };
   const checkNewElement = (root: Element): void => {
+    for (const { parentElement: parent } of root.querySelectorAll('.wrapped-text')) {
+      if (parent !== null && [...parent.childNodes].some(isText)) report(parent, 'a wrapped text stands beside a text');
+    }
     for (const element of [root, ...root.querySelectorAll(`${literalSelector}, ${proseSelector}`)]) {
       if (element.matches(literalSelector) && !isProtected(element)) report(element, 'it may be translated');
       if (element.matches(proseSelector) && isProtected(element)) report(element, 'it cannot be translated');

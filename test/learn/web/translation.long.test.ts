@@ -145,6 +145,7 @@ describe('the probe for translators', NEEDS_CHROMIUM, () => {
     ['<p>Run</p>', 'p.textContent = "Pause"', 'a text is changed'],
     ['<p>n1 <b>leads</b></p>', 'p.lastChild.remove()', 'beside a text'],
     ['<p><b>n1</b></p>', 'p.append(document.createElement("i"))', 'an inline element'],
+    ['<p></p>', 'p.innerHTML = "<div><span class=wrapped-text></span> </div>"', 'a wrapped text'],
     ['<p></p>', 'p.innerHTML = "<table></table>"', 'it may be translated'],
     ['<p></p>', 'p.innerHTML = "<div translate=no><h1></h1></div>"', 'it cannot be translated'],
   ] as const)('reports it if %s is changed by %s', async ([html, change, fault]) => {

@@ -12,6 +12,6 @@ export interface ToolAction {
  * Returns the `translate` attribute of an action's button. A label such as "Crash" may be translated, but one such as
  * "set x 1" is the command as it is typed, and as the hints quote it.
  */
-export function chooseTranslation({ label, command }: ToolAction): 'no' | undefined {
+export function chooseTranslateAttribute({ label, command }: ToolAction): 'no' | undefined {
   return label.split(' ')[0] === command.split(' ')[0] ? 'no' : undefined;
 }

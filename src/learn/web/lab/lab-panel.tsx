@@ -128,7 +128,7 @@ function StepDetails({ failure, position, lastPosition }: LabPanelProps): ReactN
       )}
       {step !== undefined && <p>{wrapText(spell(describeInput(step, message), failure.language))}</p>}
       {message !== undefined && <pre translate="no">{formatMessage(message).slice(message.type.length).trim()}</pre>}
-      {changes.length > 0 && <p>{formatText(`→ ${changes.join(', ')}`)}</p>}
+      {changes.length > 0 && <p translate="no">{formatText(`→ ${changes.join(', ')}`)}</p>}
       {step !== undefined && <p className="muted">{wrapText(describeOutput(step))}</p>}
       {printedLines.length > 0 && <pre translate="no">{printedLines.join('\n')}</pre>}
       {position === lastPosition && (

@@ -5,7 +5,7 @@ import type { Frame, PendingMessage, DeliveryPreview, ServerState } from '../../
 import { findLogEnd } from '../../lessons/run-history.ts';
 import { RpcGlyph, Icon, InlineSvg, type Selection, Term } from '../common/glyphs.tsx';
 import { formatText, wrapText } from '../common/prose.tsx';
-import { chooseTranslation, type ToolAction } from '../common/tool-action.ts';
+import { chooseTranslateAttribute, type ToolAction } from '../common/tool-action.ts';
 import { describeRole } from './cluster-picture.tsx';
 import { MoreButton } from './more-button.tsx';
 import { listVoterGroups } from './votes.tsx';
@@ -39,7 +39,7 @@ export function Inspector(props: InspectorProps): ReactNode {
     <button
       key={label}
       title={command}
-      translate={chooseTranslation({ label, command })}
+      translate={chooseTranslateAttribute({ label, command })}
       onClick={() => onCommand?.(command)}
     >
       {wrapText(label)}
@@ -57,7 +57,7 @@ export function Inspector(props: InspectorProps): ReactNode {
       {pending !== undefined && <MessageDetails pending={pending} deliveryPreview={deliveryPreview} />}
       {server === undefined && pending === undefined && (
         <p className="muted">
-          {wrapText(selection?.kind === 'message' ? `That message is no longer on its way. ${advice}` : advice)}{' '}
+          {wrapText(selection?.kind === 'message' ? `That message is no longer on its way. ${advice}` : advice)}
         </p>
       )}
       <div className="actions inspector-actions">

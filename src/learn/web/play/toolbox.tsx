@@ -4,7 +4,7 @@
 
 import { type ReactNode, useState } from 'react';
 import { wrapText } from '../common/prose.tsx';
-import { chooseTranslation, type ToolAction } from '../common/tool-action.ts';
+import { chooseTranslateAttribute, type ToolAction } from '../common/tool-action.ts';
 import { MoreButton } from '../pictures/more-button.tsx';
 import type { PanelProps } from './dialogs.tsx';
 import {
@@ -36,7 +36,7 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
       <button
         key={label}
         title={command}
-        translate={chooseTranslation({ label, command })}
+        translate={chooseTranslateAttribute({ label, command })}
         disabled={!isEnabled || healsNothing(command, frame)}
         onClick={() => void player.runCommand(command)}
       >
@@ -67,7 +67,12 @@ export function Toolbox({ player, scene, frame }: PanelProps): ReactNode {
         <div role="group" aria-label="Network">
           <small>{wrapText(`Choose ${selectionPurposes.join(', or ')}`)}</small>
           {ids.map((id) => (
-            <button key={id} aria-pressed={chosenIds.includes(id)} onClick={() => toggle(id)}>{`n${id}`}</button>
+            <button
+              key={id}
+              translate="no"
+              aria-pressed={chosenIds.includes(id)}
+              onClick={() => toggle(id)}
+            >{`n${id}`}</button>
           ))}
           {drawButtons([partition], isValidPartition)}
           {drawButtons(linkActions, chosenIds.length === 2)}
