@@ -394,11 +394,12 @@ describe('the page', NEEDS_CHROMIUM, () => {
   });
 
   /** Opens a page that is not watched for errors, keeps React from drawing anything new, and presses a button. */
-  async function openAndBreak(fragment: string, button: string): Promise<Page> {
+  async function openAndBreak(fragment: string, button: string, scrollPx = 0): Promise<Page> {
     const page = await browser.newPage({ reducedMotion: 'reduce' });
     await page.goto(`${PAGE.href}#${fragment}`);
-    await page.locator(':is(.app, figure)[aria-busy=false]').first().waitFor();
+    await page.locator(':is(.app, figure)[aria-busy=false], .sheet').first().waitFor();
     expect(await page.innerText('body')).not.toContain('has failed');
+    await page.evaluate((top) => scrollBy({ top }), scrollPx);
     await page.locator(button).evaluate((element: HTMLElement) => {
       document.createElement = (): never => {
         throw new Error('No <b>elements</b>');
@@ -422,6 +423,12 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.locator(':is(.app, figure)[aria-busy=false]').first().waitFor();
     expect(new URL(page.url()).hash).toBe(`#${fragment}`);
     expect(await page.evaluate(isPartInView, place)).toBe(true);
+  });
+
+  test('keeps the scroll position of the sheet across an error', async () => {
+    const page = await openAndBreak('sheet', 'nav button', 1200);
+    await Promise.all([page.waitForEvent('load'), click(page, 'Reload')]);
+    await expect.poll(() => page.evaluate(() => scrollY)).toBe(1200);
   });
 
   test('opens another address after an error', async () => {
