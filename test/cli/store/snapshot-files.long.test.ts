@@ -9,6 +9,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { run } from '../../../src/cli/main.ts';
+import { downloadBackup } from '../../../src/cli/store/download-backup.ts';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
 import { findFreePorts } from '../../support/ports.ts';
@@ -143,6 +144,26 @@ describe('oxide-kv snapshot save without a leader', () => {
     interruption.abort();
     expect(await exitCode).toBe(130);
     expect(readdirSync(folder).filter((name) => name.startsWith('interrupted'))).toEqual([]);
+  });
+
+  test('advises no rescue if another node has begun to send its backup', async () => {
+    const leaderless = await loseMajority();
+    const healthy = await Cluster.start({ nodes: 1, clientPorts: true });
+    onTestFinished(() => healthy.stop());
+    // This is more than the node can send before the consumer has taken the first part.
+    for (let i = 0; i < 32; i++) await healthy.client().set(`large/${i}`, 'v'.repeat(1_000_000));
+    const options = { timeoutMs: 60_000, signal: new AbortController().signal, onWarning: () => undefined };
+    const parts = downloadBackup([leaderless.node(1).client, healthy.node(1).client], options);
+
+    await parts.next();
+    await healthy.node(1).crash();
+    const readRest = async (): Promise<void> => {
+      while ((await parts.next()).done !== true);
+    };
+    await expect(readRest()).rejects.toMatchObject({
+      code: 'unavailable',
+      message: expect.not.stringContaining('majority'),
+    });
   });
 
   test('advises a rescue only at the end of its timeout', async () => {
