@@ -9,8 +9,10 @@ import { afterEach, expect, test } from 'vitest';
 import { isObject } from '../../../src/lib/validate.ts';
 import { STREAM_WINDOW_BYTES } from '../../../src/net/http2/stream.ts';
 import { type Backup, createErrorReply } from '../../../src/net/protocol.ts';
+import { TIMED_OUT } from '../../../src/net/request-kinds.ts';
 import type { NodeServer } from '../../../src/server/node-server.ts';
 import { LONG } from '../../support/tags.ts';
+import { STATUS } from '../fake-service.ts';
 import { startServer } from '../start-server.ts';
 import { GrpcClient } from './grpc-client.ts';
 import { StoreService } from './store-service.ts';
@@ -103,6 +105,39 @@ test('a backup that fails halfway ends with the error and without a hash', async
   expect(outcome).toMatchObject({ code: 14, message: 'etcdserver: The backup failed' });
   expect(extractBlobs(outcome.responses).map(({ length }) => length)).toEqual([PART.length, PART.length]);
   expect(backup.isClosed).toBe(true);
+});
+
+test('a node that cannot begin a backup refuses with a code that etcdctl does not repeat', async () => {
+  await openServer(new FakeBackup(1, true));
+  expect(await client.call(SNAPSHOT_PATH, {})).toMatchObject({ code: 9, message: 'etcdserver: The backup failed' });
+});
+
+test('begins only once the node has applied what the leader had when it served the read', async () => {
+  const backup = new FakeBackup(1);
+  await openServer(backup);
+  let applied = 0;
+  service.intercept = (request) => {
+    if (request.kind === 'query') {
+      return { kind: 'read', index: 3, result: service.machine.query(request.query), confirmedBy: 'index' };
+    }
+    applied += 1;
+    return { kind: 'status', status: { ...STATUS, raft: { ...STATUS.raft, applied } } };
+  };
+  expect(await client.call(SNAPSHOT_PATH, {})).toMatchObject({ code: 0 });
+  expect(applied).toBe(3);
+});
+
+test.each([
+  ['knows a leader', { leader: 1 }, 9],
+  ['has just lost its leader', { leader: 0, hasJustLostLeader: true }, 9],
+  ['has no leader', { leader: 0 }, 0],
+  ['is disputed', { leader: 1, isDisputed: true }, 0],
+])('only a rescue goes on after a failed read: a node that %s', async (_, state, code) => {
+  await openServer(new FakeBackup(1));
+  Object.assign(service, state);
+  const status = { ...STATUS, isDisputed: 'isDisputed' in state };
+  service.intercept = ({ kind }) => (kind === 'query' ? TIMED_OUT : { kind: 'status', status });
+  expect(await client.call(SNAPSHOT_PATH, {})).toMatchObject({ code });
 });
 
 test('produces no further parts while the client reads nothing', async () => {
