@@ -12,6 +12,10 @@ import { run } from '../../../src/cli/main.ts';
 import { downloadBackup } from '../../../src/cli/store/download-backup.ts';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
+import { createNotLeaderReply } from '../../../src/node/requests/replies.ts';
+import { StoreService } from '../../server/etcd/store-service.ts';
+import { FakeService, STATUS } from '../../server/fake-service.ts';
+import { startServer } from '../../server/start-server.ts';
 import { findFreePorts } from '../../support/ports.ts';
 import { folder, runCommand, testRestore, useBackup } from '../commands/snapshot-suite.ts';
 import { createFakeContext, runInProcess } from '../fake-context.ts';
@@ -87,6 +91,50 @@ describe('oxide-kv snapshot', () => {
     await cluster.stop();
   });
 
+  test('save needs no login at a store without authentication', async () => {
+    await using cluster = await Cluster.start({ nodes: 1, clientPorts: true });
+    const args = ['snapshot', 'save', join(folder, 'no-login.db'), '--user', 'root:example'];
+    expect(await runCommand(args, `etcd://${cluster.node(1).client}`)).toMatchObject({ code: 0, err: '' });
+  });
+
+  test('save follows the hint of a follower that does not forward', async () => {
+    await using cluster = await Cluster.start({ nodes: 3, clientPorts: { forward: false } });
+    await cluster.transferLeader(1);
+    await cluster.client().set('color', 'green');
+    const path = join(folder, 'no-forward.db');
+    expect(await runCommand(['snapshot', 'save', path], cluster.node(2).client)).toMatchObject({ code: 0 });
+    expect(readFileSync(path, 'latin1')).toContain('green');
+  });
+
+  test('save does not follow a hint to another store', async () => {
+    await using other = await Cluster.start({ nodes: 1, clientPorts: true });
+    const follower = new FakeService();
+    const leader = { id: 2, client: other.node(1).client };
+    follower.status = { ...STATUS, leader, members: [] };
+    follower.intercept = ({ kind }) => (kind === 'query' ? createNotLeaderReply(leader) : undefined);
+    const { port } = await startServer(follower);
+
+    const args = ['snapshot', 'save', join(folder, 'other-store.db'), '--timeout', '2s'];
+    expect((await runCommand(args, `127.0.0.1:${port}`)).code).not.toBe(0);
+    expect(readdirSync(folder).filter((name) => name.startsWith('other-store'))).toEqual([]);
+  });
+
+  test('save does not rely on a node that has passed its read on to the leader', async () => {
+    const node = new StoreService();
+    const result = { kind: 'range', revision: 9, keyValues: [], count: 0, more: false } as const;
+    node.intercept = ({ kind }) =>
+      kind === 'query' ? { kind: 'read', index: 0, result, confirmedBy: 'index' } : undefined;
+    const { port } = await startServer(node);
+
+    const parts = downloadBackup([`127.0.0.1:${port}`], {
+      timeoutMs: 60_000,
+      signal: new AbortController().signal,
+      onWarning: () => undefined,
+      findLeader: () => expect.unreachable(),
+    });
+    await expect(parts.next()).rejects.toThrow('it has only reached revision 1 of 9, so back up another node');
+  });
+
   testRestore(['lsm']);
 });
 
@@ -152,8 +200,12 @@ describe('oxide-kv snapshot save without a leader', () => {
     onTestFinished(() => healthy.stop());
     // This is more than the node can send before the consumer has taken the first part.
     for (let i = 0; i < 32; i++) await healthy.client().set(`large/${i}`, 'v'.repeat(1_000_000));
-    const options = { timeoutMs: 60_000, signal: new AbortController().signal, onWarning: () => undefined };
-    const parts = downloadBackup([leaderless.node(1).client, healthy.node(1).client], options);
+    const parts = downloadBackup([leaderless.node(1).client, healthy.node(1).client], {
+      timeoutMs: 60_000,
+      signal: new AbortController().signal,
+      onWarning: () => undefined,
+      findLeader: () => expect.unreachable(),
+    });
 
     await parts.next();
     await healthy.node(1).crash();
