@@ -5,6 +5,7 @@
 
 import { expect, test } from 'vitest';
 import { NEWEST_REVISION_QUERY, createPut } from '../../src/kv/operation.ts';
+import { crc32 } from '../../src/lib/crc32.ts';
 import { createPrefixRange } from '../../src/lib/key-range.ts';
 import type { Envelope, Reply, Request, WatchEvent } from '../../src/net/protocol.ts';
 import { createWriteRequest } from '../../src/net/request-kinds.ts';
@@ -40,6 +41,18 @@ class Follower {
   deliver(from: number, envelope: Envelope): this {
     this.solo.deliver(from, envelope);
     return this.run(STEP_MS);
+  }
+
+  /** The leader offers a snapshot at index 9, for which the disk has no room. */
+  missSnapshot(): this {
+    this.commit = 9;
+    this.solo.fs.intercept = ({ kind }) => (kind === 'write' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
+    const bytes = Uint8Array.of(1);
+    const snapshot = { position: { index: 9, term: 1 }, totalBytes: 100, crc32: 0 };
+    const part = { offset: 0, bytes, partCrc32: crc32(bytes) };
+    this.deliver(2, { kind: 'snapshotPart', term: 1, transferId: 1, ...snapshot, ...part });
+    this.solo.fs.intercept = undefined;
+    return this;
   }
 
   restart(): this {
@@ -129,6 +142,7 @@ const SITUATIONS: Readonly<Record<string, () => Follower>> = {
     follower.solo.fs.intercept = ({ kind }) => (kind === 'write' ? { kind: 'error', errno: 'ENOSPC' } : undefined);
     return follower.append(createPutEntries(1, 4, 4), 3);
   },
+  snapshotBlocked: () => startHealthy().missSnapshot(),
   leaderless: () => startHealthy().loseLeader(),
   // The node has not had its first turn.
   replaying: () =>
@@ -208,4 +222,14 @@ test('a node answers in each condition as recorded', async () => {
     `a readiness check while the node stops\n  ${checkReadinessDuring(stop)}`,
   );
   await expect(`${sections.join('\n\n')}\n`).toMatchFileSnapshot('conditions.txt');
+});
+
+test('a node that had no room for a snapshot serves again once it has caught up, even from the log', () => {
+  const follower = startHealthy().missSnapshot();
+  follower.append(createPutEntries(1, 4, 8));
+  expect(submit(follower, { kind: 'ready' })).toContain("It needs the leader's snapshot");
+
+  follower.append(createPutEntries(1, 9, 9)).run(1000);
+  expect(submit(follower, { kind: 'ready' })).toBe('yes');
+  expect(follower.solo.node.status().problems).toEqual([]);
 });
