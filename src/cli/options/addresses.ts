@@ -1,7 +1,7 @@
 /** Parses the addresses on the command line, rejects unprotected public ports, and assigns ids to the nodes. */
 
 import { lookup } from 'node:dns/promises';
-import { getErrorCode } from '../../lib/errors.ts';
+import { REPLACEMENT_ADVICE, getErrorCode } from '../../lib/errors.ts';
 import { formatCount } from '../../lib/units.ts';
 import {
   type Address,
@@ -16,6 +16,7 @@ import { UsageError } from '../failure.ts';
 import type { CliOutput } from '../io/output.ts';
 
 const RESOLVE_INTERVAL_MS = 500;
+const JOIN_ID_HINT = `A new member does not list its own address in --peers. ${REPLACEMENT_ADVICE}`;
 
 /** Parses a node id such as `4` or `n4`. */
 export function parseNodeId(text: string): number {
@@ -100,11 +101,13 @@ export async function waitUntilResolvable(host: string, err: CliOutput, stopped:
  * - With every peer written as `ID=HOST:PORT`, those ids are used. This node's id is `ownId`, or its id in the list.
  *
  * @param ownAddr the address of this node. It may also be in `peers`, so that all nodes can be given the same list.
+ * @param wrongIdHint tells the user what to do if `ownId` contradicts `peers`
  */
 export function assignIds(
   ownAddr: string,
   peers: readonly string[],
   ownId: number | undefined,
+  wrongIdHint?: string,
 ): { readonly self: Member; readonly peers: readonly Member[] } {
   const ownAddress = parseAddress(ownAddr, 'Option --addr');
   const normalizedOwnAddr = formatAddress(ownAddress);
@@ -123,7 +126,8 @@ export function assignIds(
   if (explicitIdCount > 0) {
     const listedId = listedPeers.find((peer) => formatAddress(peer.address) === normalizedOwnAddr)?.id;
     if (listedId !== undefined && ownId !== undefined && ownId !== listedId) {
-      throw new UsageError(`Option --id is ${ownId}, but --peers lists ${normalizedOwnAddr} with id ${listedId}`);
+      const problem = `Option --id is ${ownId}, but --peers lists ${normalizedOwnAddr} with id ${listedId}`;
+      throw new UsageError(problem, wrongIdHint);
     }
     return useExplicitIds(normalizedOwnAddr, otherPeers, ownId ?? listedId);
   }
@@ -133,7 +137,7 @@ export function assignIds(
   if (id > otherPeers.length + 1) {
     throw new UsageError(
       `Option --id is ${id}, but the addresses name only ${formatCount(otherPeers.length + 1, 'node')}`,
-      'Write the peers as ID=HOST:PORT',
+      wrongIdHint ?? 'Write the peers as ID=HOST:PORT',
     );
   }
   return { self: { id, addr: normalizedOwnAddr }, peers: numberPeers(otherPeers, id) };
@@ -159,7 +163,7 @@ export function assignJoinIds(
   const isListed = listedPeers.some((peer) => formatAddress(peer.address) === normalizedOwnAddr);
   // The initial member of a single-node cluster has no peers.
   const hasInitialId = !hasIds && (ownId ?? 1) <= Math.max(1, listedPeers.length);
-  if (isListed || hasInitialId) return { ...assignIds(ownAddr, peers, ownId), wasInitialMember: true };
+  if (isListed || hasInitialId) return { ...assignIds(ownAddr, peers, ownId, JOIN_ID_HINT), wasInitialMember: true };
   if (listedPeers.length === 0) {
     throw new UsageError('Option --join needs --peers', 'List nodes of the cluster to join');
   }

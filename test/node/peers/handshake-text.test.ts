@@ -36,6 +36,11 @@ describe('the refusal of a node with other addresses', () => {
     expect(describeClusterMismatch({ ...own, id, cluster }, own)).toBe(`${difference} ${remedy}`);
   });
 
+  test('tells a node that has its id from etcdctl how to get another', () => {
+    const joiningNode = { ...own, id: 4, cluster: '1=a:1,2=c:1', initialMembers: [] };
+    expect(describeClusterMismatch(joiningNode, own)).toContain('"oxide-kv member add ID ADDR"');
+  });
+
   test('tells a node that joins which addresses it needs', () => {
     expect(describeClusterMismatch({ ...own, id: 4, cluster: '1=a:1,2=b:1', initialMembers: [] }, own)).toMatch(
       /^n4 does not list c:1, but n1 does; a node that joins needs/,
