@@ -166,6 +166,22 @@ test.each(ENGINES)('on %s, a damaged line of the state costs no write of the log
   }
 });
 
+test.each(ENGINES)(
+  'on %s, a restored directory without its snapshot is not taken for an empty store',
+  async (engine) => {
+    const data = `${temporaryDirectory()}/restored`;
+    await runInProcess(['snapshot', 'restore', copyFixture('format-9-backup.db'), '--data', data, '--engine', engine]);
+    const directory = `${data}/node-1`;
+    expect(await runInProcess(['inspect', directory, '--keys', ''])).toMatchObject({ code: 0 });
+
+    const folder = `${directory}/${engine === 'lsm' ? 'lsm' : 'snapshots'}`;
+    for (const name of readdirSync(folder)) rmSync(`${folder}/${name}`);
+    const { lines, err } = await rescue(directory);
+    expect(lines).toEqual([]);
+    expect(err).toContain('restored from a backup, but has no snapshot');
+  },
+);
+
 test('retries in the log are not applied although their session is lost', async () => {
   const directory = `${copyFixture('format-9-memory')}/node-1`;
   const { store, recovered } = LogStore.open({
