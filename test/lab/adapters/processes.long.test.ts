@@ -93,6 +93,13 @@ class Raft:
     expect(error).toMatchObject({ kind: 'lab', message: expect.stringMatching(/^Install (?:Python 3\.10|Go 1\.19) /) });
   });
 
+  test('shows the message of an installed Go that fails', async () => {
+    const path = writeNode('go');
+    stubEnv('GOROOT', join(dirname(path), 'nowhere'));
+    const error = findCodeError(await runLab(path, { seed: 1 }));
+    expect(error).toMatchObject({ kind: 'lab', message: expect.stringMatching(/^go env has failed: .*GOROOT/) });
+  });
+
   test.for([['GOOS=windows'], ['GOARCH=s390x'], ['GOAMD64=v4', 'GOARM64=v9.5']])(
     'builds for this machine if Go has stored %s',
     async (settings) => {
