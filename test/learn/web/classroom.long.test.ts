@@ -1,13 +1,16 @@
 /** Tests the classroom mode with a teacher and two students, each in a separate browser context. */
 
+import { once } from 'node:events';
+import { createServer, request as httpRequest } from 'node:http';
 import type { Browser, Locator, Page } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
 import { LEVELS } from '../../../src/learn/lessons/levels.ts';
 import { ALL_SECTIONS } from '../../../src/learn/lessons/parts.ts';
 import type { Slide } from '../../../src/learn/lessons/slides.ts';
 import { PageServer } from '../../../src/learn/web/server/page-server.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { launchChromium, NEEDS_CHROMIUM } from '../../support/chromium.ts';
+import { findFreePorts } from '../../support/ports.ts';
 import { openWatchedPage, takeTranslationFaults } from './translation-probe.ts';
 
 const SECTION = defined(
@@ -146,6 +149,79 @@ describe('the classroom', NEEDS_CHROMIUM, () => {
     await turnTo(teacher, 'answer');
     await turnTo(teacher, 'question', 'PageUp');
     await teacher.getByText('Voting has ended').waitFor();
+  });
+
+  test.each(['', 'sheet', 'lecture'])('an older tab at "%s" does not take a changed vote back', async (fragment) => {
+    const teacher = await openPage(`teacher=${server.teacherToken}`);
+    await teacher.getByText('0 joined').waitFor();
+    await teacher.getByRole('combobox').selectOption(SECTION.name);
+    await turnTo(teacher, 'tally');
+    const context = await browser.newContext();
+    const [olderTab, newerTab] = [await context.newPage(), await context.newPage()];
+    await newerTab.goto(`${server.urls[0]}#${SECTION.name}`);
+    await clickChoice(newerTab, 1);
+    await olderTab.goto(`${server.urls[0]}#${fragment}`);
+    await olderTab.waitForResponse(/report\?/);
+
+    await clickChoice(newerTab, 0);
+    await newerTab.waitForResponse(/report\?/);
+    await newerTab.close();
+    // The first of these requests may have been sent before the change.
+    for (let i = 0; i < 2; i++) await olderTab.waitForResponse(/report\?/);
+    const summary = await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+    expect(await summary.json()).toHaveProperty(['votes', SECTION.name], { [at([...QUESTION.choices.keys()], 0)]: 1 });
+  });
+
+  test("a second window keeps no vote open, and the projector's next slide calls the class back", async () => {
+    const openAtQuestion = async (): Promise<Page> => {
+      const window = await openPage(`teacher=${server.teacherToken}`);
+      await window.getByText(/\d joined/).waitFor();
+      await window.getByRole('combobox').selectOption(SECTION.name);
+      await turnTo(window, 'question');
+      await window.waitForResponse(/&open=/);
+      return window;
+    };
+    const [projector, laptop] = [await openAtQuestion(), await openAtQuestion()];
+    const student = await openPage(SECTION.name);
+    await turnTo(projector, 'step');
+    await projector.waitForResponse(/&close=/);
+
+    // The projector's requests are held, or they would close the vote again.
+    await projector.route(/class\?/, () => undefined);
+    await laptop.waitForResponse(/&open=/);
+    await clickChoice(student, 0);
+    await student.waitForResponse(/answer=/);
+    const summary = await fetch(`${server.urls[0]}class?token=${server.teacherToken}`, { method: 'PUT' });
+    expect(await summary.json()).not.toHaveProperty(['voteCountByLesson', SECTION.name], 1);
+
+    await projector.unrouteAll();
+    await laptop.getByRole('combobox').selectOption('committing');
+    await student.waitForURL(/#committing$/);
+    await projector.keyboard.press('PageUp');
+    await student.waitForURL(new RegExp(`#${SECTION.name}$`));
+  });
+
+  test('behind a proxy, neither the name nor a typed address needs the last slash', async () => {
+    const proxy = createServer((incoming, outgoing) => {
+      const { url = '', method, headers } = incoming;
+      if (!url.startsWith('/ann/9080')) return outgoing.writeHead(404).end();
+      const target = server.urls[0] + url.replace(/^\/ann\/9080\/?/, '');
+      const forwarded = httpRequest(target, { method, headers }, (reply) => {
+        reply.pipe(outgoing.writeHead(reply.statusCode ?? 502, reply.headers));
+      });
+      return forwarded.on('error', () => outgoing.destroy()).end();
+    });
+    const port = await findFreePorts(1);
+    await once(proxy.listen(port, '127.0.0.1'), 'listening');
+    onTestFinished(() => void proxy.close());
+    const address = `http://127.0.0.1:${port}/ann/9080`;
+    await server.close();
+    server = await PageServer.start({ host: '127.0.0.1', port: 0, name: address });
+
+    const teacher = await openPage(`teacher=${server.teacherToken}`, address);
+    await teacher.getByRole('img', { name: `QR code of ${address}/` }).waitFor();
+    await openPage('', address);
+    await teacher.getByText('1 joined').waitFor();
   });
 
   test('a student gets no lecture while answers are withheld, even with a made-up token', async () => {
