@@ -482,6 +482,11 @@ describe('the page', NEEDS_CHROMIUM, () => {
     await page.keyboard.press('m');
     await page.getByRole('region', { name: 'Selection' }).getByText('prevLogIndex').waitFor();
     expect(await page.locator('.checks, .inspector-actions button').count()).toBe(0);
+
+    // A button that the mouse has focused leaves Space to the page.
+    await page.locator('.view-toggle').click();
+    await page.keyboard.press('Space');
+    await page.getByRole('button', { name: 'Pause' }).waitFor();
   });
 
   test('draws where the stale read of a student’s node begins and is answered', async () => {

@@ -15,6 +15,7 @@ import {
   useIsPhone,
   useMedia,
 } from '../common/glyphs.tsx';
+import { hasPointerFocus } from '../common/pointer-focus.ts';
 import { Client } from './client-corner.tsx';
 import {
   type Area,
@@ -125,8 +126,8 @@ function createButtonProps(
     // Screen readers send a click without a pointer down event. Such a click has a `detail` of 0.
     onClick: ({ detail }) => detail === 0 && onSelect(item),
     onKeyDown: (event) => {
-      // Once an item is selected, the page's own shortcuts handle Enter and Space.
-      if (isSelected || (event.key !== 'Enter' && event.key !== ' ')) return;
+      const isPress = event.key === 'Enter' || (event.key === ' ' && !hasPointerFocus(event.currentTarget));
+      if (isSelected || !isPress) return;
       event.preventDefault();
       onSelect(item);
     },
