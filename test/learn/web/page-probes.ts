@@ -134,3 +134,13 @@ export function listLayoutFaults(): string[] {
   scrollTo(0, 0);
   return [...faults];
 }
+
+/** Returns the name of the section of the essay that is in the middle of the window. */
+export function findCenteredSection(): string | undefined {
+  return document.elementFromPoint(innerWidth / 2, innerHeight / 2)?.closest('main > section')?.id;
+}
+
+/** Resolves once the browser has drawn the present state, and has sent the scroll and resize events for it. */
+export async function waitForFrames(): Promise<void> {
+  for (let count = 0; count < 3; count++) await new Promise(requestAnimationFrame);
+}

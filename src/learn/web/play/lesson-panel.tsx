@@ -8,6 +8,7 @@ import { isLevel, type Level, countSolutionActions, describeTask } from '../../l
 import { LEVELS } from '../../lessons/levels.ts';
 import { Icon } from '../common/glyphs.tsx';
 import { formatText, Paragraphs, wrapText } from '../common/prose.tsx';
+import { scrollToShow } from '../common/scrolling.ts';
 import { findForwardingNote } from '../pictures/client-corner.tsx';
 import { DiagramSteps } from '../pictures/space-time.tsx';
 import type { PanelProps } from './dialogs.tsx';
@@ -32,8 +33,8 @@ export function LessonPanel(props: PanelProps & { diagram: DiagramContent | unde
     // solved.
     if (isSolved && notice === '') {
       scrollTo(0, 0);
-    } else if (!isDiagramShown && (notice !== '' || hintCount > 0)) {
-      feedbackRef.current?.scrollIntoView({ block: 'nearest' });
+    } else if (!isDiagramShown && (notice !== '' || hintCount > 0) && feedbackRef.current !== null) {
+      scrollToShow(feedbackRef.current);
     }
   }, [notice, hintCount, isSolved, isDiagramShown]);
 
