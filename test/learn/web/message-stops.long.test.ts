@@ -10,7 +10,7 @@ import { findFrameIndex } from '../../../src/learn/web/play/playback-speed.ts';
 import type { Player } from '../../../src/learn/web/play/player.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import type { Frame } from '../../../src/sim/trace/trace.ts';
-import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
+import { closePlayers, openPlayer, playUntilPaused, reloadPlayer } from './players.ts';
 
 afterEach(closePlayers);
 
@@ -50,6 +50,13 @@ describe('a stop at a message', () => {
     expect(player.view.notice).toMatch(/refuse its vote.*less up-to-date/);
     await playUntilPaused(player);
     expect(player.view).toMatchObject({ stop: undefined, isSolved: true });
+  });
+
+  test('leaves the message in flight after a reload', async () => {
+    const player = await openLevel('goal: leader n3', 'stop: refused vote');
+    const { message } = defined(player.view.stop, 'stop');
+    const reloaded = await reloadPlayer(player, defined(player.view.scene, 'scene').urlFragment);
+    expect(getShownFrame(reloaded).pending.map((each) => each.message.id)).toContain(message.id);
   });
 
   test('lets the student act on the message, and keeps that move in a link', async () => {

@@ -10,7 +10,7 @@ import { listOfferedCommands } from '../../../src/learn/web/play/tools.ts';
 import { at, defined } from '../../../src/lib/assert.ts';
 import { formatAction } from '../../../src/script/action.ts';
 import { type SharedRun, decodeRun, encodeRun } from '../../../src/sim/virtual/run-text.ts';
-import { closePlayers, openPlayer, playUntilPaused } from './players.ts';
+import { closePlayers, openPlayer, playUntilPaused, reloadPlayer, revealSolution } from './players.ts';
 
 afterEach(closePlayers);
 
@@ -88,6 +88,37 @@ describe('playback', () => {
     expect(player.view.isPlaying).toBe(true);
     await player.tick(1);
     expect(player.view.isPlaying).toBe(false);
+  });
+});
+
+describe('a saved run', () => {
+  test("is still the student's own when it is solved, and a shared one is not", async () => {
+    const own = await openPlayer(FIRST_LEVEL.name);
+    await own.runCommand('crash n1');
+    const link = defined(await own.share(), 'link');
+    const reloadedOwn = await reloadPlayer(own, FIRST_LEVEL.name);
+    const reloadedShared = await reloadPlayer(await openPlayer(link), link);
+
+    for (const player of [reloadedOwn, reloadedShared]) await playUntilPaused(player);
+    expect(reloadedOwn.view).toMatchObject({ isSolved: true, isOwnRun: true, moveCount: 1 });
+    expect(reloadedShared.view).toMatchObject({ isSolved: true, isOwnRun: false, moveCount: 1 });
+  });
+
+  test('keeps a rule that was switched back on', async () => {
+    const player = await openPlayer('elected-by-half');
+    await revealSolution(player);
+    await player.replayWithRuleOn();
+    const { view } = await reloadPlayer(player, 'elected-by-half');
+    expect(view.scene?.isRuleRestored).toBe(true);
+    expect(view).toMatchObject({ notice: player.view.notice, nowMs: player.view.nowMs, isPlaying: false });
+  });
+
+  test('is dropped if it cannot be replayed', async () => {
+    const player = await openPlayer(FIRST_LEVEL.name);
+    const savedRun = { ...defined(player.saveRun(), 'run'), hintCount: 1 };
+    const playthrough = { commands: [{ atMs: player.view.endMs, text: 'no such command' }], endMs: player.view.endMs };
+    await player.open(FIRST_LEVEL.name, true, { ...savedRun, playthrough });
+    expect(player.view).toMatchObject({ scene: { name: FIRST_LEVEL.name }, moveCount: 0, hintCount: 0, notice: '' });
   });
 });
 

@@ -13,6 +13,13 @@ export async function openPlayer(fragment: string): Promise<Player> {
   return player;
 }
 
+/** Opens a new player with the run that this one saves, as a reload does. */
+export async function reloadPlayer(player: Player, fragment: string): Promise<Player> {
+  const reloaded = await openPlayer('free');
+  await reloaded.open(fragment, true, player.saveRun());
+  return reloaded;
+}
+
 export async function closePlayers(): Promise<void> {
   await Promise.all(players.splice(0).map((player) => player.close()));
 }
