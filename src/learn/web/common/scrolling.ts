@@ -91,7 +91,10 @@ export function keepReadersPlace(): void {
 }
 
 /** Puts a section of the essay at the top of the window. */
-export function scrollToSection(section: Element): void {
+export function scrollToSection(name: string): void {
+  const section = document.querySelector(`#${name}`);
+  if (section === null) return;
+
   scrollBy(0, section.getBoundingClientRect().top - readPixels(getComputedStyle(section).scrollMarginTop));
   // A hidden tab gets no scroll event, and its window may be resized before it is shown.
   rememberPlace();
@@ -99,9 +102,8 @@ export function scrollToSection(section: Element): void {
   // At the end of the load, Chrome looks for the section of the address, and scrolls a site of the same host to it too.
   const isLoadingInFrame = document.readyState === 'loading' && window.parent !== window;
   if (isLoadingInFrame) {
-    const { id } = section;
     section.removeAttribute('id');
-    addEventListener('load', () => (section.id = id));
+    addEventListener('load', () => (section.id = name));
   }
 }
 
