@@ -3,8 +3,7 @@
 import { expect, test } from 'vitest';
 import { createPut, createRangeQuery } from '../../../src/kv/operation.ts';
 import type { Reply } from '../../../src/net/protocol.ts';
-import { createWriteRequest } from '../../../src/net/request-kinds.ts';
-import { READ_NEWEST_REVISION } from '../../../src/node/requests/requests.ts';
+import { READ_NEWEST_REVISION, createWriteRequest } from '../../../src/net/request-kinds.ts';
 import { SERVER_TIMING } from '../../../src/raft/settings.ts';
 import { NodeNetwork } from '../../support/node-network.ts';
 import { SoloNode, createHello } from '../solo.ts';
