@@ -12,6 +12,7 @@ import { run } from '../../../src/cli/main.ts';
 import { downloadBackup } from '../../../src/cli/store/download-backup.ts';
 import { connect } from '../../../src/client/connect.ts';
 import { Cluster } from '../../../src/index.ts';
+import { TIMED_OUT } from '../../../src/net/request-kinds.ts';
 import { createNotLeaderReply } from '../../../src/node/requests/replies.ts';
 import { StoreService } from '../../server/etcd/store-service.ts';
 import { FakeService, STATUS } from '../../server/fake-service.ts';
@@ -133,6 +134,17 @@ describe('oxide-kv snapshot', () => {
       findLeader: () => expect.unreachable(),
     });
     await expect(parts.next()).rejects.toThrow('it has only reached revision 1 of 9, so back up another node');
+  });
+
+  test('save names the rescue at a leader that cannot confirm a read', async () => {
+    const node = new StoreService();
+    const status = { ...STATUS, id: 2, raft: { ...STATUS.raft, leader: 2 } };
+    node.leader = 2;
+    node.intercept = ({ kind }) => (kind === 'query' ? TIMED_OUT : { kind: 'status', status });
+    const { port } = await startServer(node);
+
+    const args = ['snapshot', 'save', join(folder, 'unconfirmed.db'), '--timeout', '1s'];
+    expect((await runCommand(args, `127.0.0.1:${port}`)).err).toMatch(/is the leader.*etcdctl/s);
   });
 
   testRestore(['lsm']);

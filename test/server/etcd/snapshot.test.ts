@@ -140,6 +140,20 @@ test.each([
   expect(await client.call(SNAPSHOT_PATH, {})).toMatchObject({ code });
 });
 
+test.each([
+  ['a follower that loses its leader is refused', 1, 0, /lost its leader.*try again/],
+  ['a leader that steps down is rescued', 2, 0, /^$/],
+  ['a leader without a majority names the way to a rescue', 2, 2, /is the leader.*stop the other nodes/],
+])('during the read, %s', async (_, leaderBefore, leaderAfter, message) => {
+  await openServer(new FakeBackup(1));
+  service.leader = leaderBefore;
+  service.intercept = ({ kind }) => {
+    service.leader = leaderAfter;
+    return kind === 'query' ? TIMED_OUT : undefined;
+  };
+  expect((await client.call(SNAPSHOT_PATH, {})).message).toMatch(message);
+});
+
 test('produces no further parts while the client reads nothing', async () => {
   const backup = new FakeBackup(1000);
   await openServer(backup);
