@@ -242,10 +242,26 @@ describe('habits', NEEDS_CHROMIUM, () => {
     await page.keyboard.press('Space');
     await expectMoves(page, 0);
 
+    // A click on a text takes the focus away, and Tab then comes back to the button.
+    await click(page, 'Switch theme');
+    await page.locator('h1').click();
+    const focusedButton = page.getByRole('button', { name: 'Switch theme' }).and(page.locator(':focus'));
+    while ((await focusedButton.count()) === 0) await page.keyboard.press('Shift+Tab');
+    await page.keyboard.press('Space');
+    await page.locator('html[data-theme=light]').waitFor();
+
     await click(page, /^Crash/);
     await page.getByRole('button', { name: 'Reset' }).focus();
     await page.keyboard.press('Space');
     await expectMoves(page, 0);
+  });
+
+  test('Space still runs after a drag of the scrollbar, which leaves the focus on the clicked button', async () => {
+    const page = await openLevelWithMove();
+    await click(page, 'Switch theme');
+    // This browser hides its scrollbars.
+    await page.locator('html').dispatchEvent('mousedown', { detail: 1 });
+    await expectSpaceToRunAndPause(page);
   });
 
   test('a link opens a level anew, and each entry of the history keeps its own moves', async () => {

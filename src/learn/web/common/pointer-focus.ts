@@ -20,7 +20,12 @@ function isOutsideDialog(target: EventTarget | null): target is Element {
 export function trackPointerFocus(): void {
   addEventListener('mousedown', ({ target, detail }) => {
     // The mouse events that a browser makes up for a screen reader have a `detail` of 0.
-    if (isOutsideDialog(target) && detail > 0) clickedControl = target.closest(CONTROL_SELECTOR) ?? undefined;
+    if (!isOutsideDialog(target) || detail === 0) return;
+    // A drag of a scrollbar leaves the focus on the control that was clicked before.
+    clickedControl = target.closest(CONTROL_SELECTOR) ?? clickedControl;
+  });
+  addEventListener('keydown', ({ key }) => {
+    if (key === 'Tab') clickedControl = undefined;
   });
   addEventListener('focusin', ({ target }) => {
     if (isOutsideDialog(target) && target !== clickedControl) clickedControl = undefined;
