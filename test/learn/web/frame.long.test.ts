@@ -22,11 +22,15 @@ const LEVEL = 'no-majority';
 let port = 0;
 const server = createServer(({ url = '' }, response) => {
   response.setHeader('Content-Type', 'text/html; charset=utf-8');
-  const frameUrl = new URL(url, 'http://course').searchParams.get('frame');
+  const query = new URL(url, 'http://course').searchParams;
+  const frameUrl = query.get('frame');
   if (frameUrl === null) return response.end(readFileSync(new URL('../../../dist/oxide-kv.html', import.meta.url)));
 
   const frame = FRAME_LINE.replace(/src="[^"]*"/, `src="${frameUrl}"`);
-  return response.end(`<!doctype html><p style="height: 300px">Read this first.</p>${frame}<p style="height: 2000px">`);
+  const content = query.has('folded') ? `<details><summary>Try it</summary>${frame}</details>` : frame;
+  return response.end(
+    `<!doctype html><p style="height: 300px">Read this first.</p>${content}<p style="height: 2000px">`,
+  );
 });
 
 beforeAll(async () => {
@@ -77,6 +81,27 @@ describe.each(FRAME_HOSTS)('in a frame from %s', (host) => {
       await frame.getByText('Hint:').waitFor();
       await expect.poll(() => frame.evaluate(isPartInView, '.feedback')).toBe(true);
       expect(await readCourseScroll(page)).toBe(0);
+    });
+
+    test('opens its section once the course shows a frame that has loaded hidden', async () => {
+      const page = await browser.newPage();
+      await page.goto(`${buildCourseUrl(host, `#${SECTION}`)}&folded`);
+      await page.locator('summary').click();
+      await expect.poll(() => at(page.frames(), 1).evaluate(findCenteredSection)).toBe(SECTION);
+    });
+
+    test('keeps the moves through a reload of the course, if the browser gives it storage', async () => {
+      const [page] = await openCourse(`#${LEVEL}`, 1100);
+      const frame = page.frameLocator('iframe');
+      await frame.getByRole('button', { name: /^Crash/ }).click();
+      await frame.getByText('1 move').waitFor();
+      await page.reload();
+      // A browser may deny storage to another site.
+      const keyCount = await frame
+        .locator('.app')
+        .evaluate(() => sessionStorage.length)
+        .catch(() => undefined);
+      await frame.getByText(keyCount === undefined ? '0 moves' : '1 move').waitFor();
     });
 
     test('returns from a level to the section to which the reader has scrolled', async () => {

@@ -388,4 +388,8 @@ test('Firefox keeps the moves and the place through the same habits', requirePro
 
   await call('Back', {});
   await expectMove();
+  await call('SetWindowRect', { width: 1360, height: 950 });
+  await call('Forward', {});
+  await find(`//*[@id="${SECTION}"]//figure[@aria-busy="false"]`);
+  expect(await run(findCenteredSection)).toBe(SECTION);
 });

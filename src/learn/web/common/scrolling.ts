@@ -95,7 +95,12 @@ export function scrollToSection(name: string): void {
   const section = document.querySelector(`#${name}`);
   if (section === null) return;
 
-  scrollBy(0, section.getBoundingClientRect().top - readPixels(getComputedStyle(section).scrollMarginTop));
+  // A frame in a folded part of a course's site has no size until that part is opened.
+  if (innerHeight === 0) return addEventListener('resize', () => scrollToSection(name), { once: true });
+
+  // After Back, Firefox would still restore its own scroll position if this were a relative scroll.
+  const marginPx = readPixels(getComputedStyle(section).scrollMarginTop);
+  scrollTo(scrollX, scrollY + section.getBoundingClientRect().top - marginPx);
   // A hidden tab gets no scroll event, and its window may be resized before it is shown.
   rememberPlace();
 

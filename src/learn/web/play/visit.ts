@@ -45,6 +45,12 @@ function readEntryKey(): string | undefined {
   return typeof key === 'string' ? key : undefined;
 }
 
+/** A reload of the site around a frame gives the frame a new entry, so its first visit is known by its address. */
+function createKey(): string {
+  const isFirstInFrame = document.readyState === 'loading' && window.parent !== window;
+  return `oxide-kv.visit.${isFirstInFrame ? location.href : Math.random()}`;
+}
+
 export class Visit {
   readonly #player: Player;
   readonly #fragment: string;
@@ -57,7 +63,7 @@ export class Visit {
   constructor(player: Player, fragment: string, canAutoplay: boolean) {
     this.#player = player;
     this.#fragment = fragment;
-    this.#key = readEntryKey() ?? `oxide-kv.visit.${Math.random()}`;
+    this.#key = readEntryKey() ?? createKey();
     this.keepEntry();
 
     // The same address shows another level if a teacher has restarted `oxide-kv lesson` with a changed file.
