@@ -154,6 +154,16 @@ test.each([
   expect((await client.call(SNAPSHOT_PATH, {})).message).toMatch(message);
 });
 
+test('an overloaded leader gives that reason, and advises a rescue only for a lost majority', async () => {
+  await openServer(new FakeBackup(1));
+  service.leader = 2;
+  const overloaded = { kind: 'error', code: 'overloaded', message: 'Too many requests' } as const;
+  service.intercept = ({ kind }) => (kind === 'query' ? overloaded : undefined);
+  expect((await client.call(SNAPSHOT_PATH, {})).message).toMatch(
+    /Too many requests\. If the majority is lost for good/,
+  );
+});
+
 test('produces no further parts while the client reads nothing', async () => {
   const backup = new FakeBackup(1000);
   await openServer(backup);
