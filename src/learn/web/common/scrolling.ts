@@ -90,9 +90,9 @@ export function keepReadersPlace(): void {
   });
 }
 
-/** Puts a section of the essay at the top of the window. */
+/** Puts a section of the essay at the top of the window, and lets Tab go on from there. */
 export function scrollToSection(name: string): void {
-  const section = document.querySelector(`#${name}`);
+  const section = document.querySelector<HTMLElement>(`#${name}`);
   if (section === null) return;
 
   // A frame in a folded part of a course's site has no size until that part is opened.
@@ -103,6 +103,7 @@ export function scrollToSection(name: string): void {
   scrollTo(scrollX, scrollY + section.getBoundingClientRect().top - marginPx);
   // A hidden tab gets no scroll event, and its window may be resized before it is shown.
   rememberPlace();
+  moveTabStart(section);
 
   // At the end of the load, Chrome looks for the section of the address, and scrolls a site of the same host to it too.
   const isLoadingInFrame = document.readyState === 'loading' && window.parent !== window;
@@ -110,6 +111,22 @@ export function scrollToSection(name: string): void {
     section.removeAttribute('id');
     addEventListener('load', () => (section.id = name));
   }
+}
+
+/**
+ * Makes a section the point from which Tab goes on. A browser does that by itself only if the section exists when the
+ * address changes, but the page may draw it later.
+ */
+function moveTabStart(section: HTMLElement): void {
+  // A page that is opened at its top is read from its header on.
+  const isOpenedAtTop = document.readyState === 'loading' && scrollY === 0;
+  const isFocusOutsideFrame = window.parent !== window && !document.hasFocus();
+  if (isOpenedAtTop || isFocusOutsideFrame) return;
+
+  // Without the attribute, the section loses the focus again and gets no ring, but the browser remembers the point.
+  section.tabIndex = -1;
+  section.focus({ preventScroll: true });
+  section.removeAttribute('tabindex');
 }
 
 /** Scrolls as little as is needed to show an element. Its parent scrolls, or else the window, as on a phone. */
