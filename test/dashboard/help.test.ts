@@ -30,7 +30,7 @@ test.for([80, 120])('the help lists every key at a width of %i, and at every hei
     [':', ': command'],
     ['t', 't tour'],
     ['?', '? help'],
-    ['q', 'q quit'],
+    ['q', 'q back'],
     ['l', 'l: the leader'],
   ]);
   const keys = [...listHotkeys(quiet), '1-9 ←→', 'Space', 'Enter', 'PgUp/Dn'];
@@ -41,6 +41,8 @@ test.for([80, 120])('the help lists every key at a width of %i, and at every hei
       expectWellFormed(frame, { width, height });
       const help = frame.slice(frame.indexOf('Help'), frame.lastIndexOf('╰'));
       for (const key of keys) expect(otherPlaces.has(key) ? frame : help).toContain(otherPlaces.get(key) ?? ` ${key} `);
+      // Here q only closes the page, so the title names the key that quits.
+      expect(help.split('\n')[0]).toContain('Ctrl-C quit');
       // One key too many would push out the last command.
       if (dashboard === quiet) expect(help).toMatch(/ reset +clear keys, faults/);
     }
