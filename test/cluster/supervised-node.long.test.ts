@@ -2,6 +2,7 @@
 
 import { once } from 'node:events';
 import { syncBuiltinESMExports } from 'node:module';
+import { inspect } from 'node:util';
 import threads from 'node:worker_threads';
 import { describe, expect, onTestFinished, test, vi } from 'vitest';
 import { defined } from '../../src/lib/assert.ts';
@@ -85,6 +86,12 @@ test.each(['a restart after a crash', 'a restart while it runs', 'an automatic r
     expect(events.filter(({ detail }) => detail.kind === 'restart')).toHaveLength(1);
   },
 );
+
+test('different nodes differ in a test, and are printed with their ids', async () => {
+  const cluster = await startCluster({ nodes: 2 });
+  expect(cluster.node(1)).not.toEqual(cluster.node(2));
+  expect(inspect(cluster.node(2))).toContain('id: 2');
+});
 
 describe('with autoRestart', () => {
   const options = { nodes: 1, autoRestart: true };
