@@ -15,7 +15,7 @@ test('every hotkey acts on the real cluster', requirePrograms('tmux'), async () 
   };
   const port = await findFreePorts(5);
   pty.sendKeys(`node ${BIN} demo --client-port ${port}`);
-  await pressAndExpect('Enter', /HEALTHY.*real cluster.*\n *[1-9]\d* writes acknowledged.*client port 127/);
+  await pressAndExpect('Enter', /HEALTHY.*real cluster.*\n *[1-9]\d* writes? acknowledged.*client port 127/);
 
   await pressAndExpect('2c', /n2 ━+ crashed[^]*target n2/);
   await pressAndExpect('r', /HEALTHY[^]*n2 ━+ running[^]*thread +6 ┃/);

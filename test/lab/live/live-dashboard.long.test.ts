@@ -27,7 +27,7 @@ test('the hotkeys act on the nodes, and each column shows only what its node has
   await pressAndExpect('Enter', /HEALTHY.*your raft\.ts.*\n.*no violation seen.*oxide-kv lab/);
   expect(pty.screen()).not.toMatch(/menu|tour|details|matchIndex|nextIndex/);
   await pressAndExpect('2c', /DEGRADED +leader n[^2][^]*n2 ━+ crashed/);
-  await pressAndExpect(':set greeting hello\r', /greeting +hello += +– += += +=/);
+  await pressAndExpect(':set greeting hello\r', / 1 command applied[^]*greeting +hello += +– += += +=/);
   await pressAndExpect('r', /HEALTHY[^]*greeting +hello( +=){5}/);
   await pressAndExpect(':thaw n1\r', /n1 is not frozen/);
   await pressAndExpect(':del greeting\r', /the lab has no such command/);
