@@ -33,7 +33,7 @@ export const SAFETY_HOOK_MUTANTS: readonly SafetyHookMutant[] = [
   defineMutant('ignores-a-failed-sync', 'A node continues after a failed write or sync, as if the data were durable.', {
     shouldStopAfter: () => false,
   }),
-  // This store once had this bug: a short burst of connections stopped a node permanently.
+  // With this bug, a short burst of connections stops a node permanently.
   defineMutant(
     'stops-when-out-of-descriptors',
     'A node that has no free file descriptor treats the error as a disk failure, and stops.',
