@@ -51,11 +51,11 @@ test(
     expect(
       comparison.match(/per second +\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, [\d.]+–[\d.]+, (?:ahead|behind|level)\) \|$/gm)
         ?.length,
-    ).toBeGreaterThanOrEqual(18);
+    ).toBeGreaterThanOrEqual(22);
     // A CPU time may be too short to measure, and then has no ratio.
-    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(32);
+    expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(36);
     expect(comparison.match(/\| +[\d,.]+ \| +[\d,.]+ \([\d.]+×, too few samples\) \|$/gm)).toHaveLength(10);
-    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(84);
+    expect(details.match(/\| +[\d,.]+ (?:\(.+\) )?\|$/gm)).toHaveLength(100);
     expect(details).toContain('YCSB C (reads), 1,200 keys of 1 KB, p99 in ms');
     expect(readdirSync(data)).toEqual([]);
   },
@@ -102,7 +102,10 @@ test('without etcd, the benchmark suggests leaving it out', requireLinux(), asyn
 test('a workload runs alone by its name, and an unknown name is an error', requireLinux(), async () => {
   const { output, exitCode } = await startBench('--stores memory --only watch --rounds 1 --warm 0 --scale 0.1');
   expect(await exitCode, output.stderr).toBe(0);
-  expect(output.stdout.match(/^.*per second/gm)).toEqual([expect.stringContaining('1,000 watchers')]);
+  expect(output.stdout.match(/^.*per second/gm)).toEqual([
+    expect.stringContaining('1,000 watchers, per second'),
+    expect.stringContaining('1,000 watchers, warm, per second'),
+  ]);
 
   const misspelled = await startBench('--stores memory --only wach');
   expect(await misspelled.exitCode).toBe(64);

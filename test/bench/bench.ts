@@ -25,6 +25,7 @@ settings. It needs Linux, etcd and an idle machine, and takes about half an hour
 
 First the stores take short turns at these workloads. A turn lasts until its snapshots and merges have ended.
 ${NAMES_BY_SUITE.map((names) => `  ${names.join(', ')}`).join('\n')}
+The workloads of one client and of watchers then take all their turns again, for a warm figure.
 Then new clusters get their first puts, and their leader is killed with SIGKILL, and frozen with SIGSTOP.
 Then each store in turn is filled with JSON values of 100 bytes, read, watched, and restarted after SIGKILL: at once, and after a rest.
 Last, a new store lists a few keys that were written many times.
@@ -286,7 +287,11 @@ async function runSuite({ preparations, restSeconds = 0, workloads }: Suite): Pr
 
   const loads = chosen.filter((workload) => 'run' in workload);
   const probes = chosen.filter((workload) => 'measure' in workload);
+  const warmLoads = loads
+    .filter(({ isSlowToWarmUp }) => isSlowToWarmUp)
+    .map((load) => ({ ...load, label: `${load.label}, warm` }));
   await compareWorkloads(entries, loads);
+  await compareWorkloads(entries, warmLoads);
   for (const probe of probes) await compareProbe(entries, probe);
   for (const { cluster } of entries) await cluster.kill();
 }

@@ -12,6 +12,8 @@ import { type Row, formatNumber } from './table.ts';
 export interface Workload extends Load {
   readonly name: string;
   readonly label: string;
+  /** Whether the nodes need about ten turns to compile its code. It then takes all turns again, for a warm figure. */
+  readonly isSlowToWarmUp?: boolean;
 }
 
 /** A measurement of a cluster without load. It returns a figure for each of its rows. */
@@ -149,6 +151,7 @@ function createYcsbSuites(keyCount: number): readonly Suite[] {
 
 /** etcd's page "Performance" uses this shape, with keys of 8 bytes in sequence and values of 256 random bytes. */
 const CROWD = { count: 5000, clients: 1000, connections: 100, isSpread: true };
+const ALONE = { clients: 1, isSlowToWarmUp: true };
 const putSmall: Load['run'] = (client, { index }) => client.put(pad(index), BINARY.slice(0, 256));
 const getSmall: Load['run'] = (client, { index }) => client.get(pad(index % 1000), 256);
 
@@ -161,8 +164,8 @@ const SMALL_SUITE: Suite = {
   workloads: [
     { name: 'put', label: 'puts of 256 bytes, 1,000 clients on 100 connections', ...CROWD, run: putSmall },
     { name: 'get', label: 'gets of 256 bytes, 1,000 clients on 100 connections', ...CROWD, run: getSmall },
-    { name: 'put-alone', label: 'puts of 256 bytes, one client', count: 300, clients: 1, run: putSmall },
-    { name: 'get-alone', label: 'gets of 256 bytes, one client', count: 600, clients: 1, run: getSmall },
+    { name: 'put-alone', label: 'puts of 256 bytes, one client', ...ALONE, count: 300, run: putSmall },
+    { name: 'get-alone', label: 'gets of 256 bytes, one client', ...ALONE, count: 600, run: getSmall },
     {
       name: 'swap',
       label: 'compare-and-swaps of one key, 64 clients',
@@ -212,6 +215,7 @@ function createWatchSuite(name: string, size: string, value: string, count: numb
     clients: 1,
     connections: 100,
     isSpread: true,
+    isSlowToWarmUp: true,
     open: (client) => client.watch('watched', 10),
     run: (client, { allClients }) =>
       Promise.all([client.put('watched', value), ...allClients.map((watcher) => watcher.readWatches(value.length))]),
