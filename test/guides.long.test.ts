@@ -71,14 +71,31 @@ describe('the documentation', () => {
     });
   });
 
-  test('an application server reads its configuration, and sees later changes', async () => {
+  test('an application server loads its configuration, and follows it through a compaction', async () => {
     const client = cluster.client();
-    await client.set('config', '{"color":"green"}');
+    await client.set('config/color', 'green');
+    await client.set('config/size', '1');
+    await client.set('other', '');
+    await client.delete('other');
+    await cluster.compactHistory();
     const lines = startServerProgram(findCodeBlocks('config').join(''), folder, getAddress(1));
-    await until('the server has read the configuration', () => lines.length === 1);
-    await client.set('config', '{"color":"blue"}');
-    await until('the server has seen the change', () => lines.length === 2);
-    expect(lines).toEqual(['The color is green', 'The color is blue']);
+    await until('the server is about to watch', () => lines.length === 2);
+    expect(lines[0]).toBe('{"config/color":"green","config/size":"1"}');
+    await client.set('config/color', 'blue');
+    await expect.poll(() => lines.at(-1)).toBe('{"config/color":"blue","config/size":"1"}');
+
+    await cluster.holdWatches();
+    await client.delete('config/size');
+    await client.set('config/color', 'red');
+    await client.set('other', '');
+    await cluster.compactHistory();
+    const firstStart = await client.scan('config-reader');
+    await cluster.releaseWatches();
+    await expect.poll(() => lines.at(-1)).toBe('{"config/color":"red"}');
+    expect(await client.scan('config-reader'), 'the server has begun anew').not.toEqual(firstStart);
+
+    await client.delete('config/color');
+    await expect.poll(() => lines.at(-1)).toBe('{}');
     await client.clear('');
   });
 

@@ -97,7 +97,7 @@ test(
     writeFileSync(join(folder, 'jest.config.json'), JSON.stringify(config));
     const jest = join(installPackage('jest', '30'), 'bin', 'jest.js');
     const report = await runAndReadOutput([jest, '--json'], folder);
-    expect(JSON.parse(report)).toMatchObject({ numPassedTests: 2, numTotalTests: 2 });
+    expect(JSON.parse(report)).toMatchObject({ numPassedTests: 3, numTotalTests: 3 });
   },
 );
 
@@ -111,7 +111,7 @@ test('Vitest passes the examples, some of which share one cluster', async () => 
   const vitest = join(ROOT, 'node_modules', 'vitest', 'vitest.mjs');
   const args = ['run', 'vitest-', '--root', folder, '--reporter=json', `--outputFile=${report}`, '--maxWorkers=1'];
   await runAndReadOutput([vitest, ...args, '--no-isolate'], folder);
-  expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 2, numTotalTests: 2 });
+  expect(JSON.parse(readFileSync(report, 'utf8'))).toMatchObject({ numPassedTests: 3, numTotalTests: 3 });
 });
 
 test(
