@@ -1,7 +1,11 @@
-/** Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. */
+/**
+ * Encodes a level in a URL fragment, which consists of `level=` and the compressed text of the level. In that text,
+ * unlike in a file, an indented line has no meaning. Links that are in use rely on this, for their author's notes.
+ */
 
 import { decodeUtf8, encodeUtf8 } from '../../lib/bytes.ts';
 import { getErrorMessage, throwBadRequest } from '../../lib/errors.ts';
+import { splitScript } from '../../script/script.ts';
 import { packBytes, unpackBytes } from '../../sim/virtual/run-text.ts';
 import { type Level, LEVEL_CHARACTERS_MAX, parseLevel } from './level.ts';
 
@@ -16,7 +20,7 @@ const LINK_CHARS_MAX = 2 * BYTES_MAX;
 
 /** Returns the URL fragment, without the `#`, that contains the text of a valid level. */
 export async function createLevelFragment(source: string): Promise<string> {
-  return PREFIX + (await packBytes(encodeUtf8(source)));
+  return PREFIX + (await packBytes(encodeUtf8(splitScript(source).join('\n'))));
 }
 
 /** Whether a URL fragment contains a level, rather than the name of a built-in lesson. */
@@ -35,7 +39,7 @@ export async function parseLevelFragment(fragment: string): Promise<Level> {
   const source = isWellFormed ? await unpackBytes(text, BYTES_MAX).then(decodeUtf8, () => undefined) : undefined;
   if (source === undefined) throwBadRequest('The level in this link is incomplete or too long');
   try {
-    return parseLevel(source);
+    return parseLevel(source.replaceAll(/^[^\S\r\n].*/gm, ''));
   } catch (error) {
     return throwBadRequest(`Cannot read the level in this link, ${getErrorMessage(error)}`);
   }

@@ -1,7 +1,7 @@
 /**
  * Parses levels. The text of a level consists of headers (`# name: value`), the commands that set up the cluster (the
- * prelude), the line `# solution`, and the commands of the solution. Scripts use the same commands, so a level also
- * runs as a script.
+ * prelude), the line `# solution`, and the commands of the solution. Scripts use the same commands and comments, so a
+ * level also runs as a script.
  */
 
 import { at } from '../../lib/assert.ts';
@@ -9,7 +9,7 @@ import { findNearestWord } from '../../lib/nearest.ts';
 import { sanitize } from '../../lib/text.ts';
 import { COMMANDS, type CommandDefinition, findCommand, parseCommand } from '../../script/commands.ts';
 import { CONDITIONS, parseCondition } from '../../script/conditions.ts';
-import { ScriptFailure } from '../../script/script.ts';
+import { ScriptFailure, splitScript } from '../../script/script.ts';
 import { MUTANTS } from '../../sim/mutants/index.ts';
 import { EXTENSIONS } from '../../sim/virtual/api.ts';
 import { type LessonSetup, type Question, CORRECT_ANSWER_SUFFIX, parseAction, createQuestion } from './lesson.ts';
@@ -93,11 +93,14 @@ export function parseLevel(source: string): Level {
     throw new ScriptFailure(1, `A level has at most ${LEVEL_CHARACTERS_MAX} characters`);
   }
   // After this step, the lines contain no control characters.
-  const lines = source.trimEnd().replaceAll('\t', ' ').split(/\r?\n/).map(sanitize);
-  const title = /^#\s*(\S.*)$/.exec(lines[0] ?? '')?.[1];
-  if (title === undefined) throw new ScriptFailure(1, 'Begin with the title, such as: # Two kings');
+  const lines = splitScript(source.replaceAll('\t', ' ')).map((text = '') => sanitize(text));
+  const [titleLine, ...otherLines] = lines.flatMap((value, i) => (value === '' ? [] : [{ value, lineNumber: i + 1 }]));
+  const title = /^#\s*(\S.*)$/.exec(titleLine?.value ?? '')?.[1];
+  if (title === undefined) {
+    throw new ScriptFailure(titleLine?.lineNumber ?? 1, 'Begin with the title, such as: # Two kings');
+  }
 
-  const parts = groupLines(lines);
+  const parts = groupLines(otherLines);
   const getLines = (part: Part): readonly Line[] => parts.get(part) ?? [];
   const getValues = (part: Part): readonly string[] => getLines(part).map(({ value }) => value);
   const getLineNumbers = (part: Part): readonly number[] => getLines(part).map(({ lineNumber }) => lineNumber);
@@ -157,20 +160,33 @@ export function parseLevel(source: string): Level {
 }
 
 /** Groups the lines after the title by their header, and divides the commands into prelude and solution. */
-function groupLines(lines: readonly string[]): ReadonlyMap<Part, readonly Line[]> {
+function groupLines(lines: readonly Line[]): ReadonlyMap<Part, readonly Line[]> {
   const parts = new Map<Part, readonly Line[]>();
-  for (const [i, text] of lines.entries()) {
-    // Indented lines are skipped. They are the output that was recorded when the level last ran as a script.
-    if (i === 0 || !/^\S/.test(text)) continue;
-    const lineNumber = i + 1;
-    const [, header, rest = ''] = /^#\s*([^\s:]*)\s*(?::(.*))?$/.exec(text) ?? [];
+  for (const { value: text, lineNumber } of lines) {
+    const [, label, rest] = /^#([^:]*)(?::(.*))?$/.exec(text) ?? [];
+    const header = label?.trim();
+    if (header !== undefined && !isMeantAsHeader(header, rest !== undefined)) continue;
+
     const commandPart = parts.has('solution') ? 'solutionCommands' : 'preludeCommands';
-    const part = text.startsWith('#') ? parseWord({ value: header ?? '', lineNumber }, 'header', HEADERS) : commandPart;
-    const value = header === undefined ? text : rest.trim();
+    const part = header === undefined ? commandPart : parseWord({ value: header, lineNumber }, 'header', HEADERS);
+    const value = header === undefined ? text : (rest ?? '').trim();
     if (value === '' && part !== 'solution') throw createSyntaxError(lineNumber, `${part}: …`);
     parts.set(part, [...(parts.get(part) ?? []), { value, lineNumber }]);
   }
   return parts;
+}
+
+/**
+ * Tells a header from a comment. A header with a typo or without its colon must be an error, because as a comment it
+ * would silently take a goal or a rule out of the level.
+ *
+ * @param label the text between `#` and the first colon, or the end of the line
+ */
+function isMeantAsHeader(label: string, hasColon: boolean): boolean {
+  if (label.startsWith('#')) return false;
+  const hasHeaderForm = hasColon && /^[a-z-]+$/.test(label);
+  const beginsWithName = HEADERS.some((name) => label.startsWith(`${name} `));
+  return hasHeaderForm || beginsWithName || findNearestWord(label.toLowerCase(), HEADERS) !== undefined;
 }
 
 /** Throws a `ScriptFailure` if the prelude has too many nodes or lasts too long. */
@@ -317,7 +333,8 @@ function throwUnknownWord({ value, lineNumber }: Line, category: string, knownWo
     nearestWord === undefined
       ? `expected one of ${knownWords.slice(0, 20).join(', ')}`
       : `did you mean "${nearestWord}"?`;
-  throw new ScriptFailure(lineNumber, `There is no ${category} "${value.slice(0, 40)}": ${hint}`);
+  const note = category === 'header' ? ' (if this is a comment, begin it with ##)' : '';
+  throw new ScriptFailure(lineNumber, `There is no ${category} "${value.slice(0, 40)}": ${hint}${note}`);
 }
 
 function createSyntaxError(lineNumber: number, example: string): ScriptFailure {

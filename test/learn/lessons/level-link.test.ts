@@ -30,6 +30,30 @@ test('a level is unchanged after it is encoded in a link and parsed again', asyn
 });
 
 test.each([
+  ['indented lines', LEVEL_SOURCE.replaceAll(/^/gm, ' \t')],
+  ['CR line ends', LEVEL_SOURCE.replaceAll('\n', '\r')],
+  ['a BOM, CRLF and blank lines', `\ufeff\r\n${LEVEL_SOURCE.replaceAll('\n', '\r\n \r\n')}`],
+  ['printed events', LEVEL_SOURCE.replace('# solution', '  0.329 n1 is elected\n# solution')],
+  ['comments', `${LEVEL_SOURCE}#\n# setup\n# n1 is gone: n2 can win.\n# Note: a\n# Stop n1 first\n## goal: equal\n`],
+])('a level with %s is the same level, as a file and as a link', async (_, source) => {
+  const level = parseLevel(source);
+  expect(level).toEqual({ ...parseLevel(LEVEL_SOURCE), lineNumbers: level.lineNumbers });
+  expect(await parseLevelFragment(await createLevelFragment(source))).toEqual(level);
+});
+
+test.each(['# gaol: equal', '# Goal: equal', '# goal equal', '# objective: equal', '# no op: off', '# Solution'])(
+  'the mistyped header %j does not pass for a comment',
+  (line) => {
+    expect(() => parseLevel(LEVEL_SOURCE + line)).toThrow('line 12: There is no header');
+  },
+);
+
+test('a link of version 0.1.0, whose indented lines were skipped, opens the same level', async () => {
+  const fragment = forgeFragment(`${LEVEL_SOURCE}  Students often crash n2.\r\n\tcrash n2\n # goal: equal\n`);
+  expect(await parseLevelFragment(fragment)).toEqual(parseLevel(LEVEL_SOURCE));
+});
+
+test.each([
   [
     'a misspelled condition',
     LEVEL_SOURCE.replace('goal: leader', 'goal: leadr'),
